@@ -332,17 +332,17 @@ impl NodeGroups for Part {
 mod tests {
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use dsl::value::Value;
     use serde_json::json;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";
     const BEGIN: &str = "az aks upgrade --resource-group rg --name prod --kubernetes-version 1.34.2 --control-plane-only --yes --no-wait --output json";
 
-    fn step(bench: &Bench) -> Context {
+    fn step(fixture: &Fixture) -> Context {
         let text = |text: &str| Value::Text(text.into());
         let to = Value::Version("v1.34.2".parse().unwrap());
-        bench.step(&[("group", text("rg")), ("cluster", text("prod")), ("pool", text("web")), ("to", to)])
+        fixture.step(&[("group", text("rg")), ("cluster", text("prod")), ("pool", text("web")), ("to", to)])
     }
 
     fn cluster(version: &str, state: &str, nodes: &str) -> String {
@@ -353,24 +353,24 @@ mod tests {
 
     #[tokio::test]
     async fn follows_an_upgrade_by_the_state_of_the_cluster() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, &cluster("1.33.4", "Succeeded", "1.33.4"))
             .says(SHOW, &cluster("1.33.4", "Succeeded", "1.33.4"))
             .says(BEGIN, "")
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.34.2", "Succeeded", "1.33.4"));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&bench)).await, Ok(Value::None));
+        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await, Ok(Value::None));
     }
 
     #[tokio::test]
     async fn follows_a_running_upgrade_and_reports_a_failed_one() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.33.4", "Upgrading", "1.33.4"))
             .says(SHOW, &cluster("1.33.4", "Failed", "1.33.4"));
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&bench)).await.unwrap_err();
+        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await.unwrap_err();
         assert_eq!(failure.message, "the cluster is Failed");
-        assert!(!bench.sent().contains("az aks upgrade"));
+        assert!(!fixture.sent().contains("az aks upgrade"));
     }
 
     #[tokio::test]
@@ -381,23 +381,23 @@ mod tests {
             format!(r#"{{"name":"web","currentOrchestratorVersion":"1.34.2","provisioningState":"{state}"}}"#)
         };
         for state in ["Failed", "Canceled"] {
-            let bench = Bench::default()
+            let fixture = Fixture::default()
                 .says(show, &pool(state))
                 .says(show, &pool(state))
                 .says(SHOW, &cluster("1.34.2", "Succeeded", "1.34.2"))
                 .says(begin, "")
                 .says(show, &pool("Upgrading"))
                 .says(show, &pool("Succeeded"));
-            assert_eq!(perform(&Upgrade(Part::NodePool), &step(&bench)).await, Ok(Value::None), "{state}");
-            assert!(bench.sent().contains(begin), "{state}: no second upgrade was sent");
+            assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None), "{state}");
+            assert!(fixture.sent().contains(begin), "{state}: no second upgrade was sent");
         }
         // kup follows a running upgrade, although AKS already shows the target version.
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(show, &pool("Upgrading"))
             .says(show, &pool("Upgrading"))
             .says(show, &pool("Succeeded"));
-        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&bench)).await, Ok(Value::None));
-        assert!(!bench.sent().contains(begin));
+        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None));
+        assert!(!fixture.sent().contains(begin));
     }
 
     #[tokio::test]
@@ -407,15 +407,15 @@ mod tests {
             r#"{"autoUpgradeProfile":{"upgradeChannel":"patch"},"#,
             1,
         );
-        let failure = check(&step(&Bench::default().says(SHOW, &shown))).await.unwrap_err();
+        let failure = check(&step(&Fixture::default().says(SHOW, &shown))).await.unwrap_err();
         assert!(failure.message.contains("--auto-upgrade-channel none"), "{failure:?}");
     }
 
     #[tokio::test]
     async fn checks_the_cluster_and_its_pools() {
         let check = |version: &str, state: &str, nodes: &str| {
-            let bench = Bench::default().says(SHOW, &cluster(version, state, nodes));
-            let cx = step(&bench);
+            let fixture = Fixture::default().says(SHOW, &cluster(version, state, nodes));
+            let cx = step(&fixture);
             async move { check(&cx).await.map_err(|failure| failure.message) }
         };
         let well = check("1.33.4", "Succeeded", "1.33.4").await.unwrap();
@@ -431,11 +431,11 @@ mod tests {
         let busy = idle.replace(r#""Succeeded"}]"#, r#""UpgradingNodeImageVersion"}]"#);
         let shown =
             [&busy, &busy, &busy, &idle, &idle, &idle, &idle, &cluster("1.34.2", "Succeeded", "1.33.4")];
-        let bench =
-            shown.iter().fold(Bench::default().says(BEGIN, ""), |bench, shown| bench.says(SHOW, shown));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&bench)).await, Ok(Value::None));
-        assert_eq!(bench.sent().lines().position(|line| line.ends_with(BEGIN)), Some(7));
-        let cx = step(&Bench::default());
+        let fixture =
+            shown.iter().fold(Fixture::default().says(BEGIN, ""), |fixture, shown| fixture.says(SHOW, shown));
+        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(fixture.sent().lines().position(|line| line.ends_with(BEGIN)), Some(7));
+        let cx = step(&Fixture::default());
         let busy: Json = serde_json::from_str(&busy).unwrap();
         assert_eq!(
             Part::NodePool.other_operation(&cx, &busy).unwrap(),
@@ -447,13 +447,13 @@ mod tests {
     /// Checks a cluster with more fields, for which AKS offers these versions. Returns the reason for a refusal, and its hint.
     async fn refusal(now: &str, fields: &str, offered: &[&str]) -> String {
         let upgrades: Vec<Json> = offered.iter().map(|one| json!({ "kubernetesVersion": one })).collect();
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, &cluster(now, "Succeeded", now).replacen('{', &format!("{{{fields}"), 1))
             .says(
                 "az aks get-upgrades --resource-group rg --name prod --output json",
                 &json!({ "controlPlaneProfile": { "upgrades": upgrades } }).to_string(),
             );
-        check(&step(&bench)).await.err().map(|f| format!("{}; {}", f.message, f.hint)).unwrap_or_default()
+        check(&step(&fixture)).await.err().map(|f| format!("{}; {}", f.message, f.hint)).unwrap_or_default()
     }
 
     #[tokio::test]
@@ -478,7 +478,7 @@ mod tests {
         assert!(text.contains("AKS would upgrade all pools with the control plane"), "{text}");
         assert_eq!(refusal("1.33.4", r#""maxAgentPools":100,"#, &["1.34.2"]).await, "");
         let sets = cluster("1.33.4", "Succeeded", "1.33.4").replace("[{", r#"[{"type":"AvailabilitySet","#);
-        let failure = check(&step(&Bench::default().says(SHOW, &sets))).await.unwrap_err();
+        let failure = check(&step(&Fixture::default().says(SHOW, &sets))).await.unwrap_err();
         assert!(failure.message.contains("has availability sets"), "{failure:?}");
         let automatic = r#""sku":{"name":"Automatic"},"autoUpgradeProfile":{"upgradeChannel":"stable"},"#;
         let text = refusal("1.33.4", automatic, &["1.34.2"]).await;
@@ -487,19 +487,19 @@ mod tests {
 
     #[tokio::test]
     async fn names_the_pod_that_keeps_a_node_in_quarantine() {
-        let bench = Bench::default().says(SHOW, &cluster("1.34.2", "Succeeded", "1.34.2"));
-        bench.cluster.node("n1", "v1.33.4", true);
-        let mut node = bench.cluster.get("/api/v1/nodes/n1");
+        let fixture = Fixture::default().says(SHOW, &cluster("1.34.2", "Succeeded", "1.34.2"));
+        fixture.cluster.node("n1", "v1.33.4", true);
+        let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["metadata"]["labels"] =
             json!({ Part::LABEL: "web", "kubernetes.azure.com/upgrade-status": "Quarantined" });
-        bench.cluster.put("/api/v1/nodes/n1", node);
+        fixture.cluster.put("/api/v1/nodes/n1", node);
         let meta = |name: &str| json!({ "name": name, "namespace": "shop", "labels": { "app": "db" } });
         let pod = json!({ "metadata": meta("db-0"), "spec": { "nodeName": "n1", "containers": [] } });
-        bench.cluster.put("/api/v1/namespaces/shop/pods/db-0", pod);
+        fixture.cluster.put("/api/v1/namespaces/shop/pods/db-0", pod);
         let budget = json!({ "metadata": meta("db"), "spec": { "selector": { "matchLabels": { "app": "db" } } },
             "status": { "disruptionsAllowed": 0, "currentHealthy": 1, "desiredHealthy": 1, "expectedPods": 1 } });
-        bench.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
-        let failure = crate::node_groups::check(Part::NodePool, &step(&bench)).await.unwrap_err();
+        fixture.cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
+        let failure = crate::node_groups::check(Part::NodePool, &step(&fixture)).await.unwrap_err();
         assert!(
             failure.message.ends_with("the disruption budget shop/db protects its pod shop/db-0"),
             "{failure:?}"

@@ -366,7 +366,7 @@ async fn default_version(cx: &Context) -> Result<String> {
 mod tests {
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use engine::event::Class;
     use runtime::action::{Action, Progress};
 
@@ -375,11 +375,11 @@ mod tests {
     const GROUP: &str = "aws eks describe-nodegroup --cluster-name prod --nodegroup-name web --output json";
     const UPDATE: &str = "aws eks describe-update --name prod --update-id u1 --output json";
 
-    fn step(bench: &Bench, more: &[(&str, Value)]) -> Context {
+    fn step(fixture: &Fixture, more: &[(&str, Value)]) -> Context {
         let mut args =
             vec![("cluster", Value::Text("prod".into())), ("to", Value::Minor("v1.34".parse().unwrap()))];
         args.extend(more.iter().cloned());
-        bench.step(&args)
+        fixture.step(&args)
     }
 
     fn cluster_of(version: &str) -> String {
@@ -394,35 +394,38 @@ mod tests {
 
     #[tokio::test]
     async fn starts_an_update_with_a_token_and_follows_it() {
-        let bench = Bench::default().says(DESCRIBE, &cluster_of("1.33")).says(DESCRIBE, &cluster_of("1.34"));
+        let fixture =
+            Fixture::default().says(DESCRIBE, &cluster_of("1.33")).says(DESCRIBE, &cluster_of("1.34"));
         let begin = "aws eks update-cluster-version --name prod --kubernetes-version 1.34 --client-request-token kup-r1-a2906e1d50-1 --output json";
-        let bench = bench.says(LIST, r#"{"updateIds":[]}"#).says(begin, &state_of("InProgress", ""));
-        let bench = bench.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Successful", ""));
-        let cx = step(&bench, &[]);
+        let fixture = fixture.says(LIST, r#"{"updateIds":[]}"#).says(begin, &state_of("InProgress", ""));
+        let fixture =
+            fixture.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Successful", ""));
+        let cx = step(&fixture, &[]);
         assert_eq!(perform(&Upgrade(Part::ControlPlane), &cx).await, Ok(Value::None));
-        assert_eq!(bench.sent().lines().filter(|line| line.contains("update-cluster-version")).count(), 1);
+        assert_eq!(fixture.sent().lines().filter(|line| line.contains("update-cluster-version")).count(), 1);
     }
 
     #[tokio::test]
     async fn follows_a_running_update() {
-        let bench = Bench::default().says(DESCRIBE, &cluster_of("1.33"));
-        let bench = bench.says(LIST, r#"{"updateIds":["u1"]}"#).says(UPDATE, &state_of("InProgress", ""));
-        let cx = step(&bench, &[]);
+        let fixture = Fixture::default().says(DESCRIBE, &cluster_of("1.33"));
+        let fixture = fixture.says(LIST, r#"{"updateIds":["u1"]}"#).says(UPDATE, &state_of("InProgress", ""));
+        let cx = step(&fixture, &[]);
         let Ok(Progress::Pending { handle, .. }) = Upgrade(Part::ControlPlane).start(&cx, &Value::None).await
         else {
             panic!()
         };
         assert_eq!(handle.to_string(), "{operation: u1, found: true}");
-        assert!(!bench.sent().contains("update-cluster-version"));
+        assert!(!fixture.sent().contains("update-cluster-version"));
     }
 
     #[tokio::test]
     async fn reports_why_an_update_failed() {
         let error = r#"{"errorCode":"PodEvictionFailure","errorMessage":"Reached max retries","resourceIds":["i-1"]}"#;
-        let bench =
-            Bench::default().says(DESCRIBE, &cluster_of("1.33")).says(LIST, r#"{"updateIds":["u1"]}"#);
-        let bench = bench.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Failed", error));
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&bench, &[])).await.unwrap_err();
+        let fixture =
+            Fixture::default().says(DESCRIBE, &cluster_of("1.33")).says(LIST, r#"{"updateIds":["u1"]}"#);
+        let fixture =
+            fixture.says(UPDATE, &state_of("InProgress", "")).says(UPDATE, &state_of("Failed", error));
+        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "update u1 is Failed: PodEvictionFailure: Reached max retries (i-1)");
         assert!(failure.class == Class::Final && failure.hint.contains("force=allow"));
     }
@@ -431,7 +434,7 @@ mod tests {
     async fn a_control_plane_goes_back_after_its_update_has_ended() {
         let back = "aws eks update-cluster-version --name prod --kubernetes-version 1.33 --client-request-token kup-r1-a2906e1d50-1-back --output json";
         let old = Value::Text("1.33".into());
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(LIST, r#"{"updateIds":["u1"]}"#)
             .says(UPDATE, &state_of("InProgress", ""))
             .says(UPDATE, &state_of("InProgress", ""))
@@ -439,18 +442,18 @@ mod tests {
             .says(DESCRIBE, &cluster_of("1.34"))
             .says(back, r#"{"update":{"id":"u2"}}"#)
             .says(&UPDATE.replace("u1", "u2"), &state_of("Successful", ""));
-        Upgrade(Part::ControlPlane).undo(&step(&bench, &[]), &old).await.unwrap();
-        assert!(bench.sent().contains(back));
-        let bench = Bench::default().says(LIST, "{}").says(DESCRIBE, &cluster_of("1.33"));
-        Upgrade(Part::ControlPlane).undo(&step(&bench, &[]), &old).await.unwrap();
-        assert!(!bench.sent().contains("update-cluster-version"), "the update has never started");
+        Upgrade(Part::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
+        assert!(fixture.sent().contains(back));
+        let fixture = Fixture::default().says(LIST, "{}").says(DESCRIBE, &cluster_of("1.33"));
+        Upgrade(Part::ControlPlane).undo(&step(&fixture, &[]), &old).await.unwrap();
+        assert!(!fixture.sent().contains("update-cluster-version"), "the update has never started");
     }
 
     #[tokio::test]
     async fn does_nothing_at_the_target_version() {
-        let bench = Bench::default().says(DESCRIBE, &cluster_of("1.34"));
+        let fixture = Fixture::default().says(DESCRIBE, &cluster_of("1.34"));
         assert_eq!(
-            perform(&Upgrade(Part::ControlPlane), &step(&bench, &[])).await,
+            perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await,
             Ok(Value::Text("it is 1.34".into()))
         );
     }
@@ -459,10 +462,10 @@ mod tests {
     async fn leaves_unmanaged_and_newer_addons() {
         let addon = [("addon", Value::Text("vpc-cni".into()))];
         let list = "aws eks list-addons --cluster-name prod --output json";
-        let bench = Bench::default().says(list, r#"{"addons":["coredns"]}"#);
-        let text = perform(&Upgrade(Part::Addon), &step(&bench, &addon)).await.unwrap();
+        let fixture = Fixture::default().says(list, r#"{"addons":["coredns"]}"#);
+        let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
         assert_eq!(text, Value::Text("EKS does not manage vpc-cni here: upgrade it yourself".into()));
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(list, r#"{"addons":["vpc-cni"]}"#)
             .says(
                 "aws eks describe-addon --cluster-name prod --addon-name vpc-cni --output json",
@@ -472,7 +475,7 @@ mod tests {
                 "aws eks describe-addon-versions --addon-name vpc-cni --kubernetes-version 1.34 --output json",
                 r#"{"addons":[{"addonVersions":[{"addonVersion":"v1.20.2-eksbuild.3","compatibilities":[{"clusterVersion":"1.34","defaultVersion":true}]}]}]}"#,
             );
-        let text = perform(&Upgrade(Part::Addon), &step(&bench, &addon)).await.unwrap();
+        let text = perform(&Upgrade(Part::Addon), &step(&fixture, &addon)).await.unwrap();
         assert_eq!(
             text,
             Value::Text("it is v1.21.0-eksbuild.1, newer than the default v1.20.2-eksbuild.3".into())
@@ -481,14 +484,14 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_missing_command() {
-        let bench = Bench::default();
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&bench, &[])).await.unwrap_err();
+        let fixture = Fixture::default();
+        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "there is no `aws` on this machine");
     }
 
     async fn check(version: &str, group: &str, insight: &str, allow: &str) -> Result<String, String> {
         let filter = "categories=UPGRADE_READINESS,kubernetesVersions=1.34";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(DESCRIBE, &cluster_of(version))
             .says("aws eks list-nodegroups --cluster-name prod --output json", r#"{"nodegroups":["web"]}"#)
             .says(GROUP, group)
@@ -496,7 +499,7 @@ mod tests {
                 &format!("aws eks list-insights --cluster-name prod --filter {filter} --output json"),
                 insight,
             );
-        let cx = step(&bench, &[("insights", Value::Text(allow.into()))]);
+        let cx = step(&fixture, &[("insights", Value::Text(allow.into()))]);
         super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
@@ -507,30 +510,30 @@ mod tests {
     async fn refuses_a_group_with_a_custom_image_unless_it_is_left_out() {
         let text = check("1.33", CUSTOM_IMAGE, "{}", "refuse").await.unwrap_err();
         assert!(text.starts_with("node group web has a custom image"), "{text}");
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(GROUP, CUSTOM_IMAGE)
             .says("aws eks list-updates --name prod --nodegroup-name web --output json", "{}");
         let group = [("group", Value::Text("web".into()))];
-        let failure = perform(&Upgrade(Part::NodeGroup), &step(&bench, &group)).await.unwrap_err();
+        let failure = perform(&Upgrade(Part::NodeGroup), &step(&fixture, &group)).await.unwrap_err();
         assert!(failure.hint.contains("--launch-template"), "{failure:?}");
-        assert!(!bench.sent().contains("update-nodegroup-version"));
+        assert!(!fixture.sent().contains("update-nodegroup-version"));
     }
 
     #[tokio::test]
     async fn an_allowed_insight_adds_force() {
         let begin = "aws eks update-cluster-version --name prod --kubernetes-version 1.34 --client-request-token kup-r1-a2906e1d50-1 --output json --force";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(DESCRIBE, &cluster_of("1.33"))
             .says(LIST, "{}")
             .says(begin, &state_of("InProgress", ""));
-        let cx = step(&bench, &[("insights", Value::Text("allow".into()))]);
+        let cx = step(&fixture, &[("insights", Value::Text("allow".into()))]);
         assert!(Upgrade(Part::ControlPlane).start(&cx, &Value::None).await.is_ok());
     }
 
     #[tokio::test]
     async fn tolerates_short_network_errors() {
         let timeout = "Read timeout on endpoint URL: \"https://eks.eu-central-1.amazonaws.com/\"";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(DESCRIBE, &cluster_of("1.33"))
             .says(DESCRIBE, &cluster_of("1.34"))
             .says(LIST, r#"{"updateIds":["u1"]}"#)
@@ -538,15 +541,15 @@ mod tests {
             .ends(UPDATE, 255, "", timeout)
             .ends(UPDATE, 255, "", timeout)
             .says(UPDATE, &state_of("Successful", ""));
-        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&bench, &[])).await, Ok(Value::None));
-        let bench = Bench::default()
+        assert_eq!(perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await, Ok(Value::None));
+        let fixture = Fixture::default()
             .says(DESCRIBE, &cluster_of("1.33"))
             .says(LIST, r#"{"updateIds":["u1"]}"#)
             .says(UPDATE, &state_of("InProgress", ""))
             .ends(UPDATE, 255, "", timeout);
-        let failure = perform(&Upgrade(Part::ControlPlane), &step(&bench, &[])).await.unwrap_err();
+        let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient, "{failure:?}");
-        assert!(bench.sent().matches(UPDATE).count() > 40);
+        assert!(fixture.sent().matches(UPDATE).count() > 40);
     }
 
     #[tokio::test]
@@ -583,7 +586,7 @@ mod tests {
     #[tokio::test]
     async fn warns_about_what_can_close_the_way_back() {
         let warning = |labels: &[(&str, &str)], policy: &str| {
-            let mut cx = step(&Bench::default(), &[]);
+            let mut cx = step(&Fixture::default(), &[]);
             let labels = labels.iter().map(|(name, value)| (name.to_string(), value.to_string()));
             std::sync::Arc::make_mut(&mut cx.inventory).nodes[0].labels.extend(labels);
             let cluster = serde_json::json!({ "cluster": { "upgradePolicy": { "supportType": policy } } });
@@ -604,7 +607,7 @@ mod tests {
     #[tokio::test]
     async fn a_refused_rollback_names_its_insights() {
         let back = "aws eks update-cluster-version --name prod --kubernetes-version 1.33 --client-request-token kup-r1-a2906e1d50-1-back --output json";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(LIST, "{}")
             .says(DESCRIBE, &cluster_of("1.34"))
             .ends(back, 254, "", "An error occurred (InvalidRequestException)")
@@ -613,7 +616,7 @@ mod tests {
                 r#"{"insights":[{"name":"Kubelet version skew","insightStatus":{"status":"ERROR","reason":"2 newer nodes"}}]}"#,
             );
         let failure = Upgrade(Part::ControlPlane)
-            .undo(&step(&bench, &[]), &Value::Text("1.33".into()))
+            .undo(&step(&fixture, &[]), &Value::Text("1.33".into()))
             .await
             .unwrap_err();
         assert!(failure.message.ends_with("; insight `Kubelet version skew`: 2 newer nodes"), "{failure:?}");

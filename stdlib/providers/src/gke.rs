@@ -293,17 +293,22 @@ mod tests {
 
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use dsl::value::Value;
 
     const DESCRIBE: &str = "gcloud container clusters describe prod --location eu --format=json";
     const LIST: &str = "gcloud container operations list --location eu --filter=status!=DONE --format=json";
     const TARGET: &str = "1.34.2-gke.1036000";
 
-    fn step(bench: &Bench) -> Context {
+    fn step(fixture: &Fixture) -> Context {
         let text = |text: &str| Value::Text(text.into());
         let to = Value::Version(format!("v{TARGET}").parse().unwrap());
-        bench.step(&[("cluster", text("prod")), ("location", text("eu")), ("pool", text("web")), ("to", to)])
+        fixture.step(&[
+            ("cluster", text("prod")),
+            ("location", text("eu")),
+            ("pool", text("web")),
+            ("to", to),
+        ])
     }
 
     fn cluster(master: &str, nodes: &str, status: &str) -> String {
@@ -324,7 +329,7 @@ mod tests {
             "gcloud container clusters upgrade prod --location eu --cluster-version {TARGET} --node-pool web --async --quiet --format=json"
         );
         let look = "gcloud container operations describe op1 --location eu --format=json";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(DESCRIBE, &cluster(TARGET, "1.33.4-gke.1", "RUNNING"))
             .says(DESCRIBE, &cluster(TARGET, TARGET, "RUNNING"))
             .says(LIST, "[]")
@@ -332,8 +337,8 @@ mod tests {
             .says(LIST, &format!("[{}]", operation("RUNNING")))
             .says(look, &operation("RUNNING"))
             .says(look, &operation("DONE"));
-        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&bench)).await, Ok(Value::None));
-        assert_eq!(bench.sent().lines().filter(|line| line.contains("clusters upgrade")).count(), 1);
+        assert_eq!(perform(&Upgrade(Part::NodePool), &step(&fixture)).await, Ok(Value::None));
+        assert_eq!(fixture.sent().lines().filter(|line| line.contains("clusters upgrade")).count(), 1);
     }
 
     #[tokio::test]
@@ -352,13 +357,13 @@ mod tests {
             let field = format!(r#"{{"currentEmulatedVersion":"{old}","#);
             cluster(TARGET, OLD, "RUNNING").replacen('{', &field, 1)
         };
-        let emulate = |bench: &Bench| {
-            let mut cx = step(bench);
+        let emulate = |fixture: &Fixture| {
+            let mut cx = step(fixture);
             Arc::make_mut(&mut cx.args).insert("emulate".into(), Value::Bool(true));
             cx
         };
         let control_plane = Upgrade(Part::ControlPlane);
-        let first = Bench::default()
+        let first = Fixture::default()
             .says(DESCRIBE, &cluster(OLD, OLD, "RUNNING"))
             .says(DESCRIBE, &emulating("1.33"))
             .says(LIST, "[]")
@@ -367,7 +372,7 @@ mod tests {
             .says(look, DONE);
         assert_eq!(perform(&control_plane, &emulate(&first)).await, Ok(Value::None));
 
-        let back = Bench::default()
+        let back = Fixture::default()
             .says(DESCRIBE, &emulating("1.33"))
             .says(LIST, "[]")
             .says(LIST, &running)
@@ -377,7 +382,7 @@ mod tests {
         assert!(back.sent().contains(&upgrade(OLD, "")));
 
         let complete = "gcloud container clusters complete-control-plane-upgrade prod --location eu --quiet --format=json";
-        let second = Bench::default()
+        let second = Fixture::default()
             .says(DESCRIBE, &emulating("1.33"))
             .says(DESCRIBE, &emulating("1.33"))
             .says(DESCRIBE, &emulating(""))
@@ -392,9 +397,9 @@ mod tests {
     #[tokio::test]
     async fn reports_a_failed_operation() {
         let operation = r#"{"name":"op1","operationType":"UPGRADE_MASTER","status":"DONE","error":{"code":13,"message":"internal"}}"#;
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("gcloud container operations describe op1 --location eu --format=json", operation);
-        let Ok(Operation::Failed(failure)) = Part::ControlPlane.follow(&step(&bench), "op1").await else {
+        let Ok(Operation::Failed(failure)) = Part::ControlPlane.follow(&step(&fixture), "op1").await else {
             panic!()
         };
         assert_eq!(failure.message, "operation op1 has failed: internal");
@@ -403,20 +408,20 @@ mod tests {
     #[tokio::test]
     async fn skips_the_nodes_of_an_autopilot_cluster() {
         let pools = cluster(TARGET, "1.33.4-gke.1", "RUNNING");
-        let bench =
-            Bench::default().says(DESCRIBE, &pools.replacen('{', r#"{"autopilot":{"enabled":true},"#, 1));
-        let done = perform(&Upgrade(Part::NodePool), &step(&bench)).await;
+        let fixture =
+            Fixture::default().says(DESCRIBE, &pools.replacen('{', r#"{"autopilot":{"enabled":true},"#, 1));
+        let done = perform(&Upgrade(Part::NodePool), &step(&fixture)).await;
         assert_eq!(done, Ok(Value::Text(AUTOPILOT.into())));
-        assert!(!bench.sent().contains("clusters upgrade"));
-        assert_eq!(Part::NodePool.list(&step(&bench)).await, Ok(Vec::new()));
-        assert!(check(&step(&bench)).await.unwrap().contains(AUTOPILOT));
+        assert!(!fixture.sent().contains("clusters upgrade"));
+        assert_eq!(Part::NodePool.list(&step(&fixture)).await, Ok(Vec::new()));
+        assert!(check(&step(&fixture)).await.unwrap().contains(AUTOPILOT));
     }
 
     #[tokio::test]
     async fn checks_the_cluster_and_its_pools() {
         let check = |master: &str, nodes: &str, status: &str| {
-            let bench = Bench::default().says(DESCRIBE, &cluster(master, nodes, status));
-            let cx = step(&bench);
+            let fixture = Fixture::default().says(DESCRIBE, &cluster(master, nodes, status));
+            let cx = step(&fixture);
             async move { check(&cx).await.map_err(|failure| failure.message) }
         };
         let well = check("1.33.4-gke.1", "1.33.4-gke.1", "RUNNING").await.unwrap();

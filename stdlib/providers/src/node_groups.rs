@@ -184,17 +184,17 @@ fn is_older(cx: &Context, kubelet: &Version) -> bool {
 mod tests {
     use super::*;
     use crate::aks::Part;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use serde_json::json;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";
 
-    fn step(bench: &Bench) -> Context {
+    fn step(fixture: &Fixture) -> Context {
         let text = |text: &str| Value::Text(text.into());
         let to = Value::Version("v1.34.2".parse().unwrap());
         let leave = Value::List(vec![text("old")]);
         let mut cx =
-            bench.step(&[("group", text("rg")), ("cluster", text("prod")), ("to", to), ("leave", leave)]);
+            fixture.step(&[("group", text("rg")), ("cluster", text("prod")), ("to", to), ("leave", leave)]);
         let inventory = Arc::make_mut(&mut cx.inventory);
         inventory.nodes[0].labels.insert(Part::LABEL.to_string(), "web".to_string());
         cx
@@ -212,7 +212,7 @@ mod tests {
 
     #[tokio::test]
     async fn upgrades_empty_groups_one_after_the_other() {
-        let mut bench = Bench::default()
+        let mut fixture = Fixture::default()
             .says(SHOW, &pools(["1.33.4", "1.33.4", "1.33.4"]))
             .says(SHOW, &pools(["1.33.4", "1.33.4", "1.33.4"]))
             .says(SHOW, &pools(["1.33.4", "1.33.4", "1.33.4"]))
@@ -229,28 +229,28 @@ mod tests {
             let begin = format!(
                 "az aks nodepool upgrade {which} --kubernetes-version 1.34.2 --yes --no-wait --output json"
             );
-            bench = bench
+            fixture = fixture
                 .says(&show, &state("1.33.4", "Succeeded"))
                 .says(&begin, "")
                 .says(&show, &state("1.34.2", "Upgrading"))
                 .says(&show, &state("1.34.2", "Succeeded"));
         }
         let action = EmptyGroups(Part::NodePool);
-        let Ok(Check::Needs { current: now, .. }) = action.check(&step(&bench)).await else { panic!() };
+        let Ok(Check::Needs { current: now, .. }) = action.check(&step(&fixture)).await else { panic!() };
         assert_eq!(now, "batch 1.33.4, night 1.33.4");
-        assert_eq!(perform(&action, &step(&bench)).await, Ok(Value::None));
-        let sent = bench.sent();
+        assert_eq!(perform(&action, &step(&fixture)).await, Ok(Value::None));
+        let sent = fixture.sent();
         assert_eq!(sent.matches("nodepool upgrade").count(), 2, "{sent}");
     }
 
     #[tokio::test]
     async fn leaves_out_the_groups_of_left_out_nodes() {
-        let bench = Bench::default().says(SHOW, &pools(["1.34.2", "1.33.4", "1.34.2"]));
-        bench.cluster.node("n2", "v1.33.4", false);
-        let mut node = bench.cluster.get("/api/v1/nodes/n2");
+        let fixture = Fixture::default().says(SHOW, &pools(["1.34.2", "1.33.4", "1.34.2"]));
+        fixture.cluster.node("n2", "v1.33.4", false);
+        let mut node = fixture.cluster.get("/api/v1/nodes/n2");
         node["metadata"]["labels"] = json!({ Part::LABEL: "batch" });
-        bench.cluster.put("/api/v1/nodes/n2", node);
-        let mut cx = step(&bench);
+        fixture.cluster.put("/api/v1/nodes/n2", node);
+        let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).excluded.push("n2".to_string());
         let text = "2 node pools at the target; note: node pool batch was left out; note: node pool old was left out";
         assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
@@ -258,8 +258,8 @@ mod tests {
         let action = EmptyGroups(Part::NodePool);
         assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))));
         // The node of `web` is not among the chosen ones.
-        let bench = Bench::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));
-        let mut cx = step(&bench);
+        let fixture = Fixture::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));
+        let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).only.push("n3".to_string());
         let text =
             "2 node pools at the target; note: node pool old was left out; note: node pool web was left out";
@@ -269,12 +269,12 @@ mod tests {
     #[tokio::test]
     async fn reports_groups_and_nodes_with_an_older_version() {
         let judge = |versions: [&str; 3], kubelet: &str| {
-            let bench = Bench::default().says(SHOW, &pools(versions));
+            let fixture = Fixture::default().says(SHOW, &pools(versions));
             let mut node = json!({ "metadata": { "name": "n1", "labels": { Part::LABEL: "web" } } });
             node["status"] = json!({ "nodeInfo": { "kubeletVersion": kubelet, "architecture": "", "bootID": "", "containerRuntimeVersion": "",
                 "kernelVersion": "", "kubeProxyVersion": "", "machineID": "", "operatingSystem": "linux", "osImage": "", "systemUUID": "" } });
-            bench.cluster.put("/api/v1/nodes/n1", node);
-            async move { check(Part::NodePool, &step(&bench)).await.map_err(|failure| failure.message) }
+            fixture.cluster.put("/api/v1/nodes/n1", node);
+            async move { check(Part::NodePool, &step(&fixture)).await.map_err(|failure| failure.message) }
         };
         let well = judge(["1.34.2"; 3], "v1.34.2").await.unwrap();
         assert_eq!(well, "3 node pools at the target; note: node pool old was left out");

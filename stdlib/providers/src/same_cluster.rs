@@ -128,7 +128,7 @@ fn certificates_of_base64(text: &str) -> Option<BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use serde_json::json;
     use std::sync::Arc;
 
@@ -141,12 +141,12 @@ mod tests {
     /// Compares a cluster with the provider's data. The cluster is at `server`, has the CA
     /// certificate `found` and a node in the resource group `group`.
     async fn compared(server: &str, found: &str, group: &str, provided: ProviderCluster<'_>) -> String {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         if !found.is_empty() {
             let map = json!({ "metadata": { "name": "kube-root-ca.crt" }, "data": { "ca.crt": pem(found) } });
-            bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt", map);
+            fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kube-root-ca.crt", map);
         }
-        let mut cx = bench.step(&[]);
+        let mut cx = fixture.step(&[]);
         cx.ports.server = server.to_string();
         let inventory = Arc::make_mut(&mut cx.inventory);
         inventory.version = "v1.33.4".parse().ok();

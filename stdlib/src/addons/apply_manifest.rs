@@ -378,25 +378,25 @@ mod tests {
 
     use super::*;
     use crate::document::merge;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const MAP: &str = "/api/v1/namespaces/net/configmaps/cni";
     const FILE: &str =
         "apiVersion: v1\nkind: ConfigMap\nmetadata: { name: cni, namespace: net }\ndata: { mtu: \"1400\" }\n";
 
-    fn bench(file: &str) -> Bench {
-        let bench = Bench::default().file("/playbooks/cni.yaml", file);
+    fn fixture(file: &str) -> Fixture {
+        let fixture = Fixture::default().file("/playbooks/cni.yaml", file);
         let kind = |name: &str, kind: &str, namespaced: bool| json!({ "name": name, "singularName": "", "namespaced": namespaced, "kind": kind, "verbs": ["get"] });
         let list = |version: &str, kinds: Json| json!({ "groupVersion": version, "resources": kinds });
-        bench.cluster.put(
+        fixture.cluster.put(
             "/api/v1",
             list("v1", json!([kind("configmaps", "ConfigMap", true), kind("secrets", "Secret", true)])),
         );
-        bench
+        fixture
     }
 
-    fn step(bench: &Bench) -> Context {
-        bench.step(&[
+    fn step(fixture: &Fixture) -> Context {
+        fixture.step(&[
             ("file", Value::Path("cni.yaml".into())),
             ("namespace", Value::Text("default".into())),
             ("conflicts", Value::Word("refuse".into())),
@@ -410,11 +410,11 @@ mod tests {
 
     #[tokio::test]
     async fn applies_changes_once_and_undo_restores_them() {
-        let bench = bench(FILE);
-        bench.cluster.put(MAP, map("1500"));
-        bench.cluster.answer(&format!("PATCH {MAP}"), 200, map("1400")); // the dry run
+        let fixture = fixture(FILE);
+        fixture.cluster.put(MAP, map("1500"));
+        fixture.cluster.answer(&format!("PATCH {MAP}"), 200, map("1400")); // the dry run
         let Ok(Check::Needs { desired: then, undo_state: before, .. }) =
-            ApplyManifest.check(&step(&bench)).await
+            ApplyManifest.check(&step(&fixture)).await
         else {
             panic!()
         };
@@ -422,24 +422,24 @@ mod tests {
         let Some(Value::List(changed)) = before.get("changed") else { panic!("{before}") };
         let patch = changed[0].get("patch").and_then(Value::as_text);
         assert_eq!(patch, Some("{\"data\":{\"mtu\":\"1500\"}}"));
-        bench.cluster.put(MAP, map("1400"));
-        ApplyManifest.undo(&step(&bench), &before).await.unwrap();
-        assert_eq!(bench.cluster.get(MAP)["data"]["mtu"], "1500");
-        bench.cluster.put(MAP, map("1400"));
-        bench.cluster.answer(&format!("PATCH {MAP}"), 200, map("1400"));
-        let done = ApplyManifest.check(&step(&bench)).await.unwrap();
+        fixture.cluster.put(MAP, map("1400"));
+        ApplyManifest.undo(&step(&fixture), &before).await.unwrap();
+        assert_eq!(fixture.cluster.get(MAP)["data"]["mtu"], "1500");
+        fixture.cluster.put(MAP, map("1400"));
+        fixture.cluster.answer(&format!("PATCH {MAP}"), 200, map("1400"));
+        let done = ApplyManifest.check(&step(&fixture)).await.unwrap();
         assert_eq!(done, Check::Done("ConfigMap net/cni is as the file says".into()));
     }
 
     #[tokio::test]
     async fn reports_the_field_and_the_manager_of_a_conflict() {
-        let bench = bench(FILE);
-        bench.cluster.put(MAP, map("1500"));
+        let fixture = fixture(FILE);
+        fixture.cluster.put(MAP, map("1500"));
         let status = json!({ "kind": "Status", "status": "Failure", "code": 409, "reason": "Conflict",
             "message": "Apply failed with 1 conflict: conflict with \"helm\" using v1: .data.mtu",
             "details": { "causes": [{ "reason": "FieldManagerConflict", "message": "conflict with \"helm\" using v1", "field": ".data.mtu" }] } });
-        bench.cluster.answer(&format!("PATCH {MAP}"), 409, status);
-        let failure = ApplyManifest.check(&step(&bench)).await.unwrap_err();
+        fixture.cluster.answer(&format!("PATCH {MAP}"), 409, status);
+        let failure = ApplyManifest.check(&step(&fixture)).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
@@ -452,23 +452,23 @@ mod tests {
     async fn does_not_store_the_content_of_a_secret() {
         let path = "/api/v1/namespaces/default/secrets/key";
         let secret = |data: &str| json!({ "apiVersion": "v1", "kind": "Secret", "metadata": { "name": "key", "namespace": "default" }, "data": { "a": data } });
-        let bench = bench("apiVersion: v1\nkind: Secret\nmetadata: { name: key }\ndata: { a: bmV3 }\n");
-        bench.cluster.put(path, secret("b2xk"));
-        bench.cluster.answer(&format!("PATCH {path}"), 200, secret("bmV3"));
-        let Ok(Check::Needs { undo_state: before, .. }) = ApplyManifest.check(&step(&bench)).await else {
+        let fixture = fixture("apiVersion: v1\nkind: Secret\nmetadata: { name: key }\ndata: { a: bmV3 }\n");
+        fixture.cluster.put(path, secret("b2xk"));
+        fixture.cluster.answer(&format!("PATCH {path}"), 200, secret("bmV3"));
+        let Ok(Check::Needs { undo_state: before, .. }) = ApplyManifest.check(&step(&fixture)).await else {
             panic!()
         };
         assert!(!before.to_string().contains("b2xk"), "{before}");
-        let failure = ApplyManifest.undo(&step(&bench), &before).await.unwrap_err();
+        let failure = ApplyManifest.undo(&step(&fixture), &before).await.unwrap_err();
         assert_eq!(failure.message, "Secret default/key keeps the contents of the file");
     }
 
     #[tokio::test]
     async fn reports_an_unknown_kind_and_a_missing_file() {
-        let kind = bench("apiVersion: example.com/v1\nkind: Net\nmetadata: { name: a }\n");
+        let kind = fixture("apiVersion: example.com/v1\nkind: Net\nmetadata: { name: a }\n");
         let failure = ApplyManifest.check(&step(&kind)).await.unwrap_err();
         assert_eq!(failure.message, "the API has no kind Net in example.com/v1");
-        let failure = perform(&ApplyManifest, &step(&Bench::default())).await.unwrap_err();
+        let failure = perform(&ApplyManifest, &step(&Fixture::default())).await.unwrap_err();
         assert_eq!(failure.message, "there is no file /playbooks/cni.yaml");
     }
 

@@ -237,7 +237,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const HISTORY: &str = "helm history cilium --max 20 --output json --namespace kube-system";
     const UPGRADE: &str = "helm upgrade cilium cilium/cilium --install --version 1.18.2 --values /playbooks/v.yaml --namespace kube-system";
@@ -250,8 +250,8 @@ mod tests {
         json!(all).to_string()
     }
 
-    fn step(bench: &Bench) -> Context {
-        bench.step(&[
+    fn step(fixture: &Fixture) -> Context {
+        fixture.step(&[
             ("release", Value::Text("cilium".into())),
             ("chart", Value::Text("cilium/cilium".into())),
             ("version", Value::Text("1.18.2".into())),
@@ -260,15 +260,15 @@ mod tests {
         ])
     }
 
-    fn bench(revisions: &[(i64, &str, &str)]) -> Bench {
-        Bench::default()
+    fn fixture(revisions: &[(i64, &str, &str)]) -> Fixture {
+        Fixture::default()
             .file("/playbooks/v.yaml", "mtu: 1400\nipam: { mode: kubernetes }\n")
             .says(HISTORY, &history(revisions))
     }
 
     #[tokio::test]
     async fn upgrades_a_release_once_and_undo_rolls_it_back() {
-        let bench = bench(&[(1, "superseded", "cilium-1.17.3"), (2, "deployed", "cilium-1.17.4")])
+        let fixture = fixture(&[(1, "superseded", "cilium-1.17.3"), (2, "deployed", "cilium-1.17.4")])
             .says(HISTORY, &history(&[(2, "deployed", "cilium-1.17.4")]))
             .says(HISTORY, &history(&[(2, "superseded", "cilium-1.17.4"), (3, "deployed", "cilium-1.18.2")]))
             .says(UPGRADE, "Release \"cilium\" has been upgraded.")
@@ -277,7 +277,7 @@ mod tests {
                 "{\"ipam\":{\"mode\":\"kubernetes\"},\"mtu\":1400}",
             )
             .says("helm rollback cilium 2 --namespace kube-system", "Rollback was a success!");
-        let cx = step(&bench);
+        let cx = step(&fixture);
         let Ok(Check::Needs { current: now, desired: then, undo_state: before }) =
             HelmUpgrade.check(&cx).await
         else {
@@ -287,22 +287,24 @@ mod tests {
         let done = perform(&HelmUpgrade, &cx).await.unwrap();
         assert_eq!(done.to_string(), "cilium-1.18.2");
         assert_eq!(HelmUpgrade.check(&cx).await, Ok(Check::Done("cilium is at cilium-1.18.2".into())));
-        bench.sent();
+        fixture.sent();
         HelmUpgrade.undo(&cx, &before).await.unwrap();
         assert_eq!(
-            bench.sent(),
+            fixture.sent(),
             format!("here: {HISTORY}\nhere: helm rollback cilium 2 --namespace kube-system\n")
         );
     }
 
     #[tokio::test]
     async fn other_values_need_an_upgrade_and_undo_uninstalls_a_new_release() {
-        let bench = bench(&[(1, "deployed", "cilium-1.18.2")])
+        let fixture = fixture(&[(1, "deployed", "cilium-1.18.2")])
             .says("helm get values cilium --output json --namespace kube-system", "{\"mtu\":1500}")
             .says("helm uninstall cilium --namespace kube-system", "");
-        let Ok(Check::Needs { current: now, .. }) = HelmUpgrade.check(&step(&bench)).await else { panic!() };
+        let Ok(Check::Needs { current: now, .. }) = HelmUpgrade.check(&step(&fixture)).await else {
+            panic!()
+        };
         assert_eq!(now, "cilium-1.18.2 with other values");
-        let none = Bench::default().file("/playbooks/v.yaml", "a: 1").ends(
+        let none = Fixture::default().file("/playbooks/v.yaml", "a: 1").ends(
             HISTORY,
             1,
             "",
@@ -312,8 +314,8 @@ mod tests {
             panic!()
         };
         assert_eq!(now, "not installed");
-        HelmUpgrade.undo(&step(&bench), &undo_state).await.unwrap();
-        assert!(bench.sent().ends_with("helm uninstall cilium --namespace kube-system\n"));
+        HelmUpgrade.undo(&step(&fixture), &undo_state).await.unwrap();
+        assert!(fixture.sent().ends_with("helm uninstall cilium --namespace kube-system\n"));
     }
 
     #[tokio::test]
@@ -323,12 +325,12 @@ mod tests {
             ("superseded", "helm rollback cilium 1 --namespace kube-system"),
             ("uninstalled", "helm uninstall cilium --keep-history --namespace kube-system"),
         ] {
-            let before = bench(&[(1, status, "cilium-1.17.4")]);
+            let before = fixture(&[(1, status, "cilium-1.17.4")]);
             let Ok(Check::Needs { undo_state, .. }) = HelmUpgrade.check(&step(&before)).await else {
                 panic!()
             };
-            let after =
-                bench(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]).says(undo, "");
+            let after = fixture(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")])
+                .says(undo, "");
             HelmUpgrade.undo(&step(&after), &undo_state).await.unwrap();
             assert_eq!(after.sent(), format!("here: {HISTORY}\nhere: {undo}\n"));
             // The step has failed before Helm changed anything.
@@ -340,19 +342,19 @@ mod tests {
 
     #[tokio::test]
     async fn the_undo_of_an_older_run_uninstalls_only_a_first_revision() {
-        let new = bench(&[(1, "deployed", "cilium-1.18.2")])
+        let new = fixture(&[(1, "deployed", "cilium-1.18.2")])
             .says("helm uninstall cilium --namespace kube-system", "");
         HelmUpgrade.undo(&step(&new), &record([])).await.unwrap();
         assert!(new.sent().contains("helm uninstall"));
-        let older = bench(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]);
+        let older = fixture(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-1.18.2")]);
         let failure = HelmUpgrade.undo(&step(&older), &record([])).await.unwrap_err();
         assert_eq!(failure.message, "the run has not recorded whether cilium existed before");
     }
 
     #[tokio::test]
     async fn reports_a_pending_revision() {
-        let bench = bench(&[(4, "deployed", "cilium-1.17.4"), (5, "pending-upgrade", "cilium-1.18.2")]);
-        let failure = HelmUpgrade.check(&step(&bench)).await.unwrap_err();
+        let fixture = fixture(&[(4, "deployed", "cilium-1.17.4"), (5, "pending-upgrade", "cilium-1.18.2")]);
+        let failure = HelmUpgrade.check(&step(&fixture)).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
             (Class::Transient, "revision 5 of cilium is at `pending-upgrade` since 2026")
@@ -362,7 +364,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_missing_helm_and_a_missing_chart() {
-        let none = Bench::default().file("/playbooks/v.yaml", "a: 1").ends(
+        let none = Fixture::default().file("/playbooks/v.yaml", "a: 1").ends(
             HISTORY,
             127,
             "",
@@ -373,8 +375,8 @@ mod tests {
             "helm is not installed on this machine"
         );
         let missing = "Error: chart \"cilium\" matching 1.18.2 not found in cilium index. (try 'helm repo update'): no chart version found for cilium-1.18.2\n";
-        let bench = bench(&[(1, "deployed", "cilium-1.17.4")]).ends(UPGRADE, 1, "", missing);
-        let failure = perform(&HelmUpgrade, &step(&bench)).await.unwrap_err();
+        let fixture = fixture(&[(1, "deployed", "cilium-1.17.4")]).ends(UPGRADE, 1, "", missing);
+        let failure = perform(&HelmUpgrade, &step(&fixture)).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(failure.hint.contains("helm repo update"), "{failure:?}");
     }
@@ -398,8 +400,8 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_a_range_of_versions() {
-        let bench = bench(&[(1, "deployed", "cilium-1.17.4")]);
-        let mut cx = step(&bench);
+        let fixture = fixture(&[(1, "deployed", "cilium-1.17.4")]);
+        let mut cx = step(&fixture);
         std::sync::Arc::make_mut(&mut cx.args).insert("version".into(), Value::Text("~1.18".into()));
         let failure = HelmUpgrade.check(&cx).await.unwrap_err();
         assert_eq!(
@@ -410,16 +412,17 @@ mod tests {
 
     #[tokio::test]
     async fn accepts_a_deployed_release_with_any_chart_name() {
-        let bench = bench(&[(1, "deployed", "cilium-1.17.4")])
+        let fixture = fixture(&[(1, "deployed", "cilium-1.17.4")])
             .says(HISTORY, &history(&[(1, "superseded", "cilium-1.17.4"), (2, "deployed", "cilium-v1.18.2")]))
             .says(UPGRADE, "");
-        assert_eq!(perform(&HelmUpgrade, &step(&bench)).await.unwrap().to_string(), "cilium-v1.18.2");
+        assert_eq!(perform(&HelmUpgrade, &step(&fixture)).await.unwrap().to_string(), "cilium-v1.18.2");
     }
 
     #[tokio::test]
     async fn a_local_chart_must_have_the_version() {
-        let bench = bench(&[]).file("/playbooks/charts/cilium/Chart.yaml", "name: cilium\nversion: 1.18.0\n");
-        let mut cx = step(&bench);
+        let fixture =
+            fixture(&[]).file("/playbooks/charts/cilium/Chart.yaml", "name: cilium\nversion: 1.18.0\n");
+        let mut cx = step(&fixture);
         std::sync::Arc::make_mut(&mut cx.args).insert("chart".into(), Value::Text("./charts/cilium".into()));
         let failure = HelmUpgrade.check(&cx).await.unwrap_err();
         assert!(failure.message.contains("has the version 1.18.0, not 1.18.2"), "{failure:?}");

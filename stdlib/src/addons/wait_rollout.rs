@@ -159,13 +159,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const PATH: &str = "/apis/apps/v1/namespaces/net/deployments/cni";
 
-    fn bench(updated: i32, conditions: serde_json::Value) -> Bench {
-        let bench = Bench::default();
-        bench.cluster.put(
+    fn fixture(updated: i32, conditions: serde_json::Value) -> Fixture {
+        let fixture = Fixture::default();
+        fixture.cluster.put(
             PATH,
             json!({
                 "metadata": { "name": "cni", "namespace": "net", "generation": 1 },
@@ -174,24 +174,24 @@ mod tests {
                     "conditions": conditions },
             }),
         );
-        bench.cluster.pod("net", "cni-1", "n1", |pod| {
+        fixture.cluster.pod("net", "cni-1", "n1", |pod| {
             pod["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
             pod["status"]["containerStatuses"] = json!([{ "name": "main", "image": "cni:2", "imageID": "", "ready": false,
                 "restartCount": 0, "state": { "waiting": { "reason": "ImagePullBackOff" } } }]);
         });
-        bench
+        fixture
     }
 
-    fn step(bench: &Bench) -> Context {
-        bench.step(&[
+    fn step(fixture: &Fixture) -> Context {
+        fixture.step(&[
             ("kind", Value::Word("deployment".into())),
             ("name", Value::Text("cni".into())),
             ("namespace", Value::Text("net".into())),
         ])
     }
 
-    async fn told(bench: &Bench, last: &Value) -> String {
-        match WaitRollout::One.poll(&step(bench), last).await {
+    async fn told(fixture: &Fixture, last: &Value) -> String {
+        match WaitRollout::One.poll(&step(fixture), last).await {
             Ok(Progress::Noted(note)) => panic!("{note}"),
             Ok(Progress::Pending { reason, .. }) => reason.to_string(),
             Ok(Progress::Done(value)) => value.to_string(),
@@ -201,11 +201,11 @@ mod tests {
 
     #[tokio::test]
     async fn explains_a_rollout_without_progress() {
-        let bench = bench(1, json!([]));
+        let fixture = fixture(1, json!([]));
         let finding = "Deployment net/cni: 1 of 2 pods are updated";
-        assert_eq!(told(&bench, &handle("", 0)).await, finding);
+        assert_eq!(told(&fixture, &handle("", 0)).await, finding);
         assert_eq!(
-            told(&bench, &handle(finding, 0)).await,
+            told(&fixture, &handle(finding, 0)).await,
             format!("{finding} <- cni-1 is not Ready (ImagePullBackOff) <- image cni:2 cannot be pulled")
         );
     }
@@ -216,10 +216,10 @@ mod tests {
             format!("apiVersion: apps/v1\nkind: Deployment\nmetadata: {{ name: cni, namespace: {at} }}\n")
         };
         let manifest = format!("{}---\n{}", object("fine"), object("net"));
-        let fine = bench(2, json!([])).cluster.get(PATH);
-        let bench = bench(1, json!([])).file("/playbooks/cni.yaml", &manifest);
-        bench.cluster.put(&PATH.replace("/net/", "/fine/"), fine);
-        let cx = bench
+        let fine = fixture(2, json!([])).cluster.get(PATH);
+        let fixture = fixture(1, json!([])).file("/playbooks/cni.yaml", &manifest);
+        fixture.cluster.put(&PATH.replace("/net/", "/fine/"), fine);
+        let cx = fixture
             .step(&[("file", Value::Path("cni.yaml".into())), ("namespace", Value::Text("default".into()))]);
         let last = handle("Deployment net/cni: 1 of 2 pods are updated", 0);
         let Ok(Progress::Pending { reason, .. }) = WaitRollout::Manifest.poll(&cx, &last).await else {
@@ -231,7 +231,7 @@ mod tests {
     #[tokio::test]
     async fn reports_why_a_rollout_failed() {
         let gave_up = json!([{ "type": "Progressing", "status": "False", "reason": "ProgressDeadlineExceeded", "message": "timed out" }]);
-        let said = told(&bench(1, gave_up), &handle("", 0)).await;
+        let said = told(&fixture(1, gave_up), &handle("", 0)).await;
         assert!(
             said.contains("made no progress for 600s") && said.ends_with("image cni:2 cannot be pulled"),
             "{said}"
@@ -240,17 +240,17 @@ mod tests {
 
     #[tokio::test]
     async fn finishes_when_all_pods_are_updated() {
-        let bench = bench(2, json!([]));
-        let done = perform(&WaitRollout::One, &step(&bench)).await.unwrap();
+        let fixture = fixture(2, json!([]));
+        let done = perform(&WaitRollout::One, &step(&fixture)).await.unwrap();
         assert_eq!(done.to_string(), "Deployment net/cni is rolled out");
-        bench.cluster.remove(PATH);
-        assert_eq!(told(&bench, &handle("", 0)).await, "there is no Deployment net/cni");
+        fixture.cluster.remove(PATH);
+        assert_eq!(told(&fixture, &handle("", 0)).await, "there is no Deployment net/cni");
     }
 
     #[tokio::test]
     async fn waits_while_the_api_is_unavailable() {
-        let bench = bench(2, json!([]));
-        bench.cluster.down(true);
-        assert!(told(&bench, &handle("", 0)).await.contains("cannot be reached"));
+        let fixture = fixture(2, json!([]));
+        fixture.cluster.down(true);
+        assert!(told(&fixture, &handle("", 0)).await.contains("cannot be reached"));
     }
 }

@@ -116,15 +116,15 @@ async fn back(cx: &Context, host: &Host, name: &str, old: &Version) -> Result<()
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const BIN: &str = "/usr/local/bin/kube-apiserver";
     const URL: &str = "https://x/v1.34.2/bin/linux/amd64/kube-apiserver";
     const HASH: &str = "cf83e1357eefb8bdf1542850d66d8007d620e4050b5715dc83f4a921d36ce9ce";
 
-    fn node(listed: &str) -> Bench {
+    fn node(listed: &str) -> Fixture {
         let start = format!("ExecStart={{ path={BIN} ; argv[]={BIN} --secure-port=6444 ; }}\n");
-        Bench::default()
+        Fixture::default()
             .says("systemctl show kube-apiserver -p ExecStart", &start)
             .says(&format!("{BIN} --version"), "Kubernetes v1.33.4\n")
             .says(&format!("{BIN}.kup --version"), "Kubernetes v1.34.2\n")
@@ -156,10 +156,10 @@ mod tests {
 
     #[tokio::test]
     async fn installs_a_binary_with_the_right_hash_and_version() {
-        let bench = node(HASH);
-        let done = perform(&InstallBinaries, &bench.step(&args())).await.unwrap();
+        let fixture = node(HASH);
+        let done = perform(&InstallBinaries, &fixture.step(&args())).await.unwrap();
         assert_eq!(done.to_string(), "v1.34.2");
-        let sent = bench.sent();
+        let sent = fixture.sent();
         let end = format!("ln -f {BIN} {BIN}.previous\nmv -f {BIN}.kup {BIN}\n");
         assert!(sent.ends_with(&end) && !sent.contains("restart"), "{sent}");
         let other = node("00");
@@ -171,27 +171,27 @@ mod tests {
     #[tokio::test]
     async fn a_binary_that_does_not_know_a_flag_of_its_unit_is_not_installed() {
         let help = format!("{BIN}.kup --help --secure-port=6444");
-        let bench = node(HASH).ends(&help, 1, "", "Error: unknown flag: --secure-port\n");
-        let mut cx = bench.step(&args());
+        let fixture = node(HASH).ends(&help, 1, "", "Error: unknown flag: --secure-port\n");
+        let mut cx = fixture.step(&args());
         let unit = Some("kube-apiserver".to_string());
         let program = engine::inventory::Program { path: BIN.into(), unit, version: None };
-        crate::testing::bench::node(&mut cx).programs.insert("kube-apiserver".into(), program);
+        crate::testing::fixture::node(&mut cx).programs.insert("kube-apiserver".into(), program);
         let failure = perform(&InstallBinaries, &cx).await.unwrap_err();
         assert!(failure.message.contains("does not know the flag --secure-port"), "{failure:?}");
-        assert!(!bench.sent().contains("mv -f"));
+        assert!(!fixture.sent().contains("mv -f"));
     }
 
     #[tokio::test]
     async fn undo_restores_the_old_binary_and_waits_until_it_is_healthy() {
-        let bench =
-            Bench::default().says(&format!("{BIN} --version"), "Kubernetes v1.34.2\n").beside(node(HASH));
+        let fixture =
+            Fixture::default().says(&format!("{BIN} --version"), "Kubernetes v1.34.2\n").beside(node(HASH));
         let before = Value::Record(
             [("kube-apiserver".to_string(), Value::Version("v1.33.4".parse().unwrap()))]
                 .into_iter()
                 .collect(),
         );
-        InstallBinaries.undo(&bench.step(&args()), &before).await.unwrap();
-        let sent = bench.sent();
+        InstallBinaries.undo(&fixture.step(&args()), &before).await.unwrap();
+        let sent = fixture.sent();
         let swapped = format!("ln -f {BIN}.previous {BIN}.kup\nmv -f {BIN}.kup {BIN}\n");
         assert!(sent.contains(&swapped), "{sent}");
         assert!(sent.contains("systemctl restart kube-apiserver\n"), "{sent}");

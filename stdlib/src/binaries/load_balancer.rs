@@ -95,18 +95,18 @@ mod tests {
 
     use super::*;
     use crate::host::flags;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     /// Returns the first command before a restart, and the warning, on a host without iptables.
     async fn restart(servers: usize, line: &str) -> (String, Option<String>) {
-        let bench = Bench::default();
-        let mut cx = bench.step(&[]);
+        let fixture = Fixture::default();
+        let mut cx = fixture.step(&[]);
         let server = |number: usize| (format!("cp{number}"), Node { control_plane: true, ..Node::default() });
         Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory).nodes.extend((0..servers).map(server));
         let host = Host::of(&cx).unwrap();
         let state = State { flags: flags::of_line(line), ..State::default() };
         leave(&cx, &host, SERVER, &state).await.unwrap();
-        (bench.sent(), warning(&cx, &host, SERVER, &state).await)
+        (fixture.sent(), warning(&cx, &host, SERVER, &state).await)
     }
 
     #[tokio::test]

@@ -31,15 +31,15 @@ impl Action for ReadCommand {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     #[tokio::test]
     async fn returns_the_output_and_leaves_nothing_on_the_node() {
-        let bench =
-            Bench::default().says("sh -c cat /version", "2.4.1\n").ends("sh -c cat /version", 1, "", "no");
-        let cx = bench.step(&[("line", Value::Text("cat /version".into()))]);
+        let fixture =
+            Fixture::default().says("sh -c cat /version", "2.4.1\n").ends("sh -c cat /version", 1, "", "no");
+        let cx = fixture.step(&[("line", Value::Text("cat /version".into()))]);
         assert_eq!(perform(&ReadCommand, &cx).await, Ok(Value::Text("2.4.1".into())));
-        assert_eq!(bench.sent(), "sh -c cat /version\n");
+        assert_eq!(fixture.sent(), "sh -c cat /version\n");
         let failure = perform(&ReadCommand, &cx).await.unwrap_err();
         assert_eq!((failure.message.as_str(), failure.output.as_str()), ("exit code 1", "no"));
     }

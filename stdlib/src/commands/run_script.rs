@@ -117,14 +117,14 @@ fn is_for_shell(script: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     #[tokio::test]
     async fn copies_a_script_and_runs_it_with_its_interpreter() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .file("/playbooks/fix.py", "#!/usr/bin/env python3\nprint(1)\n")
             .says("/usr/bin/env python3 /run/kup/r1-a2906e1d50.script", "1\n");
-        let cx = bench.step(&[("file", Value::Path("fix.py".into()))]);
+        let cx = fixture.step(&[("file", Value::Path("fix.py".into()))]);
         assert_eq!(perform(&RunScript, &cx).await, Ok(Value::Text("1".into())));
         expect_test::expect![[r#"
             mkdir -p -m 0700 /run/kup
@@ -133,27 +133,28 @@ mod tests {
             /usr/bin/env python3 /run/kup/r1-a2906e1d50.script
             write /var/lib/kup/r1-a2906e1d50.once 600
         "#]]
-        .assert_eq(&bench.sent());
+        .assert_eq(&fixture.sent());
     }
 
     #[tokio::test]
     async fn each_argument_is_one_word() {
         let script = "/run/kup/r1-a2906e1d50.script";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .file("/playbooks/fix.sh", "echo \"$1\"\n")
             .says(&format!("sh {script} 2.1.4 a $b; c"), "2.1.4\n");
         let args = ["2.1.4", "a $b; c"].map(|arg| Value::Text(arg.into()));
-        let cx = bench.step(&[("file", Value::Path("fix.sh".into())), ("args", Value::List(args.into()))]);
+        let cx = fixture.step(&[("file", Value::Path("fix.sh".into())), ("args", Value::List(args.into()))]);
         assert_eq!(perform(&RunScript, &cx).await, Ok(Value::Text("2.1.4".into())));
     }
 
     #[tokio::test]
     async fn a_plan_reports_a_missing_script_unless_the_work_is_done() {
         let file = ("file", Value::Path("./fix.sh".into()));
-        let failure = RunScript.check(&Bench::default().step(std::slice::from_ref(&file))).await.unwrap_err();
+        let failure =
+            RunScript.check(&Fixture::default().step(std::slice::from_ref(&file))).await.unwrap_err();
         assert_eq!((failure.message.as_str(), failure.certain), ("there is no file /playbooks/fix.sh", true));
-        let bench = Bench::default().says("sh -c test -e /fixed", "");
-        let cx = bench.step(&[file, ("unless", Value::Text("test -e /fixed".into()))]);
+        let fixture = Fixture::default().says("sh -c test -e /fixed", "");
+        let cx = fixture.step(&[file, ("unless", Value::Text("test -e /fixed".into()))]);
         assert!(matches!(RunScript.check(&cx).await, Ok(Check::Done(_))));
     }
 
@@ -166,8 +167,8 @@ mod tests {
             ("#!/usr/bin/env python3\r\nprint(1)\r\n", false),
             ("#!/bin/sh\nprintf 'a\r\n'\n", false),
         ] {
-            let bench = Bench::default().file("/playbooks/fix.sh", script);
-            let cx = bench.step(&[("file", Value::Path("fix.sh".into()))]);
+            let fixture = Fixture::default().file("/playbooks/fix.sh", script);
+            let cx = fixture.step(&[("file", Value::Path("fix.sh".into()))]);
             let failure = RunScript.check(&cx).await.err();
             let found = failure.map(|failure| format!("{} <- {}", failure.message, failure.hint));
             let why = "/playbooks/fix.sh has Windows line ends, which a shell reads as a part of each line \

@@ -44,25 +44,25 @@ impl Action for Soak {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
-    fn step(bench: &Bench, minutes: u64) -> Context {
-        bench.step(&[("time", Value::Duration(minutes * 60_000))])
+    fn step(fixture: &Fixture, minutes: u64) -> Context {
+        fixture.step(&[("time", Value::Duration(minutes * 60_000))])
     }
 
     #[tokio::test]
     async fn waits_for_exactly_the_given_time() {
-        let bench = Bench::default();
-        let cx = bench.step(&[("time", Value::Duration(90_500))]);
+        let fixture = Fixture::default();
+        let cx = fixture.step(&[("time", Value::Duration(90_500))]);
         perform(&Soak, &cx).await.unwrap();
         assert_eq!(cx.ports.clock.now(), Duration::from_millis(90_500));
-        assert_eq!(bench.sent(), "");
+        assert_eq!(fixture.sent(), "");
     }
 
     #[tokio::test]
     async fn another_process_waits_only_for_the_rest() {
-        let bench = Bench::default();
-        let cx = step(&bench, 30);
+        let fixture = Fixture::default();
+        let cx = step(&fixture, 30);
         let Progress::Pending { handle, reason, .. } = Soak.start(&cx, &Value::None).await.unwrap() else {
             panic!("it does not wait")
         };
@@ -76,14 +76,14 @@ mod tests {
 
     #[tokio::test]
     async fn kup_need_not_run_during_a_long_soak() {
-        let started = Soak.start(&step(&Bench::default(), 48 * 60), &Value::None).await;
+        let started = Soak.start(&step(&Fixture::default(), 48 * 60), &Value::None).await;
         let Ok(Progress::Pending { again, .. }) = started else { panic!("it does not wait") };
         assert_eq!(again, Duration::from_secs(48 * 3600));
     }
 
     #[tokio::test]
     async fn a_timeout_that_ends_before_the_soak_is_refused() {
-        let mut cx = step(&Bench::default(), 30);
+        let mut cx = step(&Fixture::default(), 30);
         cx.timeout = Duration::from_secs(1800);
         let failure = Soak.check(&cx).await.unwrap_err();
         assert!(failure.certain);

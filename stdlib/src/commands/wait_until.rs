@@ -55,36 +55,36 @@ fn reason(output: &Output) -> Reason {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const ASKS: &str = "sh -c state | grep READY";
 
-    fn step(bench: &Bench, every: u64) -> Context {
+    fn step(fixture: &Fixture, every: u64) -> Context {
         let line = Value::Text("state | grep READY".into());
-        bench.step(&[("line", line), ("every", Value::Duration(every))])
+        fixture.step(&[("line", line), ("every", Value::Duration(every))])
     }
 
     #[tokio::test]
     async fn repeats_the_command_at_exact_intervals_until_it_succeeds() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends(ASKS, 1, "CREATING\n", "")
             .misses(ASKS)
             .ends(ASKS, 1, "", "")
             .says(ASKS, "READY\n");
-        let cx = step(&bench, 30_000);
+        let cx = step(&fixture, 30_000);
         assert_eq!(perform(&WaitUntil, &cx).await, Ok(Value::Text("READY".into())));
-        assert_eq!(bench.sent(), format!("{ASKS}\n").repeat(4));
+        assert_eq!(fixture.sent(), format!("{ASKS}\n").repeat(4));
         assert_eq!(cx.ports.clock.now(), Duration::from_secs(90));
     }
 
     #[tokio::test]
     async fn the_reason_contains_the_last_output() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends(ASKS, 1, "1 of 3\nCREATING\n\n", "")
             .ends(ASKS, 3, "", "")
             .misses(ASKS)
             .ends(ASKS, 127, "", "sh: 1: state: not found\n");
-        let cx = step(&bench, 1_000);
+        let cx = step(&fixture, 1_000);
         for wanted in [
             Reason::from("exit code 0").because("exit code 1: CREATING"),
             Reason::from("exit code 0").because("exit code 3"),
@@ -98,14 +98,14 @@ mod tests {
 
     #[tokio::test]
     async fn refuses_to_wait_without_a_pause() {
-        let failure = WaitUntil.check(&step(&Bench::default(), 0)).await.unwrap_err();
+        let failure = WaitUntil.check(&step(&Fixture::default(), 0)).await.unwrap_err();
         assert_eq!(failure.message, "`every=0s` would run the command without a pause");
     }
 
     #[tokio::test]
     async fn the_reason_has_its_causes_and_the_silent_host_as_data() {
-        let bench = Bench::default().ends(ASKS, 1, "a <- b\n", "").misses(ASKS);
-        let cx = step(&bench, 1000);
+        let fixture = Fixture::default().ends(ASKS, 1, "a <- b\n", "").misses(ASKS);
+        let cx = step(&fixture, 1000);
         let reason = async || match WaitUntil.poll(&cx, &Value::None).await {
             Ok(Progress::Pending { reason, .. }) => reason,
             other => panic!("{other:?}"),

@@ -282,7 +282,7 @@ mod tests {
     use sim::{Cluster, Shape};
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const PATH: &str = "/etc/app.conf";
 
@@ -301,7 +301,7 @@ mod tests {
     fn step(cluster: &Cluster, args: &[(&str, Value)]) -> Context {
         let given = [("path", text(PATH)), ("values", Value::List(Vec::new()))];
         let args: Vec<(&str, Value)> = given.into_iter().chain(args.iter().cloned()).collect();
-        let mut cx = Bench::default().step(&args);
+        let mut cx = Fixture::default().step(&args);
         cx.ports = cluster.ports();
         cx
     }

@@ -200,18 +200,18 @@ pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn a_server_whose_file_is_newer_is_asked_at_the_port_of_its_process() {
         let unit =
             "MainPID=7\nExecStart={ path=/bin/kube-apiserver ; argv[]=/bin/kube-apiserver $FLAGS ; }\n";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("systemctl show kube-apiserver -p ActiveState,SubState,NRestarts,MainPID,ExecStart", unit)
             .says("stat -L -c %d:%i /proc/7/exe /bin/kube-apiserver", "1:2\n1:3\n")
             .says("cat /proc/7/cmdline", "/bin/kube-apiserver\0--secure-port=8443\0")
             .says("curl -sk --max-time 5 https://127.0.0.1:8443/version", r#"{"gitVersion": "v1.33.4"}"#);
-        let version = server_version(&Host::of(&bench.step(&[])).unwrap()).await;
+        let version = server_version(&Host::of(&fixture.step(&[])).unwrap()).await;
         assert_eq!(version, "v1.33.4".parse().ok());
     }
 }

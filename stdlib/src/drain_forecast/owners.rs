@@ -72,7 +72,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::{Cluster, named};
 
     #[tokio::test]
@@ -97,7 +97,7 @@ mod tests {
         {
             cluster.pod(namespace, name, node, |_| {});
         }
-        let ports = Bench::unreachable().ports(Some(&cluster));
+        let ports = Fixture::unreachable().ports(Some(&cluster));
         let moved = |name: &str, owners: Option<&str>, pods| MovedNamespace {
             name: name.to_string(),
             owners: owners.map(str::to_string),

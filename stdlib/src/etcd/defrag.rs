@@ -49,7 +49,7 @@ impl Action for EtcdDefrag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const CTL: &str = "crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
 
@@ -59,8 +59,8 @@ mod tests {
         )
     }
 
-    fn member(leader: u64, size: u64) -> Bench {
-        Bench::default()
+    fn member(leader: u64, size: u64) -> Fixture {
+        Fixture::default()
             .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc123\n")
             .says(&format!("{CTL} endpoint status -w json"), &status(leader, size))
             .says(&format!("{CTL} alarm list -w json"), "{}")
@@ -79,13 +79,13 @@ mod tests {
 
     #[tokio::test]
     async fn defragments_a_follower_with_enough_free_space() {
-        let bench = member(2, 8192);
-        perform(&EtcdDefrag, &bench.step(&[waste()])).await.unwrap();
-        assert!(bench.sent().contains(&format!("{CTL} --command-timeout=14m defrag\n")));
-        let bench = member(2, 5000);
-        let said = perform(&EtcdDefrag, &bench.step(&[waste()])).await.unwrap();
+        let fixture = member(2, 8192);
+        perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap();
+        assert!(fixture.sent().contains(&format!("{CTL} --command-timeout=14m defrag\n")));
+        let fixture = member(2, 5000);
+        let said = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap();
         assert_eq!(said.as_text(), Some("18.08% of 5000B is free"));
-        assert!(!bench.sent().contains("defrag"));
+        assert!(!fixture.sent().contains("defrag"));
     }
 
     #[tokio::test]
@@ -95,24 +95,24 @@ mod tests {
                 r#"{{"Endpoint":"x","Status":{{"header":{{}},"version":"3.5.24","raftAppliedIndex":{index}}}}}"#
             )
         };
-        let lags = Bench::default().says(
+        let lags = Fixture::default().says(
             &format!("{CTL} endpoint status --cluster -w json"),
             &format!("[{},{}]", at(90_000), at(70_000)),
         );
-        let bench = lags.beside(member(2, 8192));
-        let failure = perform(&EtcdDefrag, &bench.step(&[waste()])).await.unwrap_err();
+        let fixture = lags.beside(member(2, 8192));
+        let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
         assert_eq!(
             (failure.class, failure.message.as_str()),
             (Class::Transient, "a member of etcd is still 20000 entries behind")
         );
-        assert!(!bench.sent().contains("defrag\n"));
+        assert!(!fixture.sent().contains("defrag\n"));
     }
 
     #[tokio::test]
     async fn refuses_the_leader_of_several_members() {
-        let bench = member(1, 8192);
-        let failure = perform(&EtcdDefrag, &bench.step(&[waste()])).await.unwrap_err();
+        let fixture = member(1, 8192);
+        let failure = perform(&EtcdDefrag, &fixture.step(&[waste()])).await.unwrap_err();
         assert_eq!((failure.class, failure.message.as_str()), (Class::Final, "the member of n1 leads"));
-        assert!(!bench.sent().contains("defrag\n"));
+        assert!(!fixture.sent().contains("defrag\n"));
     }
 }

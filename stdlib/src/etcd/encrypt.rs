@@ -112,11 +112,11 @@ mod tests {
     use runtime::port::encrypt;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     fn seal(keys: &[String]) -> Result<Option<Recipients>> {
         let keys = keys.iter().map(|key| Value::Text(key.clone())).collect();
-        Recipients::of(&Bench::default().step(&[("encrypt_to", Value::List(keys))]))
+        Recipients::of(&Fixture::default().step(&[("encrypt_to", Value::List(keys))]))
     }
 
     #[tokio::test]

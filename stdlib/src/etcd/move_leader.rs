@@ -99,7 +99,7 @@ fn furthest(all: Vec<Status>, own: &Status) -> Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const CTL: &str = "crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
 
@@ -109,10 +109,10 @@ mod tests {
         )
     }
 
-    fn three(leader: u64) -> Bench {
+    fn three(leader: u64) -> Fixture {
         let all =
             format!("[{},{},{}]", status(16, leader, 90), status(255, leader, 80), status(4095, leader, 89));
-        Bench::default()
+        Fixture::default()
             .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc123\n")
             .says(&format!("{CTL} endpoint status -w json"), &format!("[{}]", status(16, leader, 90)))
             .says(&format!("{CTL} alarm list -w json"), "{}")
@@ -130,19 +130,19 @@ mod tests {
         // It is the leader during the check and the start, and afterwards another member is.
         let own = |leader: u64| format!("[{}]", status(16, leader, 90));
         let line = format!("{CTL} endpoint status -w json");
-        let bench = Bench::default().says(&line, &own(16)).says(&line, &own(16)).says(&line, &own(16));
-        let bench = bench.says(&line, &own(4095)).says(&moved, "Leadership transferred\n");
+        let fixture = Fixture::default().says(&line, &own(16)).says(&line, &own(16)).says(&line, &own(16));
+        let fixture = fixture.says(&line, &own(4095)).says(&moved, "Leadership transferred\n");
         let rest = three(16);
-        let bench = bench.beside(rest);
-        let said = perform(&EtcdMoveLeader, &bench.step(&[])).await.unwrap();
+        let fixture = fixture.beside(rest);
+        let said = perform(&EtcdMoveLeader, &fixture.step(&[])).await.unwrap();
         assert_eq!(said.as_text(), Some("n3 leads"));
-        assert!(bench.sent().contains(&moved));
+        assert!(fixture.sent().contains(&moved));
     }
 
     #[tokio::test]
     async fn does_nothing_if_the_member_does_not_lead() {
-        let bench = three(255);
-        let said = perform(&EtcdMoveLeader, &bench.step(&[])).await.unwrap();
+        let fixture = three(255);
+        let said = perform(&EtcdMoveLeader, &fixture.step(&[])).await.unwrap();
         assert_eq!(said.as_text(), Some("the member of n1 does not lead"));
     }
 }

@@ -128,17 +128,17 @@ mod tests {
     use runtime::secret::{SecretSource, Secrets};
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use crate::testing::snapshot;
 
     /// Returns a step for this file. `None` means that there is no file.
     fn step(content: Option<&[u8]>) -> Context {
-        let bench = Bench::default();
-        let bench = match content {
-            Some(content) => bench.bytes("/playbooks/s.db", content),
-            None => bench,
+        let fixture = Fixture::default();
+        let fixture = match content {
+            Some(content) => fixture.bytes("/playbooks/s.db", content),
+            None => fixture,
         };
-        bench.step(&[("from", Value::Path("./s.db".into()))])
+        fixture.step(&[("from", Value::Path("./s.db".into()))])
     }
 
     #[tokio::test]
@@ -179,10 +179,10 @@ mod tests {
 
     #[tokio::test]
     async fn refuses_a_file_that_has_changed_since_it_was_saved() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .bytes("/playbooks/s.db", &snapshot())
             .file("/playbooks/s.db.sha256", &format!("{}  s.db\n", "0".repeat(64)));
-        let failure = check(&bench.step(&[("from", Value::Path("./s.db".into()))])).await.unwrap_err();
+        let failure = check(&fixture.step(&[("from", Value::Path("./s.db".into()))])).await.unwrap_err();
         assert!(failure.message.contains("has changed since it was saved"), "{failure:?}");
     }
 
@@ -201,9 +201,9 @@ mod tests {
         let seal = |content: &[u8]| age::encrypt(&own.to_public(), content).unwrap();
         let sealed = seal(&snapshot());
         let with_key = |content: &[u8], key: &Identity| {
-            let bench = Bench::default().bytes("/playbooks/s.db.age", content);
+            let fixture = Fixture::default().bytes("/playbooks/s.db.age", content);
             let from = ("from", Value::Path("./s.db.age".into()));
-            let mut cx = bench.step(&[from, ("key", Value::Secret(Secret::File("key.txt".into())))]);
+            let mut cx = fixture.step(&[from, ("key", Value::Secret(Secret::File("key.txt".into())))]);
             cx.secrets = Arc::new(Secrets::new(Arc::new(Key(key.to_string().expose_secret().to_string()))));
             cx
         };

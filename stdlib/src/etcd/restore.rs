@@ -280,7 +280,7 @@ fn bumps(version: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use crate::testing::snapshot;
     use engine::inventory::Node;
     use std::sync::Arc;
@@ -288,16 +288,16 @@ mod tests {
     const MANIFEST: &str = "spec:\n  containers:\n  - command:\n    - etcd\n    - --data-dir=/var/lib/etcd\n    - --initial-advertise-peer-urls=https://10.0.0.1:2380\n    - --name=n1\n    image: registry.k8s.io/etcd:3.5.24-0\n";
     const RESTORE: &str = "ctr -n k8s.io run --rm --mount type=bind,src=/var/lib/etcd,dst=/var/lib/etcd,options=rbind:rw registry.k8s.io/etcd:3.5.24-0 kup-restore-r1-1 etcdutl snapshot restore /var/lib/etcd/kup-snapshot.db --data-dir /var/lib/etcd/kup-restored --name n1 --initial-advertise-peer-urls https://10.0.0.1:2380 --initial-cluster n1=https://10.0.0.1:2380 --initial-cluster-token kup-r1 --bump-revision 1000000000 --mark-compacted";
 
-    fn step(bench: &Bench) -> Context {
-        let mut cx = bench.step(&[("from", Value::Path("./s.db".into()))]);
+    fn step(fixture: &Fixture) -> Context {
+        let mut cx = fixture.step(&[("from", Value::Path("./s.db".into()))]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].etcd = true;
         cx.inventory = Arc::new(inventory);
         cx
     }
 
-    fn node() -> Bench {
-        Bench::default()
+    fn node() -> Fixture {
+        Fixture::default()
             .file("/etc/kubernetes/kup-stopped/etcd.yaml", MANIFEST)
             .bytes("/playbooks/s.db", &snapshot())
             .says("sha256sum /var/lib/etcd/kup-snapshot.db", &format!("{}  x\n", hash::of(snapshot())))
@@ -316,42 +316,42 @@ mod tests {
 
     #[tokio::test]
     async fn restores_with_the_tool_in_the_image_and_keeps_the_old_data() {
-        let bench =
+        let fixture =
             node().says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "");
-        let cx = step(&bench);
+        let cx = step(&fixture);
         let show = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
-        let bench = bench.says(show, "LoadState=not-found\n").says(
+        let fixture = fixture.says(show, "LoadState=not-found\n").says(
             show,
             "LoadState=loaded\nActiveState=active\nSubState=exited\nResult=success\nExecMainCode=1\nExecMainStatus=0\n",
         );
         let said = perform(&EtcdRestore, &cx).await.unwrap();
         assert_eq!(said.as_text(), Some("the old data are in /var/lib/etcd/member.kup-r1"));
-        let sent = bench.sent();
+        let sent = fixture.sent();
         assert!(sent.contains(RESTORE), "{sent}");
         let at = |what: &str| sent.find(what).unwrap_or_else(|| panic!("{what}\n{sent}"));
         assert!(at("systemd-run") < at("mv -T /var/lib/etcd/member /var/lib/etcd/member.kup-r1"), "{sent}");
         let put = "mv -T /var/lib/etcd/kup-restored/member /var/lib/etcd/member";
         assert!(at("member.kup-r1") < at(put), "{sent}");
-        assert_eq!(bench.content(MARK).as_deref(), Some("r1\n"));
+        assert_eq!(fixture.content(MARK).as_deref(), Some("r1\n"));
         assert!(matches!(EtcdRestore.check(&cx).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
     async fn fails_while_a_member_or_an_apiserver_runs() {
-        let bench = node()
+        let fixture = node()
             .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc\n");
-        let cx = step(&bench);
-        let bench = bench.says("systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus", "LoadState=not-found\n");
+        let cx = step(&fixture);
+        let fixture = fixture.says("systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus", "LoadState=not-found\n");
         let failure = perform(&EtcdRestore, &cx).await.unwrap_err();
         assert_eq!(failure.message, "etcd still runs on n1");
-        assert!(!bench.sent().contains("mv "));
+        assert!(!fixture.sent().contains("mv "));
     }
 
     #[tokio::test]
     async fn a_plan_needs_the_snapshot_and_reads_it_only_for_the_first_member() {
-        let bench = Bench::default().file("/etc/kubernetes/kup-stopped/etcd.yaml", MANIFEST);
-        let bench = bench.says("etcdutl version", "etcdutl version: 3.5.24\n");
-        let mut cx = step(&bench);
+        let fixture = Fixture::default().file("/etc/kubernetes/kup-stopped/etcd.yaml", MANIFEST);
+        let fixture = fixture.says("etcdutl version", "etcdutl version: 3.5.24\n");
+        let mut cx = step(&fixture);
         let failure = EtcdRestore.check(&cx).await.unwrap_err();
         assert_eq!(failure.message, "there is no snapshot /playbooks/s.db on this machine");
         assert!(failure.certain, "the plan must be blocked");

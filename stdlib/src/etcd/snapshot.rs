@@ -267,7 +267,7 @@ struct Status {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const CTL: &str = "crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
@@ -275,13 +275,13 @@ mod tests {
     const FILE: &str = "/var/lib/etcd/kup-r1.db";
 
     /// Adds the responses of a cluster. Responses that were added before take precedence.
-    fn member(bench: Bench, alarms: &str, learner: bool, healthy: bool) -> Bench {
+    fn member(fixture: Fixture, alarms: &str, learner: bool, healthy: bool) -> Fixture {
         let members =
             format!(r#"{{"members":[{{"ID":1,"name":"n1"}},{{"ID":2,"name":"n2","isLearner":{learner}}}]}}"#);
         let health = format!(
             r#"[{{"endpoint":"https://10.0.0.2:2379","health":{healthy},"took":"9ms","error":"context deadline exceeded"}}]"#
         );
-        bench
+        fixture
             .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc123\n")
             .says(&format!("{CTL} alarm list -w json"), alarms)
             .says(&format!("{CTL} member list -w json"), &members)
@@ -298,8 +298,8 @@ mod tests {
     const TESTED: &str = "/var/lib/etcd/kup-r1-tested";
 
     /// Adds a member whose snapshot can be restored. `status` is the status of the restored data.
-    fn restorable(bench: Bench, free: &str, status: &str) -> Bench {
-        member(bench, "{}", false, true)
+    fn restorable(fixture: Fixture, free: &str, status: &str) -> Fixture {
+        member(fixture, "{}", false, true)
             .says("df --output=avail -B1 /var/lib/etcd", &format!("     Avail\n{free}\n"))
             .says(&format!("{CHECK} restore {FILE} --data-dir {TESTED}"), "")
             .says(&format!("{CHECK} status {TESTED}/member/snap/db -w json"), status)
@@ -312,10 +312,10 @@ mod tests {
 
     #[tokio::test]
     async fn tests_a_snapshot_with_a_restore() {
-        let bench = restorable(Bench::default(), "300000000", r#"{"revision":92,"totalKey":6}"#);
-        let value = perform(&SaveEtcd::Snapshot, &bench.step(&[into(), tested()])).await.unwrap();
+        let fixture = restorable(Fixture::default(), "300000000", r#"{"revision":92,"totalKey":6}"#);
+        let value = perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), tested()])).await.unwrap();
         assert_eq!(value.get("tested"), Some(&Value::Bool(true)));
-        let sent = bench.sent();
+        let sent = fixture.sent();
         let lines: Vec<&str> = sent.lines().skip_while(|line| !line.starts_with("df ")).take(5).collect();
         assert_eq!(
             lines,
@@ -333,10 +333,10 @@ mod tests {
     async fn a_backup_only_needs_a_healthy_member_of_its_own() {
         let own =
             r#"[{"Endpoint":"x","Status":{"header":{"member_id":1,"revision":90},"version":"3.5.24"}}]"#;
-        let bench = member(Bench::default(), "{}", true, false)
+        let fixture = member(Fixture::default(), "{}", true, false)
             .says(&format!("{CTL} endpoint status -w json"), own)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
-        let cx = bench.step(&[into()]);
+        let cx = fixture.step(&[into()]);
         assert!(perform(&SaveEtcd::Snapshot, &cx).await.is_err());
         let value = perform(&SaveEtcd::Backup, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
@@ -344,7 +344,7 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_a_bad_restore_and_checks_the_free_space() {
-        let other = restorable(Bench::default(), "300000000", r#"{"revision":91,"totalKey":6}"#);
+        let other = restorable(Fixture::default(), "300000000", r#"{"revision":91,"totalKey":6}"#);
         let failure = perform(&SaveEtcd::Snapshot, &other.step(&[into(), tested()])).await.unwrap_err();
         assert_eq!(
             failure.message,
@@ -353,7 +353,7 @@ mod tests {
         let sent = other.sent();
         assert!(sent.ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")), "{sent}");
         assert!(!sent.contains("fetch"));
-        let full = restorable(Bench::default(), "200000000", r#"{"revision":92,"totalKey":6}"#);
+        let full = restorable(Fixture::default(), "200000000", r#"{"revision":92,"totalKey":6}"#);
         let failure = perform(&SaveEtcd::Snapshot, &full.step(&[into(), tested()])).await.unwrap_err();
         assert!(failure.hint.ends_with("tested=false"), "{failure:?}");
         assert!(!full.sent().contains("snapshot restore"));
@@ -364,23 +364,23 @@ mod tests {
         let key = age::x25519::Identity::generate().to_public().to_string();
         let to = ("encrypt_to", Value::List(vec![Value::Text(key)]));
         let of_it = "16c3b6be5db7ea6a4cb1b9ee5d2df3a0e6ad2ad9a5ea0b1fe2ac5ae1c46e0f4f";
-        let bench = member(
-            Bench::default().says(&format!("sha256sum {FILE}"), &format!("{}  x\n", hash::of(b"snapshot"))),
+        let fixture = member(
+            Fixture::default().says(&format!("sha256sum {FILE}"), &format!("{}  x\n", hash::of(b"snapshot"))),
             "{}",
             false,
             true,
         )
         .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
-        let cx = bench.step(&[into(), to.clone()]);
+        let cx = fixture.step(&[into(), to.clone()]);
         let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("path").and_then(Value::as_text), Some(&*format!("{COPY}.age")));
         assert_eq!(value.get("sha256").and_then(Value::as_text), Some(of_it));
-        assert!(bench.content(&format!("{COPY}.age.sha256")).unwrap().starts_with(of_it));
+        assert!(fixture.content(&format!("{COPY}.age.sha256")).unwrap().starts_with(of_it));
         assert!(matches!(SaveEtcd::Snapshot.check(&cx).await, Ok(Check::Done(_))));
         // The hashes differ because the data was damaged during the transfer.
-        let bench = member(Bench::default(), "{}", false, true)
+        let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}.age"), &format!("{of_it}  x\n"));
-        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into(), to])).await.unwrap_err();
+        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), to])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
     }
 
@@ -390,16 +390,16 @@ mod tests {
 
     #[tokio::test]
     async fn verifies_a_snapshot_on_the_node_and_after_the_copy() {
-        let bench = member(Bench::default(), "{}", false, true)
+        let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{HASH}  {COPY}\n"));
-        let cx = bench.step(&[into()]);
+        let cx = fixture.step(&[into()]);
         let value = perform(&SaveEtcd::Snapshot, &cx).await.unwrap();
         assert_eq!(value.get("revision"), Some(&Value::Number(92)));
         assert_eq!(
-            bench.content(&format!("{COPY}.sha256")).unwrap(),
+            fixture.content(&format!("{COPY}.sha256")).unwrap(),
             format!("{HASH}  c0ffee-r1-n1-workers-n1-step.db\n")
         );
-        let sent = bench.sent().replace(CTL, "CTL");
+        let sent = fixture.sent().replace(CTL, "CTL");
         expect_test::expect![[r#"
             crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q
             CTL alarm list -w json
@@ -420,20 +420,21 @@ mod tests {
         assert!(matches!(SaveEtcd::Snapshot.check(&cx).await, Ok(Check::Done(_))));
     }
 
-    async fn refused(bench: Bench) -> Failure {
-        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into()])).await.unwrap_err();
-        assert!(!bench.sent().contains("snapshot save"));
+    async fn refused(fixture: Fixture) -> Failure {
+        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into()])).await.unwrap_err();
+        assert!(!fixture.sent().contains("snapshot save"));
         failure
     }
 
     #[tokio::test]
     async fn refuses_an_unhealthy_cluster() {
         let alarm =
-            refused(member(Bench::default(), r#"{"alarms":[{"memberID":1,"alarm":1}]}"#, false, true)).await;
+            refused(member(Fixture::default(), r#"{"alarms":[{"memberID":1,"alarm":1}]}"#, false, true))
+                .await;
         assert_eq!((alarm.class, alarm.message.as_str()), (Class::Final, "etcd has the alarm NOSPACE"));
-        let learner = refused(member(Bench::default(), "{}", true, true)).await;
+        let learner = refused(member(Fixture::default(), "{}", true, true)).await;
         assert_eq!(learner.message, "etcd member n2 is still a learner");
-        let sick = refused(member(Bench::default(), "{}", false, false)).await;
+        let sick = refused(member(Fixture::default(), "{}", false, false)).await;
         assert_eq!(
             (sick.class, sick.message.as_str()),
             (Class::Transient, "etcd at https://10.0.0.2:2379 is not healthy")
@@ -442,37 +443,37 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_and_removes_an_empty_snapshot() {
-        let empty = Bench::default().says(
+        let empty = Fixture::default().says(
             &format!("crictl exec abc123 etcdutl snapshot status {FILE} -w json"),
             r#"{"revision":92,"totalKey":0}"#,
         );
         // The last response to a command is repeated, so the response for the empty snapshot must come first.
-        let bench = member(empty, "{}", false, true);
-        let failure = perform(&SaveEtcd::Snapshot, &bench.step(&[into()])).await.unwrap_err();
+        let fixture = member(empty, "{}", false, true);
+        let failure = perform(&SaveEtcd::Snapshot, &fixture.step(&[into()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
-        assert!(bench.sent().ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")));
+        assert!(fixture.sent().ends_with(&format!("rm -rf {FILE} {FILE}.part {TESTED}\n")));
     }
 
     #[tokio::test]
     async fn rejects_a_copy_that_differs() {
         let other = HASH.replace('e', "f");
-        let bench = member(Bench::default(), "{}", false, true)
+        let fixture = member(Fixture::default(), "{}", false, true)
             .says(&format!("sha256sum {COPY}"), &format!("{other}  x\n"));
-        let cx = bench.step(&[into()]);
+        let cx = fixture.step(&[into()]);
         assert_eq!(perform(&SaveEtcd::Snapshot, &cx).await.unwrap_err().class, Class::Transient);
-        assert_eq!(bench.content(&format!("{COPY}.sha256")), None);
+        assert_eq!(fixture.content(&format!("{COPY}.sha256")), None);
     }
 
     #[tokio::test]
     async fn finds_the_snapshot_in_the_folder_that_the_container_mounts() {
         let manifest = "spec: { containers: [{ command: [etcd, --data-dir=/var/lib/etcd], volumeMounts: \
                         [{ name: d, mountPath: /var/lib/etcd }] }], volumes: [{ name: d, hostPath: { path: /new } }] }";
-        let bench = restorable(Bench::default(), "0", r#"{"revision":92,"totalKey":6}"#)
+        let fixture = restorable(Fixture::default(), "0", r#"{"revision":92,"totalKey":6}"#)
             .file("/etc/kubernetes/manifests/etcd.yaml", manifest)
             .says("df --output=avail -B1 /new", "Avail\n300000000\n")
             .says("sha256sum /new/kup-r1.db", &format!("{HASH}  x\n"));
-        perform(&SaveEtcd::Snapshot, &bench.step(&[into(), tested()])).await.unwrap();
-        let sent = bench.sent();
+        perform(&SaveEtcd::Snapshot, &fixture.step(&[into(), tested()])).await.unwrap();
+        let sent = fixture.sent();
         assert!(sent.contains("fetch /new/kup-r1.db ") && sent.contains("rm -rf /new/kup-r1.db "), "{sent}");
     }
 }

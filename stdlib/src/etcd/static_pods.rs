@@ -174,7 +174,7 @@ fn file(folder: &str, pod: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     fn pods() -> (&'static str, Value) {
         ("pods", Value::List(["etcd"].map(|pod| Value::Word(pod.into())).into()))
@@ -186,27 +186,27 @@ mod tests {
 
     #[tokio::test]
     async fn waits_until_the_container_has_ended() {
-        let gone = |bench: Bench| {
-            bench.ends(LS_STOPPED, 2, "", "ls: cannot access '/x': No such file or directory\n")
+        let gone = |fixture: Fixture| {
+            fixture.ends(LS_STOPPED, 2, "", "ls: cannot access '/x': No such file or directory\n")
         };
-        let bench = gone(Bench::default())
+        let fixture = gone(Fixture::default())
             .says(LS, "etcd.yaml\nkube-apiserver.yaml\n")
             .says("mv -f -T /etc/kubernetes/manifests/etcd.yaml /etc/kubernetes/kup-stopped/etcd.yaml", "")
             .says(PS, "abc\n")
             .says(PS, "abc\n")
             .says(PS, "");
-        let said = perform(&StaticPods::Stop, &bench.step(&[pods()])).await.unwrap();
+        let said = perform(&StaticPods::Stop, &fixture.step(&[pods()])).await.unwrap();
         assert_eq!(said.as_text(), Some("etcd stopped"));
-        assert!(bench.sent().contains("mv -f -T "));
+        assert!(fixture.sent().contains("mv -f -T "));
     }
 
     #[tokio::test]
     async fn skips_stopped_pods_and_reports_missing_manifests() {
-        let stopped = Bench::default().says(LS, "").says(LS_STOPPED, "etcd.yaml\n").says(PS, "");
+        let stopped = Fixture::default().says(LS, "").says(LS_STOPPED, "etcd.yaml\n").says(PS, "");
         let said = perform(&StaticPods::Stop, &stopped.step(&[pods()])).await.unwrap();
         assert_eq!(said.as_text(), Some("etcd stopped"));
         assert!(!stopped.sent().contains("mv"));
-        let nowhere = Bench::default().says(LS, "").says(LS_STOPPED, "").says(PS, "");
+        let nowhere = Fixture::default().says(LS, "").says(LS_STOPPED, "").says(PS, "");
         let failure = perform(&StaticPods::Stop, &nowhere.step(&[pods()])).await.unwrap_err();
         assert_eq!(failure.message, "n1 has no manifest of etcd");
     }

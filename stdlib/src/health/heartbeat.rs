@@ -197,16 +197,16 @@ fn is_overdue(lease: &LeaseSpec, now: Timestamp) -> bool {
 mod tests {
     use super::*;
     use crate::testing::Cluster;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const SHOW: &str = "systemctl show kubelet -p LoadState,ActiveState";
     const LIST: &str = "GET /apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases";
 
     /// Returns the silent ones of two workers. `cgroup` is empty if kup does not log in to them.
-    async fn silent(cluster: &Cluster, bench: &Bench, cgroup: &str) -> (Vec<String>, bool) {
+    async fn silent(cluster: &Cluster, fixture: &Fixture, cgroup: &str) -> (Vec<String>, bool) {
         let mut inventory = crate::inventory::cluster(&cluster.client()).await.unwrap();
         inventory.nodes.values_mut().for_each(|node| node.cgroup = cgroup.to_string());
-        let found = silent_nodes(&bench.ports(Some(cluster)), &inventory, &["w1", "w2"]).await.unwrap();
+        let found = silent_nodes(&fixture.ports(Some(cluster)), &inventory, &["w1", "w2"]).await.unwrap();
         (found.names.into_iter().collect(), found.lacks_right)
     }
 
@@ -217,8 +217,8 @@ mod tests {
         cluster
     }
 
-    fn only_w1() -> Bench {
-        Bench::default().on("w1").says(SHOW, "LoadState=loaded\nActiveState=active\n")
+    fn only_w1() -> Fixture {
+        Fixture::default().on("w1").says(SHOW, "LoadState=loaded\nActiveState=active\n")
     }
 
     #[tokio::test]
@@ -253,7 +253,7 @@ mod tests {
     async fn without_a_login_an_overdue_lease_shows_a_silent_node() {
         let cluster = cluster();
         cluster.lease(LEASES, "w2", "2026-11-21T11:59:40.000000Z");
-        assert_eq!(silent(&cluster, &Bench::unreachable(), "").await, (vec!["w2".to_string()], false));
+        assert_eq!(silent(&cluster, &Fixture::unreachable(), "").await, (vec!["w2".to_string()], false));
     }
 
     #[tokio::test]
@@ -262,7 +262,7 @@ mod tests {
         let forbid =
             || cluster.answer(LIST, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
         forbid();
-        assert_eq!(silent(&cluster, &Bench::unreachable(), "").await, (Vec::new(), true));
+        assert_eq!(silent(&cluster, &Fixture::unreachable(), "").await, (Vec::new(), true));
         forbid();
         assert_eq!(silent(&cluster, &only_w1(), "v2").await, (vec!["w2".to_string()], false));
     }

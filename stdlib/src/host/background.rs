@@ -323,7 +323,7 @@ fn last_line(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
     const RUN: &str = "systemd-run --unit=kup-r1-a2906e1d50-1 -p RemainAfterExit=yes -p StandardOutput=file:/run/kup/kup-r1-a2906e1d50-1.out -p StandardError=file:/run/kup/kup-r1-a2906e1d50-1.err --setenv=HOME=/root --setenv=LC_ALL=C -q -- kubeadm upgrade node";
@@ -336,7 +336,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_result_stays_until_the_unit_is_cleaned_up() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, RUNS)
             .says(
                 SHOW,
@@ -344,7 +344,7 @@ mod tests {
             )
             .says("tail -c 4096 /run/kup/kup-r1-a2906e1d50-1.out", "[upgrade] one\n[upgrade] two\n\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "broken");
-        let cx = bench.step(&[]);
+        let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         let handle = begin(&cx, &host, &command()).await.unwrap();
         assert!(
@@ -368,18 +368,18 @@ mod tests {
             systemctl stop kup-r1-a2906e1d50-1.service
             systemctl reset-failed kup-r1-a2906e1d50-1.service
         "#]]
-        .assert_eq(&bench.sent());
+        .assert_eq(&fixture.sent());
     }
 
     #[tokio::test]
     async fn cleans_up_ended_units_of_earlier_attempts() {
         let ended = "LoadState=loaded\nActiveState=active\nSubState=exited\n";
         let show = |attempt: u32| SHOW.replace("50-1", &format!("50-{attempt}"));
-        let bench = Bench::default().says(&show(1), ended).says(&show(2), RUNS).says(&show(3), GONE);
-        let mut cx = bench.step(&[]);
+        let fixture = Fixture::default().says(&show(1), ended).says(&show(2), RUNS).says(&show(3), GONE);
+        let mut cx = fixture.step(&[]);
         cx.attempt = 3;
         clean(&cx).await;
-        let sent = bench.sent();
+        let sent = fixture.sent();
         let changes: Vec<&str> = sent.lines().filter(|line| !line.contains(" show ")).collect();
         assert_eq!(
             changes,
@@ -404,42 +404,42 @@ mod tests {
         assert_eq!(sent(&["/opt/$x/tool", "$y"]), ["env", "/opt/$$x/tool", "$$y"]);
     }
 
-    async fn begun(bench: &Bench) -> usize {
-        let cx = bench.step(&[]);
+    async fn begun(fixture: &Fixture) -> usize {
+        let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         begin(&cx, &host, &command()).await.unwrap();
-        bench.sent().lines().filter(|line| line.starts_with("systemd-run")).count()
+        fixture.sent().lines().filter(|line| line.starts_with("systemd-run")).count()
     }
 
     #[tokio::test]
     async fn a_lost_connection_does_not_start_a_unit_twice() {
-        assert_eq!(begun(&Bench::default().loses(RUN).says(SHOW, RUNS)).await, 1);
-        assert_eq!(begun(&Bench::default().loses(RUN).misses(SHOW)).await, 1);
-        assert_eq!(begun(&Bench::default().loses(RUN).says(RUN, "").says(SHOW, GONE)).await, 2);
+        assert_eq!(begun(&Fixture::default().loses(RUN).says(SHOW, RUNS)).await, 1);
+        assert_eq!(begun(&Fixture::default().loses(RUN).misses(SHOW)).await, 1);
+        assert_eq!(begun(&Fixture::default().loses(RUN).says(RUN, "").says(SHOW, GONE)).await, 2);
     }
 
     #[tokio::test]
     async fn follows_an_existing_unit() {
         let refuses =
-            Bench::default().ends(RUN, 1, "", "Failed to start transient service unit").says(SHOW, RUNS);
+            Fixture::default().ends(RUN, 1, "", "Failed to start transient service unit").says(SHOW, RUNS);
         assert_eq!(begun(&refuses).await, 1);
     }
 
     #[tokio::test]
     async fn does_not_start_a_second_unit_after_a_timeout() {
-        let bench = Bench::default().says(SHOW, RUNS).says(&SHOW.replace("50-1", "50-2"), GONE);
-        let mut cx = bench.step(&[]);
+        let fixture = Fixture::default().says(SHOW, RUNS).says(&SHOW.replace("50-1", "50-2"), GONE);
+        let mut cx = fixture.step(&[]);
         let first = handle_of(&cx, cx.attempt);
         cx.attempt = 2;
         let host = Host::of(&cx).unwrap();
         assert_eq!(begin(&cx, &host, &command()).await, Ok(first));
-        assert!(!bench.sent().contains("systemd-run"));
+        assert!(!fixture.sent().contains("systemd-run"));
     }
 
     #[tokio::test]
     async fn waits_for_a_node_that_does_not_answer() {
-        let bench = Bench::default().misses(SHOW).says(SHOW, GONE);
-        let cx = bench.step(&[]);
+        let fixture = Fixture::default().misses(SHOW).says(SHOW, GONE);
+        let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         let handle = handle_of(&cx, cx.attempt);
         assert!(matches!(poll(&cx, &host, &handle, "x").await, Ok(Unit::Away)));

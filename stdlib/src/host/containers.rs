@@ -155,13 +155,13 @@ pub(crate) fn no_client(host: &Host) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const PS: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
     const LS: &str = "ctr -n k8s.io containers ls -q labels.\"io.kubernetes.container.name\"==etcd,labels.\"io.kubernetes.pod.namespace\"==kube-system";
     const TASKS: &str = "ctr -n k8s.io tasks ls";
 
-    async fn look(machine: Bench) -> ContainerSearch {
+    async fn look(machine: Fixture) -> ContainerSearch {
         find(&*machine.ports(None).shells.on("cp1"), "etcd").await.unwrap()
     }
 
@@ -175,9 +175,9 @@ mod tests {
 
     #[tokio::test]
     async fn uses_ctr_without_crictl() {
-        assert_eq!(look(Bench::default().on("cp1").says(PS, "")).await, ContainerSearch::Nothing);
+        assert_eq!(look(Fixture::default().on("cp1").says(PS, "")).await, ContainerSearch::Nothing);
         for (code, said) in without("crictl") {
-            let machine = || Bench::default().on("cp1").ends(PS, code, "", &said);
+            let machine = || Fixture::default().on("cp1").ends(PS, code, "", &said);
             let tasks = "TASK    PID    STATUS    \nold1    0      STOPPED\nnew1    731    RUNNING\n";
             let runs = machine().says(LS, "old1\nnew1\n").says(TASKS, tasks);
             let ContainerSearch::Running(container) = look(runs).await else { panic!("a container") };

@@ -61,7 +61,7 @@ fn files_of_unit(shown: &str) -> Vec<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const STAT: &str = "stat -L -c %Z %n /usr/bin/app /lib/app.service /etc/default/app \
                         /etc/systemd/system/app.service.d /etc/app.yaml";
@@ -75,8 +75,8 @@ mod tests {
              FragmentPath=/lib/app.service\nDropInPaths=\nEnvironmentFiles=/etc/default/app (ignore_errors=yes)\n"
         );
         let look = format!("sh -c date +%s; cat /proc/uptime; systemctl show app -p {PROPERTIES}");
-        let bench = Bench::default().says(&look, &shown).ends(STAT, 1, times, "stat: cannot statx");
-        let cx = bench.step(&[]);
+        let fixture = Fixture::default().says(&look, &shown).ends(STAT, 1, times, "stat: cannot statx");
+        let cx = fixture.step(&[]);
         check(&cx, &Host::of(&cx).unwrap(), "app", &[], "app runs".to_string()).await.unwrap()
     }
 

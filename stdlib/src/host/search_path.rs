@@ -56,16 +56,16 @@ impl Shell for SearchPath {
 mod tests {
     use super::*;
     use crate::host::Host;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn a_unit_gets_a_folder_that_systemd_does_not_search() {
         for (folder, is_passed) in [("/opt/bin", true), ("/usr/local/bin", false)] {
-            let bench = Bench::default();
+            let fixture = Fixture::default();
             let shell =
-                SearchPath { shell: Host::of(&bench.step(&[])).unwrap().shell, folder: folder.into() };
+                SearchPath { shell: Host::of(&fixture.step(&[])).unwrap().shell, folder: folder.into() };
             let _ = shell.run(&Command::change(["systemd-run", "--", "kubeadm"])).await;
-            assert_eq!(bench.sent().contains(&format!("--setenv=PATH={folder}:")), is_passed);
+            assert_eq!(fixture.sent().contains(&format!("--setenv=PATH={folder}:")), is_passed);
         }
     }
 }

@@ -270,8 +270,8 @@ mod tests {
         let (cluster, mut inventory) = cluster().await;
         inventory.nodes["w3"].ready = false;
         let live = async |states: [State; 3], ensured: &str| {
-            let bench = servers::with(&[("cp1", states[0]), ("cp2", states[1]), ("cp3", states[2])]);
-            let ports = bench.ports(Some(&cluster));
+            let fixture = servers::with(&[("cp1", states[0]), ("cp2", states[1]), ("cp3", states[2])]);
+            let ports = fixture.ports(Some(&cluster));
             read(&inventory, &ports, &|fact| fact == ensured, Sources::Servers).await.unwrap()
         };
         let all = [State::Healthy; 3];
@@ -305,12 +305,12 @@ mod tests {
     #[tokio::test]
     async fn the_servers_answer_while_the_api_does_not() {
         let (cluster, inventory) = cluster().await;
-        let bench =
+        let fixture =
             servers::with(&[("cp1", State::Healthy), ("cp2", State::Healthy), ("cp3", State::StoppedMember)]);
-        let ports = bench.ports(Some(&cluster));
+        let ports = fixture.ports(Some(&cluster));
         cluster.down(true);
         assert_eq!(read(&inventory, &ports, &|_| false, Sources::Api).await, None);
-        assert_eq!(bench.sent(), "", "a step on a worker needs no answer of the servers");
+        assert_eq!(fixture.sent(), "", "a step on a worker needs no answer of the servers");
         let live = read(&inventory, &ports, &|_| false, Sources::Servers).await.unwrap();
         assert!(live.is_api_silent);
         assert_eq!(problems(live), ["the etcd of cp3 is not ready"]);

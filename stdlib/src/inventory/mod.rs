@@ -389,7 +389,7 @@ pub fn limit(inventory: &mut Inventory, only: &[String]) -> Result<(), Inventory
 mod tests {
     use super::*;
     use crate::testing::Cluster;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use engine::inventory::PackageManager;
     use presence::ApiPresence;
     use runtime::action::NodePresence;
@@ -401,31 +401,31 @@ mod tests {
         format!("id-{name}\n6.12.38\n0::/user.slice\n{system}")
     }
 
-    fn cluster() -> (Cluster, Bench) {
+    fn cluster() -> (Cluster, Fixture) {
         let cluster = Cluster::new();
-        let mut bench = Bench::default();
+        let mut fixture = Fixture::default();
         for name in ["w10", "w2", "cp1"] {
             cluster.node(name, "v1.33.4", name == "cp1");
-            bench = bench.on(name).says(ASK, &machine_of(name));
+            fixture = fixture.on(name).says(ASK, &machine_of(name));
         }
         cluster.control_plane("cp1", "v1.34.2");
-        (cluster, bench)
+        (cluster, fixture)
     }
 
     async fn look(
         cluster: &Cluster,
-        bench: &Bench,
+        fixture: &Fixture,
         hosts: Option<&str>,
     ) -> Result<Inventory, InventoryError> {
         let hosts = hosts.map(|text| hosts::parse(text).unwrap());
-        read(&bench.ports(Some(cluster)), hosts.as_deref(), &[]).await
+        read(&fixture.ports(Some(cluster)), hosts.as_deref(), &[]).await
     }
 
     #[tokio::test]
     async fn finds_nodes_that_joined_later() {
-        let (cluster, bench) = cluster();
-        let inventory = look(&cluster, &bench, None).await.unwrap();
-        let ports = bench.ports(Some(&cluster));
+        let (cluster, fixture) = cluster();
+        let inventory = look(&cluster, &fixture, None).await.unwrap();
+        let ports = fixture.ports(Some(&cluster));
         assert!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await.is_empty());
         cluster.node("w11", "v1.33.4", false);
         assert_eq!(ApiPresence.joined_nodes(&inventory, &ports, &|_| false).await, ["w11"]);
@@ -444,8 +444,8 @@ mod tests {
 
     #[tokio::test]
     async fn sorts_control_planes_first_and_numbers_as_numbers() {
-        let (cluster, bench) = cluster();
-        let inventory = look(&cluster, &bench, None).await.unwrap();
+        let (cluster, fixture) = cluster();
+        let inventory = look(&cluster, &fixture, None).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["cp1", "w2", "w10"]);
         assert_eq!(inventory.cluster, "cluster-1");
         assert_eq!(inventory.version, Some("v1.34.2".parse().unwrap()));
@@ -460,8 +460,8 @@ mod tests {
     #[tokio::test]
     async fn reports_all_unreachable_nodes() {
         let (cluster, _) = cluster();
-        let bench = Bench::default().on("cp1").says(ASK, &machine_of("cp1"));
-        let error = look(&cluster, &bench, None).await.unwrap_err();
+        let fixture = Fixture::default().on("cp1").says(ASK, &machine_of("cp1"));
+        let error = look(&cluster, &fixture, None).await.unwrap_err();
         assert_eq!(
             error.to_string(),
             "cannot reach w2, w10: connection refused\n\
@@ -472,44 +472,44 @@ mod tests {
     #[tokio::test]
     async fn does_not_suggest_to_leave_out_a_control_plane_node() {
         let (cluster, _) = cluster();
-        let bench = Bench::default().on("w2").says(ASK, &machine_of("w2"));
-        let error = look(&cluster, &bench, None).await.unwrap_err().to_string();
+        let fixture = Fixture::default().on("w2").says(ASK, &machine_of("w2"));
+        let error = look(&cluster, &fixture, None).await.unwrap_err().to_string();
         assert!(error.contains("cannot reach cp1, w10: "), "{error}");
         assert!(!error.contains("--without"), "{error}");
     }
 
     #[tokio::test]
     async fn reports_ssh_that_reaches_another_host() {
-        let (cluster, bench) = cluster();
-        let bench = bench.on("other").says(ASK, &machine_of("w10"));
+        let (cluster, fixture) = cluster();
+        let fixture = fixture.on("other").says(ASK, &machine_of("w10"));
         let hosts = "[[host]]\nname = \"w2\"\nssh = \"other\"";
-        let error = look(&cluster, &bench, Some(hosts)).await.unwrap_err();
+        let error = look(&cluster, &fixture, Some(hosts)).await.unwrap_err();
         let text = error.to_string();
         assert!(text.starts_with("ssh other reaches another machine than node w2\n"), "{text}");
     }
 
     #[tokio::test]
     async fn suggests_the_nearest_node_name() {
-        let (cluster, bench) = cluster();
-        let error = look(&cluster, &bench, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
+        let (cluster, fixture) = cluster();
+        let error = look(&cluster, &fixture, Some("[[host]]\nname = \"cp2\"")).await.unwrap_err();
         let text = "host `cp2` is not a node of the cluster\nhint: did you mean node `cp1`?";
         assert_eq!(error.to_string(), text);
-        let error = look(&cluster, &bench, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
+        let error = look(&cluster, &fixture, Some("[[host]]\nname = \"w2.example.com\"")).await.unwrap_err();
         assert!(error.to_string().contains("did you mean node `w2`?"));
     }
 
     #[tokio::test]
     async fn an_etcd_host_need_not_be_a_node() {
-        let (cluster, bench) = cluster();
-        let bench = bench.on("root@e1").says(ASK, &machine_of("e1"));
+        let (cluster, fixture) = cluster();
+        let fixture = fixture.on("root@e1").says(ASK, &machine_of("e1"));
         let hosts = "[[host]]\nname = \"e1\"\nssh = \"root@e1\"\nroles = [\"etcd\"]";
-        let inventory = look(&cluster, &bench, Some(hosts)).await.unwrap();
+        let inventory = look(&cluster, &fixture, Some(hosts)).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["cp1", "e1", "w2", "w10"]);
         let e1 = &inventory.nodes["e1"];
         assert!(e1.etcd && e1.outside_cluster && !e1.control_plane && e1.kubelet.is_none());
         assert_eq!((e1.ssh.as_str(), e1.packages), ("root@e1", Some(PackageManager::Apt)));
         let both = hosts.replace("\"etcd\"", "\"etcd\", \"worker\"");
-        let error = look(&cluster, &bench, Some(&both)).await.unwrap_err();
+        let error = look(&cluster, &fixture, Some(&both)).await.unwrap_err();
         assert!(error.to_string().contains("host `e1` is not a node of the cluster"), "{error}");
     }
 
@@ -519,14 +519,14 @@ mod tests {
         cluster.node("w1", "v1.33.4", false);
         cluster.version("v1.33.4");
         let start = "ExecStart={ path=/opt/kube/kube-apiserver ; argv[]=/opt/kube/kube-apiserver ; }";
-        let bench =
-            Bench::default().on("w1").says(ASK, &machine_of("w1")).on("m1").says(ASK, &machine_of("m1"));
-        let bench =
-            bench.on("m1").says("systemctl show api -p ExecStart", start).says("uname -m", "aarch64\n");
+        let fixture =
+            Fixture::default().on("w1").says(ASK, &machine_of("w1")).on("m1").says(ASK, &machine_of("m1"));
+        let fixture =
+            fixture.on("m1").says("systemctl show api -p ExecStart", start).says("uname -m", "aarch64\n");
         let host = |units: &str| {
             format!("[[host]]\nname = \"m1\"\nroles = [\"control-plane\"]\nunits = {{ {units} }}")
         };
-        let inventory = look(&cluster, &bench, Some(&host("kube-apiserver = \"api\""))).await.unwrap();
+        let inventory = look(&cluster, &fixture, Some(&host("kube-apiserver = \"api\""))).await.unwrap();
         let m1 = &inventory.nodes["m1"];
         assert!(m1.control_plane && m1.outside_cluster && !m1.etcd);
         assert_eq!((m1.folder(), m1.arch.as_str()), (Some("/opt/kube"), "arm64"));
@@ -536,12 +536,12 @@ mod tests {
             ("kube-apiserver = \"other\"", "m1: there is no unit other that runs kube-apiserver"),
         ];
         for (units, text) in wrong {
-            let error = look(&cluster, &bench, Some(&host(units))).await.unwrap_err().to_string();
+            let error = look(&cluster, &fixture, Some(&host(units))).await.unwrap_err().to_string();
             assert!(error.starts_with(text), "{error}");
         }
         // Static pods need a kubelet, so the name is a mistake.
-        let (kubeadm, bench) = self::cluster();
-        let error = look(&kubeadm, &bench, Some(&host(""))).await.unwrap_err().to_string();
+        let (kubeadm, fixture) = self::cluster();
+        let error = look(&kubeadm, &fixture, Some(&host(""))).await.unwrap_err().to_string();
         assert!(error.lines().next() == Some("host `m1` is not a node of the cluster"), "{error}");
     }
 
@@ -552,10 +552,10 @@ mod tests {
             cluster.node(name, "v1.33.4", name == "cp1");
         }
         cluster.control_plane("cp1", "v1.33.4");
-        let bench = ["cp1", "w1"]
+        let fixture = ["cp1", "w1"]
             .into_iter()
-            .fold(Bench::default(), |bench, name| bench.on(name).says(ASK, &machine_of(name)));
-        let ports = bench.ports(Some(&cluster));
+            .fold(Fixture::default(), |fixture, name| fixture.on(name).says(ASK, &machine_of(name)));
+        let ports = fixture.ports(Some(&cluster));
         let without = async |names: &[&str]| {
             let names: Vec<String> = names.iter().map(|name| name.to_string()).collect();
             let read = read(&ports, None, &names).await;
@@ -578,28 +578,28 @@ mod tests {
     #[tokio::test]
     async fn hosts_without_a_cluster_become_nodes() {
         let says = "id-a\n4.18.0-553\n2:cpu,cpuacct:/\n1:name=systemd:/\n0::/\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"";
-        let bench = Bench::default().on("root@a").says(ASK, says);
+        let fixture = Fixture::default().on("root@a").says(ASK, says);
         let hosts = hosts::parse("[[host]]\nname = \"a\"\nssh = \"root@a\"\nroles = [\"etcd\"]").unwrap();
-        let inventory = read(&bench.ports(None), Some(&hosts), &[]).await.unwrap();
+        let inventory = read(&fixture.ports(None), Some(&hosts), &[]).await.unwrap();
         let a = &inventory.nodes["a"];
         assert_eq!((a.packages, a.etcd, a.control_plane), (Some(PackageManager::Dnf), true, false));
         assert_eq!((a.kernel.as_str(), a.cgroup.as_str()), ("4.18.0-553", "v1"));
         assert_eq!((inventory.cluster.as_str(), inventory.version), ("", None));
-        let nothing = read(&bench.ports(None), None, &[]).await;
+        let nothing = read(&fixture.ports(None), None, &[]).await;
         assert_eq!(nothing, Err(error::nothing()));
     }
 
     #[tokio::test]
     async fn the_hosts_file_adds_labels() {
-        let (cluster, bench) = cluster();
+        let (cluster, fixture) = cluster();
         let file = "[[host]]\nname = \"cp1\"\nlabels = { group = \"web\", port = \"8080\" }";
         let labels = |inventory: Inventory| {
             let labels = inventory.nodes["cp1"].labels.iter();
             labels.map(|(key, value)| format!("{key}={value}")).collect::<Vec<_>>().join(" ")
         };
-        let nodes = look(&cluster, &bench, Some(file)).await.unwrap();
+        let nodes = look(&cluster, &fixture, Some(file)).await.unwrap();
         assert_eq!(labels(nodes), "node-role.kubernetes.io/control-plane= group=web port=8080");
-        let ports = bench.ports(None);
+        let ports = fixture.ports(None);
         let hosts = hosts::parse(file).unwrap();
         assert_eq!(labels(read(&ports, Some(&hosts), &[]).await.unwrap()), "group=web port=8080");
     }
@@ -608,11 +608,11 @@ mod tests {
     async fn does_not_log_in_to_managed_nodes_without_a_hosts_file() {
         let cluster = Cluster::new();
         cluster.node("w1", "v1.33.4", false);
-        let bench = Bench::unreachable();
-        let inventory = look(&cluster, &bench, None).await.unwrap();
+        let fixture = Fixture::unreachable();
+        let inventory = look(&cluster, &fixture, None).await.unwrap();
         assert_eq!(inventory.nodes.keys().collect::<Vec<_>>(), ["w1"]);
-        assert!(bench.sent().is_empty());
-        let error = look(&cluster, &bench, Some("[[host]]\nname = \"w1\"")).await.unwrap_err();
+        assert!(fixture.sent().is_empty());
+        let error = look(&cluster, &fixture, Some("[[host]]\nname = \"w1\"")).await.unwrap_err();
         assert!(error.to_string().starts_with("cannot reach w1"), "{error}");
     }
 

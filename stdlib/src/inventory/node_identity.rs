@@ -390,14 +390,14 @@ mod tests {
     use super::*;
     use crate::inventory::{check_lost, read, read_with_lost};
     use crate::testing::Cluster;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     /// Returns hosts by ssh name, each with its machine ID and boot ID.
-    fn machines(all: &[(&str, &str, &str)]) -> Bench {
-        all.iter().fold(Bench::default(), |bench, (ssh, id, boot)| {
+    fn machines(all: &[(&str, &str, &str)]) -> Fixture {
+        all.iter().fold(Fixture::default(), |fixture, (ssh, id, boot)| {
             let who = format!("cat {}", IDENTITY_FILES.join(" "));
-            let bench = bench.on(ssh).says(&who, &format!("{id}\n6.12\n0::/\nID=debian\n"));
-            bench.says(&format!("cat {BOOT}"), &format!("{boot}\n"))
+            let fixture = fixture.on(ssh).says(&who, &format!("{id}\n6.12\n0::/\nID=debian\n"));
+            fixture.says(&format!("cat {BOOT}"), &format!("{boot}\n"))
         })
     }
 
@@ -422,13 +422,13 @@ mod tests {
 
     async fn look(
         cluster: Option<&Cluster>,
-        bench: &Bench,
+        fixture: &Fixture,
         hosts: &str,
         without: &[&str],
     ) -> Result<usize, String> {
         let hosts = (!hosts.is_empty()).then(|| crate::hosts::parse(hosts).unwrap());
         let without: Vec<String> = without.iter().map(|name| name.to_string()).collect();
-        let found = read(&bench.ports(cluster), hosts.as_deref(), &without).await;
+        let found = read(&fixture.ports(cluster), hosts.as_deref(), &without).await;
         found.map(|found| found.nodes.len()).map_err(|error| error.to_string())
     }
 
@@ -483,10 +483,10 @@ mod tests {
     #[tokio::test]
     async fn only_a_plan_that_deletes_a_node_may_lose_its_machine() {
         let down = cluster(&[("w1", "id-w1", "b1", false), ("w2", "id-w2", "b2", true)]);
-        let bench = machines(&[CP1, ("w2", "id-w2", "b2")]);
-        let text = look(Some(&down), &bench, "", &[]).await.unwrap_err();
+        let fixture = machines(&[CP1, ("w2", "id-w2", "b2")]);
+        let text = look(Some(&down), &fixture, "", &[]).await.unwrap_err();
         assert!(text.starts_with("cannot reach w1: "), "{text}");
-        let real = bench.ports(Some(&down));
+        let real = fixture.ports(Some(&down));
         let (inventory, lost) = read_with_lost(&real, None, &[]).await.unwrap();
         assert_eq!(inventory.nodes.len(), 3);
         assert_eq!(check_lost(&inventory, lost.clone(), &|fact| fact == "deleted(w1)"), Ok(()));
@@ -502,8 +502,8 @@ mod tests {
     #[tokio::test]
     async fn the_old_object_of_a_renamed_node_is_lost_but_no_plan_replaces_it() {
         let cluster = cluster(&[("old", "id", "b", false), ("w1", "id", "b", true)]);
-        let bench = machines(&[CP1, ("w1", "id", "b")]);
-        let real = bench.ports(Some(&cluster));
+        let fixture = machines(&[CP1, ("w1", "id", "b")]);
+        let real = fixture.ports(Some(&cluster));
         let (inventory, lost) = read_with_lost(&real, None, &[]).await.unwrap();
         assert_eq!(lost.iter().map(|lost| lost.node.as_str()).collect::<Vec<_>>(), ["old"]);
         let error = check_lost(&inventory, lost, &|fact| fact == "deleted(old)").unwrap_err();
@@ -539,8 +539,8 @@ mod tests {
         let well = machines(&[CP1, ("w1", "id", "b1")]);
         let began = well.ports(Some(&cluster));
         let inventory = read(&began, None, &[]).await.unwrap();
-        let changed = async |cluster: Option<&Cluster>, bench: &Bench, deleted: &str| {
-            let ports = bench.ports(cluster);
+        let changed = async |cluster: Option<&Cluster>, fixture: &Fixture, deleted: &str| {
+            let ports = fixture.ports(cluster);
             let changed = super::changed_nodes(&ports, &inventory, &|fact| fact == deleted).await;
             changed.into_iter().map(|changed| (changed.node, changed.is_replaced)).collect::<Vec<_>>()
         };
@@ -567,9 +567,9 @@ mod tests {
     async fn hosts_without_a_cluster_may_share_a_kernel() {
         let hosts = "[[host]]\nname = \"a\"\n[[host]]\nname = \"b\"";
         let by = |a: &str, b: &str| {
-            let bench = machines(&[("a", "id", "k"), ("b", "id", "k")]);
-            let bench = bench.on("a").says("printenv SSH_CONNECTION", a);
-            bench.on("b").says("printenv SSH_CONNECTION", b)
+            let fixture = machines(&[("a", "id", "k"), ("b", "id", "k")]);
+            let fixture = fixture.on("a").says("printenv SSH_CONNECTION", a);
+            fixture.on("b").says("printenv SSH_CONNECTION", b)
         };
         let other_port = by("10.0.0.9 5000 10.0.0.1 22\n", "10.0.0.9 5001 10.0.0.1 2222\n");
         assert_eq!(look(None, &other_port, hosts, &[]).await, Ok(2));

@@ -105,13 +105,13 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::{Cluster, named};
 
     /// Returns whether kup regards the node as gone, given one fact that a step ensures.
     async fn is_gone(node: Node, cluster: &Cluster, ensured: &str) -> bool {
         let inventory = Inventory { cluster: "cluster-1".into(), ..Inventory::default() };
-        let ports = Bench::unreachable().ports(Some(cluster));
+        let ports = Fixture::unreachable().ports(Some(cluster));
         ApiPresence.is_gone(&node, &inventory, &ports, &|fact| fact == ensured).await
     }
 
@@ -142,7 +142,7 @@ mod tests {
             let node = Node { control_plane: name == "cp1", ..worker(name) };
             inventory.nodes.insert(name.to_string(), node);
         }
-        let ports = Bench::unreachable().ports(Some(&cluster));
+        let ports = Fixture::unreachable().ports(Some(&cluster));
         assert_eq!(ApiPresence.gone_nodes(&inventory, &ports, &|_| false).await, ["w2"]);
         cluster.down(true);
         assert!(ApiPresence.gone_nodes(&inventory, &ports, &|_| false).await.is_empty());

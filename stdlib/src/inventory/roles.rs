@@ -157,21 +157,21 @@ mod tests {
     use super::*;
     use crate::inventory::read;
     use crate::testing::Cluster;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const ASK: &str = "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release";
 
     /// Returns a cluster with `cp1`, which runs an apiserver, and `w1`.
-    fn cluster() -> (Cluster, Bench) {
+    fn cluster() -> (Cluster, Fixture) {
         let cluster = Cluster::new();
-        let mut bench = Bench::default();
+        let mut fixture = Fixture::default();
         for name in ["cp1", "w1"] {
             cluster.node(name, "v1.34.2", name == "cp1");
             let says = format!("id-{name}\n6.12\n0::/\nID=debian\n");
-            bench = bench.on(name).says(ASK, &says);
+            fixture = fixture.on(name).says(ASK, &says);
         }
         cluster.control_plane("cp1", "v1.34.2");
-        (cluster, bench)
+        (cluster, fixture)
     }
 
     fn relabel(cluster: &Cluster, node: &str, labels: serde_json::Value) {
@@ -182,9 +182,9 @@ mod tests {
     }
 
     /// Returns the roles of all nodes, or the error.
-    async fn roles(cluster: &Cluster, bench: &Bench, hosts: &str) -> String {
+    async fn roles(cluster: &Cluster, fixture: &Fixture, hosts: &str) -> String {
         let hosts = (!hosts.is_empty()).then(|| crate::hosts::parse(hosts).unwrap());
-        match read(&bench.ports(Some(cluster)), hosts.as_deref(), &[]).await {
+        match read(&fixture.ports(Some(cluster)), hosts.as_deref(), &[]).await {
             Ok(found) => {
                 let role = |node: &Node| format!("{} {}", node.name, node.role());
                 found.nodes.values().map(role).collect::<Vec<_>>().join(", ")
@@ -195,11 +195,11 @@ mod tests {
 
     #[tokio::test]
     async fn the_apiserver_proves_the_role_without_a_label() {
-        let (cluster, bench) = cluster();
+        let (cluster, fixture) = cluster();
         relabel(&cluster, "cp1", json!({}));
-        assert_eq!(roles(&cluster, &bench, "").await, "cp1 control_plane, w1 worker");
+        assert_eq!(roles(&cluster, &fixture, "").await, "cp1 control_plane, w1 worker");
         assert_eq!(
-            bench.sent().lines().count(),
+            fixture.sent().lines().count(),
             4,
             "each machine shows its identity and its kubelet, and nothing else"
         );
@@ -207,7 +207,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_address_of_an_apiserver_proves_the_role_without_static_pods() {
-        let (cluster, bench) = cluster();
+        let (cluster, fixture) = cluster();
         relabel(&cluster, "cp1", json!({}));
         for pod in ["kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd"] {
             cluster.remove(&format!("/api/v1/namespaces/kube-system/pods/{pod}-cp1"));
@@ -219,16 +219,16 @@ mod tests {
             "endpoints": [{ "addresses": ["10.0.0.1"] }] });
         slice["metadata"]["labels"] = json!({ "kubernetes.io/service-name": "kubernetes" });
         cluster.put("/apis/discovery.k8s.io/v1/namespaces/default/endpointslices/kubernetes", slice);
-        assert_eq!(roles(&cluster, &bench, "").await, "cp1 control_plane, w1 worker");
+        assert_eq!(roles(&cluster, &fixture, "").await, "cp1 control_plane, w1 worker");
         // A user who may not read the addresses still gets the rest of the inventory.
         let path = "GET /apis/discovery.k8s.io/v1/namespaces/default/endpointslices";
         cluster.answer(path, 403, json!({ "kind": "Status", "code": 403, "message": "forbidden" }));
-        assert_eq!(roles(&cluster, &bench, "").await, "cp1 worker, w1 worker");
+        assert_eq!(roles(&cluster, &fixture, "").await, "cp1 worker, w1 worker");
     }
 
     #[tokio::test]
     async fn reports_contradictions_with_a_hint() {
-        let (cluster, bench) = cluster();
+        let (cluster, fixture) = cluster();
         relabel(&cluster, "w1", json!({ "node-role.kubernetes.io/control-plane": "" }));
         let look = format!("sh -c {LIST_PROCESSES}");
         let w1_runs = |processes: &str| self::cluster().1.on("w1").says(&look, processes);
@@ -255,7 +255,7 @@ mod tests {
             let text = roles(&cluster, &plane, &host("worker")).await;
             assert!(text.starts_with("the hosts file gives w1 the role worker, but"), "{text}");
         }
-        let text = roles(&cluster, &bench, "[[host]]\nname = \"cp1\"\nroles = [\"worker\"]").await;
+        let text = roles(&cluster, &fixture, "[[host]]\nname = \"cp1\"\nroles = [\"worker\"]").await;
         assert!(text.starts_with("the hosts file gives cp1 the role worker, but"), "{text}");
     }
 
@@ -265,15 +265,15 @@ mod tests {
         cluster.node("w1", "v1.34.2-eks-1", false);
         let labels = json!({ "eks.amazonaws.com/nodegroup": "a", "node-role.kubernetes.io/master": "" });
         relabel(&cluster, "w1", labels);
-        let bench = Bench::unreachable();
-        let text = roles(&cluster, &bench, "").await;
+        let fixture = Fixture::unreachable();
+        let text = roles(&cluster, &fixture, "").await;
         assert!(text.contains("`kubectl label node w1 node-role.kubernetes.io/master-`"), "{text}");
-        assert!(bench.sent().is_empty());
+        assert!(fixture.sent().is_empty());
     }
 
     #[tokio::test]
     async fn finds_an_external_etcd_by_the_flags_of_the_apiservers() {
-        let (cluster, bench) = cluster();
+        let (cluster, fixture) = cluster();
         cluster.remove("/api/v1/namespaces/kube-system/pods/etcd-cp1");
         let path = "/api/v1/namespaces/kube-system/pods/kube-apiserver-cp1";
         let mut pod = cluster.get(path);
@@ -284,7 +284,7 @@ mod tests {
             let mut node = cluster.get("/api/v1/nodes/cp1");
             node["status"]["addresses"] = json!([{ "type": "InternalIP", "address": address }]);
             cluster.put("/api/v1/nodes/cp1", node);
-            let found = read(&bench.ports(Some(&cluster)), None, &[]).await.unwrap();
+            let found = read(&fixture.ports(Some(&cluster)), None, &[]).await.unwrap();
             (found.nodes["cp1"].etcd, found.nodes["cp1"].stacked())
         };
         assert_eq!(at("10.0.0.1").await, (true, false));

@@ -136,7 +136,7 @@ fn seconds(left: &str) -> Option<i64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const TABLE: &str = "\
 [check-expiration] Reading configuration from the cluster...
@@ -155,10 +155,10 @@ ca                      Dec 28, 2034 23:36 UTC   8y              no
     #[tokio::test]
     async fn reads_the_table_of_older_kubeadm_releases() {
         let refused = "unknown shorthand flag: 'o' in -o\nTo see the stack trace of this error execute with --v=5 or higher\n";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends("kubeadm certs check-expiration -o json", 1, "", refused)
             .says("kubeadm certs check-expiration", TABLE);
-        let found = Certificates::of(&Host::of(&bench.step(&[])).unwrap()).await.unwrap();
+        let found = Certificates::of(&Host::of(&fixture.step(&[])).unwrap()).await.unwrap();
         let told: Vec<String> = found.renewable().map(Certificate::remaining).collect();
         assert_eq!(told, ["admin.conf 12 days", "apiserver expired"]);
         assert_eq!(found.certificates.len(), 4);

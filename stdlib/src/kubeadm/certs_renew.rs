@@ -110,7 +110,7 @@ async fn restart(host: &Host, from: usize) -> Result<Progress> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const ASK: &str = "kubeadm certs check-expiration -o json";
 
@@ -121,29 +121,33 @@ mod tests {
         )
     }
 
-    fn bench(days: &[i64]) -> Bench {
-        let bench = Bench::default().says("kubeadm certs renew all", "Done renewing certificates.\n");
-        let bench = days.iter().fold(bench, |bench, days| bench.says(ASK, &said(*days)));
-        bench.cluster.control_plane("n1", "v1.34.4");
-        COMPONENTS.into_iter().fold(bench, |bench, component| {
+    fn fixture(days: &[i64]) -> Fixture {
+        let fixture = Fixture::default().says("kubeadm certs renew all", "Done renewing certificates.\n");
+        let fixture = days.iter().fold(fixture, |fixture, days| fixture.says(ASK, &said(*days)));
+        fixture.cluster.control_plane("n1", "v1.34.4");
+        COMPONENTS.into_iter().fold(fixture, |fixture, component| {
             let ps =
                 format!("crictl ps --name ^{component}$ --label io.kubernetes.pod.namespace=kube-system -q");
             let id = format!("{}1", component.replace('-', ""));
             let next = format!("{}2", component.replace('-', ""));
-            bench.says(&ps, &id).says(&ps, &id).says(&ps, &next).says(&format!("crictl stop -t 30 {id}"), &id)
+            fixture
+                .says(&ps, &id)
+                .says(&ps, &id)
+                .says(&ps, &next)
+                .says(&format!("crictl stop -t 30 {id}"), &id)
         })
     }
 
-    fn step(bench: &Bench) -> Context {
-        bench.step(&[("left", Value::Duration(30 * 86_400_000))])
+    fn step(fixture: &Fixture) -> Context {
+        fixture.step(&[("left", Value::Duration(30 * 86_400_000))])
     }
 
     #[tokio::test]
     async fn renews_certificates_and_restarts_each_static_pod() {
-        let bench = bench(&[20, 20, 365]);
-        let value = perform(&CertsRenew, &step(&bench)).await.unwrap();
+        let fixture = fixture(&[20, 20, 365]);
+        let value = perform(&CertsRenew, &step(&fixture)).await.unwrap();
         assert_eq!(value.to_string(), "first to end: apiserver 365 days");
-        let sent = bench.sent();
+        let sent = fixture.sent();
         let stops: Vec<&str> = sent.lines().filter(|line| line.starts_with("crictl stop")).collect();
         assert_eq!(
             stops,
@@ -159,15 +163,15 @@ mod tests {
 
     #[tokio::test]
     async fn skips_valid_certificates_and_completes_an_interrupted_renewal() {
-        let bench = bench(&[200]);
-        assert!(matches!(CertsRenew.check(&step(&bench)).await, Ok(Check::Done(_))));
-        let bench = bench.file(STARTED_MARK, "x");
-        assert!(matches!(CertsRenew.check(&step(&bench)).await, Ok(Check::Needs { .. })));
+        let fixture = fixture(&[200]);
+        assert!(matches!(CertsRenew.check(&step(&fixture)).await, Ok(Check::Done(_))));
+        let fixture = fixture.file(STARTED_MARK, "x");
+        assert!(matches!(CertsRenew.check(&step(&fixture)).await, Ok(Check::Needs { .. })));
     }
 
     #[tokio::test]
     async fn fails_if_the_new_certificates_do_not_last_longer() {
-        let failure = perform(&CertsRenew, &step(&bench(&[20]))).await.unwrap_err();
+        let failure = perform(&CertsRenew, &step(&fixture(&[20]))).await.unwrap_err();
         assert_eq!(failure.message, "kubeadm renewed the certificates, and still apiserver 20 days");
     }
 }

@@ -301,16 +301,16 @@ mod tests {
     #[tokio::test]
     async fn a_beta_api_prevents_a_way_back() {
         let check = async |version: &str, flag: &str| {
-            let bench = crate::testing::bench::Bench::default();
-            bench.cluster.control_plane("n1", version);
-            bench.cluster.remove("/api/v1/namespaces/kube-system/pods/etcd-n1");
+            let fixture = crate::testing::fixture::Fixture::default();
+            fixture.cluster.control_plane("n1", version);
+            fixture.cluster.remove("/api/v1/namespaces/kube-system/pods/etcd-n1");
             let map = serde_json::json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": "kind: ClusterConfiguration" } });
-            bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+            fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
             let path = "/api/v1/namespaces/kube-system/pods/kube-apiserver-n1";
-            let mut pod = bench.cluster.get(path);
+            let mut pod = fixture.cluster.get(path);
             pod["spec"]["containers"][0]["command"] = serde_json::json!(["kube-apiserver", flag]);
-            bench.cluster.put(path, pod);
-            super::check(&bench.step(&[("to", Value::Version("v1.34.4".parse().unwrap()))])).await
+            fixture.cluster.put(path, pod);
+            super::check(&fixture.step(&[("to", Value::Version("v1.34.4".parse().unwrap()))])).await
         };
         for api in ["resource.k8s.io/v1beta1=true", "batch/v1=true,api/beta", "api/all=true"] {
             let flag = format!("--runtime-config={api}");

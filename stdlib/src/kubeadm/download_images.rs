@@ -141,7 +141,7 @@ mod tests {
 
     use super::*;
     use crate::kubeadm::download_packages::DownloadPackages;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     fn images(kept: Json, version: &str) -> String {
         of_control_plane(&kept, &version.parse().unwrap()).join(" ")
@@ -173,31 +173,31 @@ mod tests {
     #[tokio::test]
     async fn reports_a_node_whose_images_cannot_be_listed() {
         let list = "crictl images -o json";
-        let bench = Bench::default().ends(list, 1, "", "connect: no such file /run/containerd.sock");
-        let cx = bench.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
+        let fixture = Fixture::default().ends(list, 1, "", "connect: no such file /run/containerd.sock");
+        let cx = fixture.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
         let Ok(Check::Needs { current: now, desired: then, .. }) = DownloadImages.check(&cx).await else {
             panic!()
         };
         assert!(now.starts_with("`crictl images`") && then == "v1.34.2", "{now}");
         assert!(DownloadImages.start(&cx, &Value::None).await.is_err());
-        assert!(!bench.sent().contains("crictl pull"));
+        assert!(!fixture.sent().contains("crictl pull"));
     }
 
     #[tokio::test]
     async fn a_large_run_looks_for_missing_files_only_at_the_start_of_a_download() {
-        let bench = Bench::default();
-        let mut cx = bench.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
+        let fixture = Fixture::default();
+        let mut cx = fixture.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
         let others = (0..1000).map(|number| (number.to_string(), Node::default()));
         Arc::make_mut(&mut cx.inventory).nodes.extend(others);
         let downloads: [&dyn Action; 2] = [&DownloadImages, &DownloadPackages];
         for download in downloads {
             assert_eq!(download.check(&cx).await, Ok(needs("", "v1.34.2")));
         }
-        assert_eq!(bench.sent(), "");
+        assert_eq!(fixture.sent(), "");
         // After a failure, everything may be there.
         cx.attempt = 2;
         drop(DownloadImages.check(&cx).await);
-        assert_eq!(bench.sent(), "crictl images -o json\n");
+        assert_eq!(fixture.sent(), "crictl images -o json\n");
     }
 
     #[tokio::test]
@@ -207,21 +207,21 @@ mod tests {
         let packages =
             ["kubeadm", "kubelet", "kubectl"].map(|name| format!("{name} 1.34.2-1.1 installed\n")).concat();
         let images = json!({ "images": [{ "repoTags": ["registry.k8s.io/kube-proxy:v1.34.2"] }] });
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("crictl images -o json", &images.to_string())
             .says(installed, &packages)
             .says("df --output=avail -B1 /var/cache", "1\n");
         let config = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n";
-        bench.cluster.put(
+        fixture.cluster.put(
             "/api/v1/namespaces/kube-system/configmaps/kubeadm-config",
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": config } }),
         );
         let containers = json!([{ "name": "kube-proxy", "image": "registry.k8s.io/kube-proxy:v1.33.4" }]);
-        bench.cluster.put(
+        fixture.cluster.put(
             "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
             json!({ "metadata": { "name": "kube-proxy" }, "spec": { "template": { "spec": { "containers": containers } } } }),
         );
-        let cx = bench.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
+        let cx = fixture.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
         let downloads: [&dyn Action; 2] = [&DownloadImages, &DownloadPackages];
         for download in downloads {
             assert_eq!(download.start(&cx, &Value::None).await, Ok(Progress::Done(Value::None)));

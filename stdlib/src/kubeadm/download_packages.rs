@@ -120,7 +120,7 @@ async fn why_postponed(cx: &Context, host: &Host, said: &str) -> Result<Option<&
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench};
+    use crate::testing::fixture::{self, Fixture};
 
     #[tokio::test]
     async fn only_a_lock_that_the_installation_lifts_postpones_a_download() {
@@ -132,8 +132,8 @@ mod tests {
             ("kubelet", "No space left on device", false),
         ] {
             let locks = format!("Package name: {lock}\n");
-            let mut cx = Bench::default().says("dnf -q versionlock list --disablerepo=*", &locks).step(&[]);
-            bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+            let mut cx = Fixture::default().says("dnf -q versionlock list --disablerepo=*", &locks).step(&[]);
+            fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
             let output = Output { code: 1, stderr: stderr.into(), ..Output::default() };
             assert_eq!(ended(&cx, &Host::of(&cx).unwrap(), &output).await.is_ok(), is_postponed, "{stderr}");
         }

@@ -147,7 +147,7 @@ pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest:
 mod tests {
     use super::*;
     use crate::document::documents;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
     const NOW: &str = "apiServer:\n  extraArgs:\n  - name: v\n    value: \"2\"\napiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n\
@@ -188,22 +188,22 @@ mod tests {
 
     #[tokio::test]
     async fn writes_the_configuration_only_if_it_changes() {
-        let bench = Bench::default();
-        bench.cluster.put(
+        let fixture = Fixture::default();
+        fixture.cluster.put(
             MAP,
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": NOW } }),
         );
-        let text = || bench.cluster.get(MAP)["data"]["ClusterConfiguration"].as_str().unwrap().to_string();
-        let kube = bench.cluster.client();
+        let text = || fixture.cluster.get(MAP)["data"]["ClusterConfiguration"].as_str().unwrap().to_string();
+        let kube = fixture.cluster.client();
         let patch = format!("PATCH {MAP}");
         configure(&kube, None, "r1").await.unwrap();
-        assert_eq!((text().as_str(), bench.cluster.sent(&patch).len()), (NOW, 0));
+        assert_eq!((text().as_str(), fixture.cluster.sent(&patch).len()), (NOW, 0));
         for run in ["r1", "r2", "r2"] {
             configure(&kube, old(), run).await.unwrap();
             assert_eq!(text().matches("value: \"kube=1.33\"").count(), 3, "{}", text());
             assert_eq!(CLUSTER.read(&kube).await.unwrap().way_back.as_deref(), Some(run));
         }
-        assert_eq!(bench.cluster.sent(&patch).len(), 3);
+        assert_eq!(fixture.cluster.sent(&patch).len(), 3);
         configure(&kube, None, "r2").await.unwrap();
         assert!(!text().contains(FLAG), "{}", text());
         assert_eq!(CLUSTER.read(&kube).await.unwrap().way_back, None);
@@ -211,17 +211,17 @@ mod tests {
 
     #[tokio::test]
     async fn an_emulated_version_counts_for_the_version_skew() {
-        let bench = Bench::default();
-        bench.cluster.control_plane("n1", "v1.34.4");
-        let kube = bench.cluster.client();
+        let fixture = Fixture::default();
+        fixture.cluster.control_plane("n1", "v1.34.4");
+        let kube = fixture.cluster.client();
         let path = "/api/v1/namespaces/kube-system/pods/kube-apiserver-n1";
         let version = |text: &str| text.parse::<Version>().unwrap();
         let next = version("v1.35.1");
         let same = version("v1.34.4");
         check_servers(&kube, &next, before(&next)).await.unwrap();
-        let mut pod = bench.cluster.get(path);
+        let mut pod = fixture.cluster.get(path);
         pod["spec"]["containers"][0]["command"] = json!(["kube-apiserver", "--emulated-version=kube=1.33"]);
-        bench.cluster.put(path, pod);
+        fixture.cluster.put(path, pod);
         check_servers(&kube, &same, before(&same)).await.unwrap();
         for (target, oldest) in [(&next, before(&next)), (&same, same.minor())] {
             let failure = check_servers(&kube, target, oldest).await.unwrap_err();

@@ -72,24 +72,24 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const CTL: &str = "crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 --cacert=/etc/kubernetes/pki/etcd/ca.crt --cert=/etc/kubernetes/pki/etcd/server.crt --key=/etc/kubernetes/pki/etcd/server.key";
 
     /// Returns an etcd with the members `n1` to `nN`. Those in `sick` do not answer, and `n1` is to be removed.
-    fn etcd(members: usize, sick: &[usize]) -> (Bench, Context) {
+    fn etcd(members: usize, sick: &[usize]) -> (Fixture, Context) {
         let all = |one: &dyn Fn(usize) -> String| (1..=members).map(one).collect::<Vec<_>>().join(",");
         let rows =
             all(&|i| format!(r#"{{"ID":{},"name":"n{i}","clientURLs":["https://10.0.0.{i}:2379"]}}"#, 9 + i));
         let ends =
             all(&|i| format!(r#"{{"endpoint":"https://10.0.0.{i}:2379","health":{}}}"#, !sick.contains(&i)));
         let code = i32::from(!sick.is_empty());
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q", "abc123\n")
             .says(&format!("{CTL} member list -w json"), &format!(r#"{{"members":[{rows}]}}"#))
             .ends(&format!("{CTL} endpoint health --cluster -w json"), code, &format!("[{ends}]"), "")
             .says(&format!("{CTL} member remove a"), "Member a removed\n");
-        let mut cx = bench.step(&[("node", Value::Node("n1".into()))]);
+        let mut cx = fixture.step(&[("node", Value::Node("n1".into()))]);
         let mut inventory = (*cx.inventory).clone();
         for i in 1..=members {
             let name = format!("n{i}");
@@ -103,21 +103,21 @@ mod tests {
             inventory.nodes.insert(name, node);
         }
         cx.inventory = std::sync::Arc::new(inventory);
-        (bench, cx)
+        (fixture, cx)
     }
 
     #[tokio::test]
     async fn removes_a_member_if_the_others_have_a_quorum() {
         for (members, sick) in [(3, &[][..]), (3, &[1]), (5, &[1, 4]), (4, &[])] {
-            let (bench, cx) = etcd(members, sick);
+            let (fixture, cx) = etcd(members, sick);
             perform(&EtcdRemoveMember, &cx).await.unwrap();
-            assert!(bench.sent().contains("member remove a"), "{members} {sick:?}");
+            assert!(fixture.sent().contains("member remove a"), "{members} {sick:?}");
         }
-        let (bench, mut cx) = etcd(3, &[]);
+        let (fixture, mut cx) = etcd(3, &[]);
         Arc::make_mut(&mut cx.args).insert("node".to_string(), Value::Node("n9".into()));
         let Ok(Check::Done(why)) = EtcdRemoveMember.check(&cx).await else { panic!() };
         assert_eq!(why, "etcd has no member n9");
-        assert!(!bench.sent().contains("member remove"));
+        assert!(!fixture.sent().contains("member remove"));
     }
 
     #[tokio::test]
@@ -127,7 +127,7 @@ mod tests {
             (3, &[2], "1 of 2 others are well, and 2 are needed"),
             (5, &[2, 3], "2 of 4 others are well, and 3 are needed"),
         ] {
-            let (bench, cx) = etcd(members, sick);
+            let (fixture, cx) = etcd(members, sick);
             for failure in [
                 EtcdRemoveMember.check(&cx).await.unwrap_err(),
                 EtcdRemoveMember.start(&cx, &Value::None).await.unwrap_err(),
@@ -136,7 +136,7 @@ mod tests {
                 // Members that do not answer can recover before the step.
                 assert_eq!(failure.certain, sick.is_empty(), "{members} {sick:?}: {failure:?}");
             }
-            assert!(!bench.sent().contains("member remove"), "{members} {sick:?}");
+            assert!(!fixture.sent().contains("member remove"), "{members} {sick:?}");
         }
     }
 }

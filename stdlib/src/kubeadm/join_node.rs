@@ -220,24 +220,24 @@ fn lost_settings(known: &Node, now: &core::Node) -> Option<Json> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     /// Repeats the step on a host where kubeadm has started and its kubelet has registered the node.
     async fn again(control_plane: bool, labels: Json) -> Result<Progress> {
-        let bench = Bench::default().file(KUBELET, "kind: Config\n").says(
+        let fixture = Fixture::default().file(KUBELET, "kind: Config\n").says(
             "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus",
             "LoadState=not-found\nActiveState=inactive\nSubState=dead\n",
         );
-        bench.cluster.node("n1", "v1.34.2", false);
-        let mut node = bench.cluster.get("/api/v1/nodes/n1");
+        fixture.cluster.node("n1", "v1.34.2", false);
+        let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["metadata"]["labels"] = labels;
-        bench.cluster.put("/api/v1/nodes/n1", node);
-        let mut cx = bench.step(&[]);
+        fixture.cluster.put("/api/v1/nodes/n1", node);
+        let mut cx = fixture.step(&[]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = control_plane;
         cx.inventory = std::sync::Arc::new(inventory);
         let ended = JoinNode.start(&cx, &Value::None).await;
-        assert!(!bench.sent().contains("kubeadm join"), "never twice on one machine");
+        assert!(!fixture.sent().contains("kubeadm join"), "never twice on one machine");
         ended
     }
 
@@ -284,13 +284,13 @@ mod tests {
             (None, "/var/run/cri-dockerd.sock", Some(docker)),
             (Some(docker), "/var/run/containerd/containerd.sock", None),
         ] {
-            let bench = Bench::default().says(&format!("test -e {there}"), "").says(
+            let fixture = Fixture::default().says(&format!("test -e {there}"), "").says(
                 "kubeadm token create --ttl 30m --print-join-command",
                 "kubeadm join a:6443 --token t --discovery-token-ca-cert-hash h",
             );
             let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": "kind: ClusterConfiguration" } });
-            bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-            let mut cx = bench.step(&[]);
+            fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+            let mut cx = fixture.step(&[]);
             let mut inventory = (*cx.inventory).clone();
             let server = Node { name: "cp1".into(), apiserver: "v1.34.2".parse().ok(), ..Node::default() };
             inventory.nodes.insert("cp1".into(), server);

@@ -199,13 +199,13 @@ fn has_phase(command: Upgrade, release: Minor, name: &str) -> Result<bool> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     fn words(command: Upgrade, release: &str, args: &[(&str, &[&str])]) -> Result<String, String> {
         let list =
             |words: &[&str]| Value::List(words.iter().map(|word| Value::Text((*word).into())).collect());
         let args: Vec<_> = args.iter().map(|(name, words)| (*name, list(words))).collect();
-        let options = Options::of(&Bench::default().step(&args)).map_err(|failure| failure.message)?;
+        let options = Options::of(&Fixture::default().step(&args)).map_err(|failure| failure.message)?;
         let words = options.words(command, release.parse().unwrap()).map_err(|failure| failure.message)?;
         Ok(words.join(" "))
     }
@@ -229,7 +229,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_emulating_upgrade_keeps_etcd_kubelets_and_addons() {
-        let cx = Bench::default().step(&[
+        let cx = Fixture::default().step(&[
             ("emulate", Value::Bool(true)),
             ("skip_phases", Value::List(vec![Value::Text("addon/coredns".into())])),
         ]);
@@ -269,7 +269,7 @@ mod tests {
     #[tokio::test]
     async fn the_folder_of_patches_must_be_an_absolute_path() {
         let with = |folder: &str| {
-            let cx = Bench::default().step(&[("patches", Value::Text(folder.into()))]);
+            let cx = Fixture::default().step(&[("patches", Value::Text(folder.into()))]);
             Options::of(&cx).and_then(|options| options.words(Upgrade::Node, "v1.34".parse().unwrap()))
         };
         assert_eq!(with("/etc/kubernetes/patches").unwrap(), ["--patches=/etc/kubernetes/patches"]);

@@ -77,12 +77,12 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
 
-    fn plane(bench: &Bench, others: bool) -> Context {
-        let mut cx = bench.step(&[]);
+    fn plane(fixture: &Fixture, others: bool) -> Context {
+        let mut cx = fixture.step(&[]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         if others {
@@ -97,38 +97,38 @@ mod tests {
 
     #[tokio::test]
     async fn keeps_the_only_control_plane_node() {
-        let bench = Bench::default().file(KUBELET, "kind: Config\n");
-        bench.cluster.node("n1", "v1.34.2", true);
-        let alone = plane(&bench, false);
+        let fixture = Fixture::default().file(KUBELET, "kind: Config\n");
+        fixture.cluster.node("n1", "v1.34.2", true);
+        let alone = plane(&fixture, false);
         for failure in
             [ResetNode.check(&alone).await.unwrap_err(), DeleteNode.check(&alone).await.unwrap_err()]
         {
             assert!(failure.message.contains("n1 is the only control plane"), "{failure:?}");
             assert!(failure.certain, "the plan must be blocked");
         }
-        let two = plane(&bench, true);
+        let two = plane(&fixture, true);
         assert!(matches!(ResetNode.check(&two).await, Ok(Check::Needs { .. })));
         assert!(matches!(DeleteNode.check(&two).await, Ok(Check::Needs { .. })));
     }
 
     #[tokio::test]
     async fn does_nothing_if_the_node_is_already_gone() {
-        let bench = Bench::default();
-        let said = perform(&ResetNode, &bench.step(&[])).await.unwrap();
+        let fixture = Fixture::default();
+        let said = perform(&ResetNode, &fixture.step(&[])).await.unwrap();
         assert_eq!(said.as_text(), Some("n1 is in no cluster"));
-        let said = perform(&DeleteNode, &bench.step(&[])).await.unwrap();
+        let said = perform(&DeleteNode, &fixture.step(&[])).await.unwrap();
         assert_eq!(said.as_text(), Some("the cluster has no node n1"));
-        assert_eq!(bench.sent(), "");
+        assert_eq!(fixture.sent(), "");
     }
 
     #[tokio::test]
     async fn reports_why_a_reset_failed() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .file(KUBELET, "kind: Config\n")
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: cannot stop it\n");
-        let failure = perform(&ResetNode, &bench.step(&[])).await.unwrap_err();
+        let failure = perform(&ResetNode, &fixture.step(&[])).await.unwrap_err();
         assert!(failure.output.contains("cannot stop it"), "{failure:?}");
-        assert!(bench.sent().contains("-- kubeadm reset --force"));
+        assert!(fixture.sent().contains("-- kubeadm reset --force"));
     }
 }

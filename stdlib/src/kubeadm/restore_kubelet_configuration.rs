@@ -81,17 +81,17 @@ async fn backup(host: &Host, now: &str) -> Result<Option<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
-    fn node(running: &str, listing: &str) -> Bench {
-        let bench = Bench::default()
+    fn node(running: &str, listing: &str) -> Fixture {
+        let fixture = Fixture::default()
             .file(CONFIG, "new\n")
             .file("/etc/kubernetes/tmp/kubeadm-kubelet-config9/config.yaml", "old\n")
             .file("/etc/kubernetes/tmp/kubeadm-kubelet-config1/config.yaml", "new\n")
             .file("/etc/kubernetes/tmp/kubeadm-kubelet-config5/config.yaml", "older\n")
             .says("ls -At /etc/kubernetes/tmp", listing);
-        bench.cluster.node("n1", running, false);
-        bench
+        fixture.cluster.node("n1", running, false);
+        fixture
     }
 
     const ALL: &str = "kubeadm-kubelet-config1\nkubeadm-backup-manifests-x\nkubeadm-kubelet-config9\nkubeadm-kubelet-config5\n";
@@ -102,31 +102,31 @@ mod tests {
 
     #[tokio::test]
     async fn restores_the_newest_different_backup_once() {
-        let bench = node("v1.34.2", ALL);
-        let cx = bench.step(&to());
+        let fixture = node("v1.34.2", ALL);
+        let cx = fixture.step(&to());
         let Ok(Check::Needs { undo_state: before, .. }) = RestoreKubeletConfiguration.check(&cx).await else {
             panic!()
         };
         perform(&RestoreKubeletConfiguration, &cx).await.unwrap();
-        assert_eq!(bench.content(CONFIG).as_deref(), Some("old\n"));
+        assert_eq!(fixture.content(CONFIG).as_deref(), Some("old\n"));
         let Ok(Check::Done(why)) = RestoreKubeletConfiguration.check(&cx).await else {
             panic!("it continues with the one before")
         };
         assert_eq!(why, "it is back");
         RestoreKubeletConfiguration.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(CONFIG).as_deref(), Some("new\n"));
+        assert_eq!(fixture.content(CONFIG).as_deref(), Some("new\n"));
     }
 
     #[tokio::test]
     async fn continues_with_the_same_backup_after_a_crash() {
-        let bench = node("v1.34.2", ALL);
-        let cx = bench.step(&to());
+        let fixture = node("v1.34.2", ALL);
+        let cx = fixture.step(&to());
         // Only the first of the two files was written.
-        let bench = bench.file(&aside(&cx), "new\n");
-        let cx = bench.step(&to());
+        let fixture = fixture.file(&aside(&cx), "new\n");
+        let cx = fixture.step(&to());
         assert!(matches!(RestoreKubeletConfiguration.check(&cx).await, Ok(Check::Needs { .. })));
         perform(&RestoreKubeletConfiguration, &cx).await.unwrap();
-        assert_eq!(bench.content(CONFIG).as_deref(), Some("old\n"));
+        assert_eq!(fixture.content(CONFIG).as_deref(), Some("old\n"));
         assert!(matches!(RestoreKubeletConfiguration.check(&cx).await, Ok(Check::Done(_))));
     }
 

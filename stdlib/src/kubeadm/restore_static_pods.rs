@@ -183,7 +183,7 @@ fn image(manifest: &str) -> Option<Version> {
 mod tests {
     use super::*;
     use crate::components::etcd::member::MANIFESTS;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     fn manifest(name: &str, version: &str) -> String {
         format!(
@@ -191,15 +191,16 @@ mod tests {
         )
     }
 
-    fn node() -> Bench {
-        let put = |bench: Bench, folder: &str, version: &str| {
-            COMPONENTS.into_iter().fold(bench, |bench, name| {
-                bench.file(&format!("{folder}/{name}.yaml"), &manifest(name, version))
+    fn node() -> Fixture {
+        let put = |fixture: Fixture, folder: &str, version: &str| {
+            COMPONENTS.into_iter().fold(fixture, |fixture, name| {
+                fixture.file(&format!("{folder}/{name}.yaml"), &manifest(name, version))
             })
         };
-        let bench = put(Bench::default(), MANIFESTS, "v1.34.2");
-        let bench = put(bench, "/etc/kubernetes/tmp/kubeadm-backup-manifests-2026-01-01-10-00-00", "v1.32.9");
-        put(bench, "/etc/kubernetes/tmp/kubeadm-backup-manifests-2026-02-01-10-00-00", "v1.33.4")
+        let fixture = put(Fixture::default(), MANIFESTS, "v1.34.2");
+        let fixture =
+            put(fixture, "/etc/kubernetes/tmp/kubeadm-backup-manifests-2026-01-01-10-00-00", "v1.32.9");
+        put(fixture, "/etc/kubernetes/tmp/kubeadm-backup-manifests-2026-02-01-10-00-00", "v1.33.4")
     }
 
     fn to(version: &str) -> [(&'static str, Value); 1] {
@@ -208,13 +209,13 @@ mod tests {
 
     #[tokio::test]
     async fn restores_the_scheduler_first_and_the_apiserver_last() {
-        let bench = node().says(
+        let fixture = node().says(
             "ls -A /etc/kubernetes/tmp",
             "kubeadm-backup-manifests-2026-01-01-10-00-00\nkubeadm-backup-manifests-2026-02-01-10-00-00\nkubeadm-upgraded-manifests1\n",
         );
-        bench.cluster.node("n1", "v1.33.4", true);
-        bench.cluster.control_plane("n1", "v1.34.2");
-        let cx = bench.step(&to("v1.33.4"));
+        fixture.cluster.node("n1", "v1.33.4", true);
+        fixture.cluster.control_plane("n1", "v1.34.2");
+        let cx = fixture.step(&to("v1.33.4"));
         let Ok(Check::Needs { current: now, undo_state: before, .. }) = RestoreStaticPods.check(&cx).await
         else {
             panic!()
@@ -223,16 +224,16 @@ mod tests {
         let Value::Record(before) = before else { panic!() };
         assert_eq!(before.keys().collect::<Vec<_>>(), COMPONENTS);
         let failure = RestoreStaticPods.start(&cx, &Value::None).await.unwrap_err();
-        assert!(failure.message.contains("mv"), "the bench moves nothing: {failure:?}");
-        assert!(bench.sent().contains("/etc/kubernetes/manifests/kube-scheduler.yaml"));
-        assert_eq!(bench.content(manifest::ASIDE).unwrap(), manifest("kube-scheduler", "v1.33.4"));
+        assert!(failure.message.contains("mv"), "the fixture moves nothing: {failure:?}");
+        assert!(fixture.sent().contains("/etc/kubernetes/manifests/kube-scheduler.yaml"));
+        assert_eq!(fixture.content(manifest::ASIDE).unwrap(), manifest("kube-scheduler", "v1.33.4"));
     }
 
     #[tokio::test]
     async fn fails_without_backups() {
-        let bench =
+        let fixture =
             node().says("ls -A /etc/kubernetes/tmp", "kubeadm-backup-manifests-2026-02-01-10-00-00\n");
-        let failure = RestoreStaticPods.check(&bench.step(&to("v1.33.5"))).await.unwrap_err();
+        let failure = RestoreStaticPods.check(&fixture.step(&to("v1.33.5"))).await.unwrap_err();
         assert!(failure.message.contains("no manifests of v1.33.5"), "{failure:?}");
         let none =
             node().ends("ls -A /etc/kubernetes/tmp", 2, "", "ls: cannot access: No such file or directory\n");

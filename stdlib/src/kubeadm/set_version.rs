@@ -90,7 +90,7 @@ async fn write(kube: &kube::Client, image: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const SET: &str = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
@@ -109,11 +109,12 @@ mod tests {
                 "mirror.example:5000/k/kube-proxy:v1.33.4",
             ),
         ] {
-            let bench = Bench::default();
+            let fixture = Fixture::default();
             let pod = json!({ "spec": { "containers": [{ "name": PROXY, "image": image }] } });
-            bench.cluster.put(SET, json!({ "metadata": { "name": PROXY }, "spec": { "template": pod } }));
-            let cx = bench.step(&to());
-            let now = || bench.cluster.get(SET)["spec"]["template"]["spec"]["containers"][0]["image"].clone();
+            fixture.cluster.put(SET, json!({ "metadata": { "name": PROXY }, "spec": { "template": pod } }));
+            let cx = fixture.step(&to());
+            let now =
+                || fixture.cluster.get(SET)["spec"]["template"]["spec"]["containers"][0]["image"].clone();
             let Ok(Check::Needs { undo_state: before, .. }) = SetProxyVersion.check(&cx).await else {
                 panic!()
             };
@@ -123,22 +124,22 @@ mod tests {
             SetProxyVersion.undo(&cx, &before).await.unwrap();
             assert_eq!(now(), image);
         }
-        let said = perform(&SetProxyVersion, &Bench::default().step(&to())).await.unwrap();
+        let said = perform(&SetProxyVersion, &Fixture::default().step(&to())).await.unwrap();
         assert_eq!(said.as_text(), Some("there is no kube-proxy: a network plugin replaces it"));
     }
 
     #[tokio::test]
     async fn changes_one_line_of_the_cluster_configuration() {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let map =
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": KEPT } });
-        bench.cluster.put(MAP, map);
-        let cx = bench.step(&to());
+        fixture.cluster.put(MAP, map);
+        let cx = fixture.step(&to());
         let Ok(Check::Needs { undo_state: before, .. }) = SetClusterVersion.check(&cx).await else {
             panic!()
         };
         perform(&SetClusterVersion, &cx).await.unwrap();
-        let now = || bench.cluster.get(MAP)["data"]["ClusterConfiguration"].clone();
+        let now = || fixture.cluster.get(MAP)["data"]["ClusterConfiguration"].clone();
         assert_eq!(now(), KEPT.replace("v1.34.2", "v1.33.4"));
         assert!(matches!(SetClusterVersion.check(&cx).await, Ok(Check::Done(_))));
         SetClusterVersion.undo(&cx, &before).await.unwrap();

@@ -75,40 +75,40 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
 
     const ENDED: &str = "LoadState=loaded\nActiveState=active\nSubState=exited\nResult=success\nExecMainCode=1\nExecMainStatus=0\n";
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
 
-    fn cluster(configured: &str, running: &str) -> Bench {
-        let bench = Bench::default().says("kubeadm version -o short", "v1.34.4\n");
+    fn cluster(configured: &str, running: &str) -> Fixture {
+        let fixture = Fixture::default().says("kubeadm version -o short", "v1.34.4\n");
         let config = format!(
             "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nkubernetesVersion: {configured}\n"
         );
-        bench.cluster.put(
+        fixture.cluster.put(
             MAP,
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": config } }),
         );
-        bench.cluster.control_plane("n1", running);
-        bench
+        fixture.cluster.control_plane("n1", running);
+        fixture
     }
 
-    fn step(bench: &Bench) -> Context {
-        let mut cx = bench.step(&[("to", Value::Version("v1.34.4".parse().unwrap()))]);
+    fn step(fixture: &Fixture) -> Context {
+        let mut cx = fixture.step(&[("to", Value::Version("v1.34.4".parse().unwrap()))]);
         cx.long = true;
         cx
     }
 
     #[tokio::test]
     async fn runs_detached_and_is_followed() {
-        let bench = cluster("v1.33.4", "v1.33.4")
+        let fixture = cluster("v1.33.4", "v1.33.4")
             .says(SHOW, "LoadState=loaded\nActiveState=active\nSubState=running\n")
             .says(SHOW, ENDED);
-        let value = perform(&KubeadmApply, &step(&bench)).await.unwrap();
+        let value = perform(&KubeadmApply, &step(&fixture)).await.unwrap();
         assert_eq!(value.to_string(), "v1.34.4");
-        assert!(bench.sent().contains("-q -- kubeadm upgrade apply v1.34.4 --yes\n"));
+        assert!(fixture.sent().contains("-q -- kubeadm upgrade apply v1.34.4 --yes\n"));
     }
 
     #[tokio::test]
@@ -123,86 +123,86 @@ mod tests {
 
     #[tokio::test]
     async fn not_done_if_the_last_node_did_not_upgrade_the_addons() {
-        let bench = cluster("v1.34.4", "v1.34.4");
-        bench.cluster.put(
+        let fixture = cluster("v1.34.4", "v1.34.4");
+        fixture.cluster.put(
             "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
             json!({ "metadata": { "name": "kube-proxy" }, "spec": { "selector": {}, "template": { "spec": {
                 "containers": [{ "name": "kube-proxy", "image": "registry.k8s.io/kube-proxy:v1.33.4" }] } } } }),
         );
-        assert!(matches!(KubeadmApply.check(&step(&bench)).await, Ok(Check::Needs { .. })));
+        assert!(matches!(KubeadmApply.check(&step(&fixture)).await, Ok(Check::Needs { .. })));
         // While another control plane node has the old version, kubeadm does not upgrade the add-ons.
-        bench.cluster.control_plane("n2", "v1.33.4");
-        assert!(matches!(KubeadmApply.check(&step(&bench)).await, Ok(Check::Done(_))));
+        fixture.cluster.control_plane("n2", "v1.33.4");
+        assert!(matches!(KubeadmApply.check(&step(&fixture)).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
     async fn an_emulating_upgrade_can_be_undone() {
-        let mut bench = cluster("v1.33.4", "v1.33.4").says(SHOW, ENDED);
+        let mut fixture = cluster("v1.33.4", "v1.33.4").says(SHOW, ENDED);
         for name in ["kube-apiserver", "kube-controller-manager", "kube-scheduler"] {
             let path = format!("/etc/kubernetes/manifests/{name}.yaml");
-            bench = bench.file(&path, &format!("image: registry.k8s.io/{name}:v1.33.4\n"));
+            fixture = fixture.file(&path, &format!("image: registry.k8s.io/{name}:v1.33.4\n"));
         }
-        let configuration = || bench.cluster.get(MAP)["data"]["ClusterConfiguration"].clone();
+        let configuration = || fixture.cluster.get(MAP)["data"]["ClusterConfiguration"].clone();
         let old = configuration();
-        let mut cx = step(&bench);
+        let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.args).insert("emulate".into(), Value::Bool(true));
         let Ok(Check::Needs { undo_state: before, .. }) = KubeadmApply.check(&cx).await else { panic!() };
         perform(&KubeadmApply, &cx).await.unwrap();
-        assert!(bench.sent().contains(
+        assert!(fixture.sent().contains(
             "kubeadm upgrade apply v1.34.4 --yes --skip-phases=upload-config/kubelet,kubelet-config,addon,post-upgrade --etcd-upgrade=false\n"
         ));
         assert_eq!(configuration().as_str().unwrap().matches("kube=1.33").count(), 3);
-        let bench = (2..=16).fold(bench.clone(), |bench, attempt| {
-            bench.says(&SHOW.replace("50-1", &format!("50-{attempt}")), "LoadState=not-found\n")
+        let fixture = (2..=16).fold(fixture.clone(), |fixture, attempt| {
+            fixture.says(&SHOW.replace("50-1", &format!("50-{attempt}")), "LoadState=not-found\n")
         });
         KubeadmApply.undo(&cx, &before).await.unwrap();
-        assert!(!bench.sent().contains("kubeadm upgrade"));
+        assert!(!fixture.sent().contains("kubeadm upgrade"));
         assert_eq!(configuration(), old);
         // Another run has started the same upgrade again.
-        CLUSTER.set_way_back(&bench.cluster.client(), Some("r2")).await.unwrap();
+        CLUSTER.set_way_back(&fixture.cluster.client(), Some("r2")).await.unwrap();
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();
         assert_eq!(failure.message, "run r2 has continued this upgrade, so this run cannot undo it");
-        CLUSTER.set_way_back(&bench.cluster.client(), None).await.unwrap();
+        CLUSTER.set_way_back(&fixture.cluster.client(), None).await.unwrap();
         // Another run has finished the upgrade.
-        bench.cluster.control_plane("n2", "v1.34.4");
+        fixture.cluster.control_plane("n2", "v1.34.4");
         let failure = KubeadmApply.undo(&cx, &before).await.unwrap_err();
         assert!(failure.message.contains("of n2 already behaves like v1.34"), "{failure:?}");
     }
 
     #[tokio::test]
     async fn the_next_upgrade_ends_the_emulation_and_upgrades_the_addons_last() {
-        let bench = cluster("v1.34.4", "v1.34.4").says(SHOW, ENDED);
-        bench.cluster.control_plane("n2", "v1.34.4");
+        let fixture = cluster("v1.34.4", "v1.34.4").says(SHOW, ENDED);
+        fixture.cluster.control_plane("n2", "v1.34.4");
         for node in ["n1", "n2"] {
             let path = format!("/api/v1/namespaces/kube-system/pods/kube-apiserver-{node}");
-            let mut pod = bench.cluster.get(&path);
+            let mut pod = fixture.cluster.get(&path);
             pod["spec"]["containers"][0]["command"] =
                 json!(["kube-apiserver", "--emulated-version=kube=1.33"]);
-            bench.cluster.put(&path, pod);
+            fixture.cluster.put(&path, pod);
         }
-        let cx = step(&bench);
+        let cx = step(&fixture);
         let Ok(Check::Needs { current, .. }) = KubeadmApply.check(&cx).await else { panic!() };
         assert_eq!(current, "kube-apiserver behaves like v1.33");
         perform(&KubeadmApply, &cx).await.unwrap();
-        assert!(bench.sent().contains("kubeadm upgrade apply v1.34.4 --yes --skip-phases=addon\n"));
+        assert!(fixture.sent().contains("kubeadm upgrade apply v1.34.4 --yes --skip-phases=addon\n"));
     }
 
     #[tokio::test]
     async fn a_failed_upgrade_is_retried_only_once() {
         let failed = "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n";
-        let bench = cluster("v1.33.4", "v1.33.4")
+        let fixture = cluster("v1.33.4", "v1.33.4")
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: couldn't upgrade control plane. kubeadm has tried to recover everything into the earlier state. Errors faced: static Pod hash for component etcd on Node n1 did not change after 5m0s\n");
-        let failure = perform(&KubeadmApply, &step(&bench)).await.unwrap_err();
+        let failure = perform(&KubeadmApply, &step(&fixture)).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
         assert!(failure.message.ends_with("kubeadm restored the old manifests"), "{}", failure.message);
         let second = SHOW.replace("50-1", "50-2");
         // Both failures have exit code 1. Only the output shows the difference.
         let preflight = "error: error execution phase preflight: [preflight] Some fatal errors occurred:\n\t[ERROR ImagePull]: failed to pull image\n";
         for (said, class) in [("error: timed out\n", Class::Final), (preflight, Class::Transient)] {
-            let bench = cluster("v1.33.4", "v1.33.4").says(&second, failed);
-            let bench = bench.file("/run/kup/kup-r1-a2906e1d50-2.err", said);
-            let mut cx = step(&bench);
+            let fixture = cluster("v1.33.4", "v1.33.4").says(&second, failed);
+            let fixture = fixture.file("/run/kup/kup-r1-a2906e1d50-2.err", said);
+            let mut cx = step(&fixture);
             cx.attempt = 2;
             let handle = background::handle_of(&cx, cx.attempt);
             let failure = KubeadmApply.poll(&cx, &handle).await.unwrap_err();
@@ -212,11 +212,11 @@ mod tests {
 
     #[tokio::test]
     async fn fails_with_the_wrong_kubeadm() {
-        let bench = cluster("v1.33.4", "v1.33.4");
-        let mut cx = step(&bench);
+        let fixture = cluster("v1.33.4", "v1.33.4");
+        let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.args).insert("to".into(), Value::Version("v1.35.0".parse().unwrap()));
         let failure = perform(&KubeadmApply, &cx).await.unwrap_err();
         assert_eq!(failure.message, "kubeadm on n1 is v1.34.4, not v1.35.0");
-        assert!(!bench.sent().contains("systemd-run"));
+        assert!(!fixture.sent().contains("systemd-run"));
     }
 }

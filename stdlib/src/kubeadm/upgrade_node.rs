@@ -133,36 +133,36 @@ fn config(host: &Host) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const SHOW: &str = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
 
-    fn cluster(kubelet: &str) -> Bench {
-        let bench =
-            Bench::default().says("kubeadm version -o short", "v1.34.4\n").file(CONFIG, "old: true\n");
-        bench.cluster.put(
+    fn cluster(kubelet: &str) -> Fixture {
+        let fixture =
+            Fixture::default().says("kubeadm version -o short", "v1.34.4\n").file(CONFIG, "old: true\n");
+        fixture.cluster.put(
             "/api/v1/namespaces/kube-system/configmaps/kubeadm-config",
             json!({ "metadata": { "name": "kubeadm-config" },
                 "data": { "ClusterConfiguration": "kind: ClusterConfiguration\nkubernetesVersion: v1.34.4\n" } }),
         );
-        bench.cluster.node("n1", kubelet, false);
-        bench
+        fixture.cluster.node("n1", kubelet, false);
+        fixture
     }
 
     #[tokio::test]
     async fn undo_restores_the_configuration_of_a_worker() {
-        let bench = cluster("v1.33.4");
-        let cx = bench.step(&[]);
+        let fixture = cluster("v1.33.4");
+        let cx = fixture.step(&[]);
         let Check::Needs { undo_state: before, .. } = KubeadmNode.check(&cx).await.unwrap() else { panic!() };
-        let bench = bench.file(CONFIG, "new: true\n");
+        let fixture = fixture.file(CONFIG, "new: true\n");
         KubeadmNode.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(CONFIG).as_deref(), Some("old: true\n"));
-        assert!(bench.sent().ends_with("systemctl restart kubelet\n"));
+        assert_eq!(fixture.content(CONFIG).as_deref(), Some("old: true\n"));
+        assert!(fixture.sent().ends_with("systemctl restart kubelet\n"));
         KubeadmNode.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.sent(), "");
+        assert_eq!(fixture.sent(), "");
         // Older versions of kup have saved only the text.
         KubeadmNode.undo(&cx, &Value::Text("older: true\n".into())).await.unwrap();
-        assert_eq!(bench.content(CONFIG).as_deref(), Some("older: true\n"));
+        assert_eq!(fixture.content(CONFIG).as_deref(), Some("older: true\n"));
     }
 
     #[tokio::test]
@@ -172,32 +172,32 @@ mod tests {
 
     #[tokio::test]
     async fn checks_the_static_pods_of_a_control_plane_node() {
-        let bench = cluster("v1.33.4");
-        bench.cluster.control_plane("n1", "v1.33.4");
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).control_plane = true;
+        let fixture = cluster("v1.33.4");
+        fixture.cluster.control_plane("n1", "v1.33.4");
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).control_plane = true;
         let Check::Needs { current: now, .. } = KubeadmNode.check(&cx).await.unwrap() else { panic!() };
         assert_eq!(now, "kube-apiserver v1.33.4");
-        bench.cluster.control_plane("n1", "v1.34.4");
+        fixture.cluster.control_plane("n1", "v1.34.4");
         assert!(matches!(KubeadmNode.check(&cx).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
     async fn waits_for_a_right_that_the_api_grants_late() {
-        let bench = cluster("v1.33.4")
+        let fixture = cluster("v1.33.4")
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", "error: configmaps \"kubelet-config\" is forbidden: User \"system:node:n1\" cannot get resource\n");
-        let failure = perform(&KubeadmNode, &bench.step(&[])).await.unwrap_err();
+        let failure = perform(&KubeadmNode, &fixture.step(&[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
     }
 
     #[tokio::test]
     async fn a_long_cause_does_not_end_with_a_part_of_a_secret() {
         let long = "x".repeat(396);
-        let bench = cluster("v1.33.4")
+        let fixture = cluster("v1.33.4")
             .says(SHOW, "LoadState=loaded\nActiveState=failed\nSubState=failed\nResult=exit-code\nExecMainCode=1\nExecMainStatus=1\n")
             .file("/run/kup/kup-r1-a2906e1d50-1.err", &format!("error: {long}hunter2\n"));
-        let cx = bench.step(&[]);
+        let cx = fixture.step(&[]);
         cx.secrets.reveal(&dsl::value::Secret::Env("TOKEN".into())).await.unwrap();
         let failure = perform(&KubeadmNode, &cx).await.unwrap_err();
         assert_eq!(failure.message, format!("`kubeadm upgrade node`: {long}***"));

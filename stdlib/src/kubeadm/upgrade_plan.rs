@@ -87,7 +87,7 @@ struct ConfigVersion {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const PLAN: &str = "kubeadm upgrade plan v1.34.4 -o json";
 
@@ -102,7 +102,7 @@ mod tests {
             {"name":"kube-apiserver","currentVersion":"v1.33.13","newVersion":"v1.34.4","nodeName":"n2"},
             {"name":"etcd","currentVersion":"3.5.24-0","newVersion":"3.6.5-0","nodeName":"n1"}]}],
             "configVersions":[{"group":"kubelet.config.k8s.io","currentVersion":"v1beta1","preferredVersion":"v1beta1","manualUpgradeRequired":false}]}"#;
-        let value = perform(&KubeadmPlan, &Bench::default().says(PLAN, said).step(&[to()])).await.unwrap();
+        let value = perform(&KubeadmPlan, &Fixture::default().says(PLAN, said).step(&[to()])).await.unwrap();
         assert_eq!(value.to_string(), "kube-apiserver v1.33.13 -> v1.34.4, etcd 3.5.24-0 -> 3.6.5-0");
     }
 
@@ -111,7 +111,7 @@ mod tests {
         let said = r#"{"kind":"UpgradePlan","apiVersion":"output.kubeadm.k8s.io/v1alpha2","components":[
             {"name":"kubelet","currentVersion":"2 x v1.28.4","newVersion":"v1.29.3"},
             {"name":"kube-apiserver","currentVersion":"v1.28.4","newVersion":"v1.29.3"}],"configVersions":null}"#;
-        let value = perform(&KubeadmPlan, &Bench::default().says(PLAN, said).step(&[to()])).await.unwrap();
+        let value = perform(&KubeadmPlan, &Fixture::default().says(PLAN, said).step(&[to()])).await.unwrap();
         assert_eq!(value.to_string(), "kubelet 2 x v1.28.4 -> v1.29.3, kube-apiserver v1.28.4 -> v1.29.3");
     }
 
@@ -119,7 +119,7 @@ mod tests {
     async fn fails_if_a_configuration_needs_a_manual_upgrade() {
         let said = r#"{"configVersions":[{"group":"kubeproxy.config.k8s.io","currentVersion":"v1alpha1","preferredVersion":"v1","manualUpgradeRequired":true}]}"#;
         let failure =
-            perform(&KubeadmPlan, &Bench::default().says(PLAN, said).step(&[to()])).await.unwrap_err();
+            perform(&KubeadmPlan, &Fixture::default().says(PLAN, said).step(&[to()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
@@ -130,7 +130,7 @@ mod tests {
     #[tokio::test]
     async fn a_skipped_minor_is_final() {
         let err = "couldn't upgrade: specified version to upgrade to \"v1.34.4\" is too high; kubeadm can upgrade only 1 minor version at a time";
-        let bench = Bench::default().ends(PLAN, 1, "", err);
-        assert_eq!(perform(&KubeadmPlan, &bench.step(&[to()])).await.unwrap_err().class, Class::Final);
+        let fixture = Fixture::default().ends(PLAN, 1, "", err);
+        assert_eq!(perform(&KubeadmPlan, &fixture.step(&[to()])).await.unwrap_err().class, Class::Final);
     }
 }

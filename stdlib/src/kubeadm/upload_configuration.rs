@@ -146,18 +146,18 @@ mod tests {
     use super::*;
     use crate::components::configuration::REFLECTED;
     use crate::document::documents;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const UPLOAD: Upload = Upload(&CLUSTER);
     const MAP: &str = "/api/v1/namespaces/kube-system/configmaps/kubeadm-config";
     const NOW: &str = "apiServer:\n  timeoutForControlPlane: 4m0s\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\n\
          kubernetesVersion: v1.33.4\nnetworking:\n  podSubnet: 10.244.0.0/16\n";
 
-    fn cluster(file: &str) -> Bench {
-        let bench = Bench::default().file("/playbooks/c.yaml", file);
+    fn cluster(file: &str) -> Fixture {
+        let fixture = Fixture::default().file("/playbooks/c.yaml", file);
         let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": NOW, "other": "x" } });
-        bench.cluster.put(MAP, map);
-        bench
+        fixture.cluster.put(MAP, map);
+        fixture
     }
 
     fn from() -> (&'static str, Value) {
@@ -166,15 +166,15 @@ mod tests {
 
     #[tokio::test]
     async fn adds_a_flag_and_records_the_old_configuration() {
-        let bench =
+        let fixture =
             cluster("kind: ClusterConfiguration\napiServer:\n  extraArgs:\n  - name: v\n    value: \"2\"\n");
-        let cx = bench.step(&[from()]);
+        let cx = fixture.step(&[from()]);
         let Ok(Check::Needs { desired: then, undo_state: before, .. }) = UPLOAD.check(&cx).await else {
             panic!()
         };
         assert_eq!(then, "apiServer.extraArgs");
         perform(&UPLOAD, &cx).await.unwrap();
-        let map = bench.cluster.get(MAP);
+        let map = fixture.cluster.get(MAP);
         let text = map["data"]["ClusterConfiguration"].as_str().unwrap();
         assert!(
             text.starts_with(
@@ -192,7 +192,7 @@ mod tests {
         assert_eq!(map["metadata"]["annotations"][REFLECTED], kept.reflection().to_string());
         assert!(matches!(UPLOAD.check(&cx).await, Ok(Check::Done(_))));
         UPLOAD.undo(&cx, &before).await.unwrap();
-        let map = bench.cluster.get(MAP);
+        let map = fixture.cluster.get(MAP);
         assert_eq!(map["data"]["ClusterConfiguration"], NOW);
         assert_eq!(map["metadata"]["annotations"].get(REFLECTED), None);
     }
@@ -207,16 +207,16 @@ mod tests {
             ("etcd: { local: { dataDir: /data } }", "etcd.local.dataDir", "move its data"),
             ("etcd: { local: null, external: { endpoints: [a] } }", "etcd.external", "flags"),
         ] {
-            let bench = cluster(&format!("kind: ClusterConfiguration\n{file}\n"));
-            let failure = UPLOAD.check(&bench.step(&[from()])).await.unwrap_err();
+            let fixture = cluster(&format!("kind: ClusterConfiguration\n{file}\n"));
+            let failure = UPLOAD.check(&fixture.step(&[from()])).await.unwrap_err();
             assert!(failure.message.contains(path) && failure.hint.contains(hint), "{failure:?}");
         }
     }
 
     #[tokio::test]
     async fn skips_a_file_without_this_kind_and_rejects_one_without_any() {
-        let bench = cluster("kind: KubeletConfiguration\nmaxPods: 150\n");
-        assert!(matches!(UPLOAD.check(&bench.step(&[from()])).await, Ok(Check::Done(_))));
+        let fixture = cluster("kind: KubeletConfiguration\nmaxPods: 150\n");
+        assert!(matches!(UPLOAD.check(&fixture.step(&[from()])).await, Ok(Check::Done(_))));
         for (file, why) in [("a: [", "/playbooks/c.yaml: it is not YAML at line "), ("a: 1\n", "has neither")]
         {
             let failure = UPLOAD.check(&cluster(file).step(&[from()])).await.unwrap_err();

@@ -67,62 +67,62 @@ impl Action for WriteKubeletConfiguration {
 mod tests {
     use super::*;
     use crate::components::configuration::REFLECTED;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const MARK: &str = "/var/lib/kup/reflects-kubelet-config";
 
     /// Returns a cluster whose kubelets used another configuration before kup changed it.
-    fn node() -> Bench {
-        let bench =
-            Bench::default().file(CONFIG, "old\n").says("kubeadm upgrade node phase kubelet-config", "");
+    fn node() -> Fixture {
+        let fixture =
+            Fixture::default().file(CONFIG, "old\n").says("kubeadm upgrade node phase kubelet-config", "");
         let text = "kind: KubeletConfiguration\nmaxPods: 150\n";
         let map = json!({
             "metadata": { "name": "kubelet-config", "annotations": { REFLECTED: "a b" } }, "data": { "kubelet": text },
         });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
-        bench.cluster.node("n1", "v1.33.4", false);
-        bench
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
+        fixture.cluster.node("n1", "v1.33.4", false);
+        fixture
     }
 
     #[tokio::test]
     async fn a_node_is_outdated_until_its_mark_is_set() {
-        let bench = node();
-        let cx = bench.step(&[]);
+        let fixture = node();
+        let cx = fixture.step(&[]);
         assert!(matches!(WriteKubeletConfiguration.check(&cx).await, Ok(Check::Needs { .. })));
         let kept = KUBELET.read(&api::client(&cx.ports).unwrap()).await.unwrap();
-        let bench = bench.file(MARK, &kept.reflection().to_string());
-        assert!(matches!(WriteKubeletConfiguration.check(&bench.step(&[])).await, Ok(Check::Done(_))));
+        let fixture = fixture.file(MARK, &kept.reflection().to_string());
+        assert!(matches!(WriteKubeletConfiguration.check(&fixture.step(&[])).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
     async fn undo_restores_the_file_and_the_mark() {
-        let bench = node().file(MARK, "c d");
-        let cx = bench.step(&[]);
+        let fixture = node().file(MARK, "c d");
+        let cx = fixture.step(&[]);
         let Ok(Check::Needs { undo_state: before, .. }) = WriteKubeletConfiguration.check(&cx).await else {
             panic!()
         };
-        let bench = bench.file(CONFIG, "new\n").file(MARK, "e f");
+        let fixture = fixture.file(CONFIG, "new\n").file(MARK, "e f");
         WriteKubeletConfiguration.undo(&cx, &before).await.unwrap();
         assert_eq!(
-            (bench.content(CONFIG).unwrap().as_str(), bench.content(MARK).unwrap().as_str()),
+            (fixture.content(CONFIG).unwrap().as_str(), fixture.content(MARK).unwrap().as_str()),
             ("old\n", "c d")
         );
-        assert!(bench.sent().contains("systemctl restart kubelet"));
+        assert!(fixture.sent().contains("systemctl restart kubelet"));
         WriteKubeletConfiguration.undo(&cx, &before).await.unwrap();
-        assert!(!bench.sent().contains("systemctl restart kubelet"), "the second time it is as it was");
+        assert!(!fixture.sent().contains("systemctl restart kubelet"), "the second time it is as it was");
     }
 
     #[tokio::test]
     async fn reports_a_node_that_kubeadm_did_not_set_up() {
-        let bench = Bench::default().beside(node());
-        bench.cluster.put(
+        let fixture = Fixture::default().beside(node());
+        fixture.cluster.put(
             "/api/v1/namespaces/kube-system/configmaps/kubelet-config",
             json!({
                 "metadata": { "name": "kubelet-config", "annotations": { REFLECTED: "a b" } },
                 "data": { "kubelet": "kind: KubeletConfiguration\n" },
             }),
         );
-        let failure = WriteKubeletConfiguration.check(&bench.step(&[])).await.unwrap_err();
+        let failure = WriteKubeletConfiguration.check(&fixture.step(&[])).await.unwrap_err();
         assert!(failure.hint.contains("was not set up by kubeadm"), "{failure:?}");
     }
 }

@@ -181,27 +181,27 @@ fn now(cx: &Context) -> u64 {
 mod tests {
     use super::*;
     use crate::components::configuration::{ConfigurationHash, REFLECTED};
-    use crate::testing::bench::{self, Bench};
+    use crate::testing::fixture::{self, Fixture};
 
     const TEXT: &str = "apiVersion: kubeadm.k8s.io/v1beta4\netcd:\n  local:\n    dataDir: /var/lib/etcd\nkind: ClusterConfiguration\nkubernetesVersion: v1.33.4\n";
     const APISERVER: &str = "spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --advertise-address=10.0.0.1\n    - --secure-port=6444\n";
 
     /// Returns a control plane whose nodes use the configuration in the annotation.
-    fn node(annotation: &str) -> (Bench, Context) {
-        let bench = COMPONENTS
+    fn node(annotation: &str) -> (Fixture, Context) {
+        let fixture = COMPONENTS
             .into_iter()
-            .fold(Bench::default(), |bench, (name, _)| bench.file(&manifest::path(name), APISERVER));
+            .fold(Fixture::default(), |fixture, (name, _)| fixture.file(&manifest::path(name), APISERVER));
         let mut map =
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": TEXT } });
         if !annotation.is_empty() {
             map["metadata"]["annotations"] = json!({ REFLECTED: annotation });
         }
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-        bench.cluster.node("n1", "v1.33.4", true);
-        bench.cluster.control_plane("n1", "v1.33.4");
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).etcd = true;
-        (bench, cx)
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+        fixture.cluster.node("n1", "v1.33.4", true);
+        fixture.cluster.control_plane("n1", "v1.33.4");
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).etcd = true;
+        (fixture, cx)
     }
 
     fn now() -> ConfigurationHash {
@@ -230,31 +230,31 @@ mod tests {
 
     #[tokio::test]
     async fn passes_the_settings_of_the_node_to_kubeadm() {
-        let (bench, cx) = node(&format!("x {}", now().etcd));
-        let bench = bench
+        let (fixture, cx) = node(&format!("x {}", now().etcd));
+        let fixture = fixture
             .says("kubeadm init phase control-plane apiserver --config /etc/kubernetes/kup-kubeadm.yaml", "");
         let Ok(Progress::Pending { handle, .. }) = WriteStaticPods.start(&cx, &Value::None).await else {
             panic!()
         };
-        let given = bench.content(CONFIG).unwrap();
+        let given = fixture.content(CONFIG).unwrap();
         let own = "localAPIEndpoint:\n  advertiseAddress: \"10.0.0.1\"\n  bindPort: 6444\nnodeRegistration:\n  name: n1\n---\n";
         assert!(given.contains(own) && given.ends_with(TEXT), "{given}");
         // The manifest has not changed, so the pod only has to be Ready before the next manifest is written.
         let failure = WriteStaticPods.poll(&cx, &handle).await.unwrap_err();
         assert!(failure.message.contains("kubeadm init phase"), "{failure:?}");
-        assert!(bench.sent().contains("kubeadm init phase control-plane controller-manager"));
+        assert!(fixture.sent().contains("kubeadm init phase control-plane controller-manager"));
     }
 
     #[tokio::test]
     async fn blames_the_configuration_only_if_the_node_is_ready() {
-        let (bench, cx) = node("");
+        let (fixture, cx) = node("");
         let change = |path: &str, index: usize, status: &str| {
-            let mut object = bench.cluster.get(path);
+            let mut object = fixture.cluster.get(path);
             object["status"]["conditions"][index] = json!({
                 "type": "Ready", "status": status, "reason": "NodeStatusUnknown",
                 "lastTransitionTime": "2026-11-21T12:01:00Z",
             });
-            bench.cluster.put(path, object);
+            fixture.cluster.put(path, object);
         };
         change("/api/v1/namespaces/kube-system/pods/kube-apiserver-n1", 0, "False");
         let [at, since] = [1, 0].map(Value::Number);

@@ -220,7 +220,7 @@ fn from_value(value: Option<&Value>) -> Vec<Package> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const QUERY: &str = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet kubectl";
     const LIST: &str = "apt-cache madison kubelet kubectl";
@@ -239,18 +239,18 @@ mod tests {
         format!("{APT}{way} kubelet={version} kubectl={version}")
     }
 
-    fn node() -> Bench {
-        Bench::default().says("apt-mark showhold", "kubelet\ncontainerd\n").says(LIST, HAS).says(QUERY, OLD)
+    fn node() -> Fixture {
+        Fixture::default().says("apt-mark showhold", "kubelet\ncontainerd\n").says(LIST, HAS).says(QUERY, OLD)
     }
 
     #[tokio::test]
     async fn restores_exactly_the_previous_holds() {
-        let bench = node()
+        let fixture = node()
             .says(QUERY, NEW)
             .says("apt-mark unhold kubelet", "")
             .says("apt-mark hold kubelet", "")
             .says(&install("", "1.34.4-1.1"), "");
-        let value = perform(&Install, &bench.step(&args())).await.unwrap();
+        let value = perform(&Install, &fixture.step(&args())).await.unwrap();
         assert_eq!(value.to_string(), "{kubelet: 1.34.4-1.1, kubectl: 1.34.4-1.1}");
         expect_test::expect![[r#"
             dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet kubectl
@@ -264,31 +264,31 @@ mod tests {
             rm -f /var/lib/kup/r1-a2906e1d50.held
             dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet kubectl
         "#]]
-        .assert_eq(&bench.sent());
+        .assert_eq(&fixture.sent());
     }
 
     #[tokio::test]
     async fn a_failed_installation_keeps_the_holds() {
         let locked =
             "E: Could not get lock /var/lib/dpkg/lock-frontend. It is held by process 7 (unattended-upgr)";
-        let bench = node().says("apt-mark unhold kubelet", "").says("apt-mark hold kubelet", "").ends(
+        let fixture = node().says("apt-mark unhold kubelet", "").says("apt-mark hold kubelet", "").ends(
             &install("", "1.34.4-1.1"),
             100,
             "",
             locked,
         );
-        let failure = perform(&Install, &bench.step(&args())).await.unwrap_err();
+        let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-        assert!(bench.sent().contains("apt-mark hold kubelet"));
+        assert!(fixture.sent().contains("apt-mark hold kubelet"));
     }
 
     #[tokio::test]
     async fn the_node_remembers_holds_after_a_crash() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("apt-mark showhold", "")
             .says(QUERY, NEW)
             .file("/var/lib/kup/r1-a2906e1d50.held", "kubelet\n");
-        let Check::Needs { undo_state: before, .. } = Install.check(&bench.step(&args())).await.unwrap()
+        let Check::Needs { undo_state: before, .. } = Install.check(&fixture.step(&args())).await.unwrap()
         else {
             panic!()
         };
@@ -297,7 +297,7 @@ mod tests {
 
     #[tokio::test]
     async fn completes_an_interrupted_dpkg_and_retries() {
-        let bench = node()
+        let fixture = node()
             .says("apt-mark unhold kubelet", "")
             .says("apt-mark hold kubelet", "")
             .says("dpkg --configure -a", "")
@@ -307,19 +307,19 @@ mod tests {
                 "",
                 "E: dpkg was interrupted, you must manually run 'dpkg --configure -a'",
             );
-        let failure = perform(&Install, &bench.step(&args())).await.unwrap_err();
+        let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-        assert!(bench.sent().contains("dpkg --configure -a"));
+        assert!(fixture.sent().contains("dpkg --configure -a"));
     }
 
     #[tokio::test]
     async fn a_missing_version_is_final_after_an_index_update() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("apt-mark showhold", "")
             .says(QUERY, OLD)
             .says(LIST, "")
             .says("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0", "");
-        let failure = perform(&Install, &bench.step(&args())).await.unwrap_err();
+        let failure = perform(&Install, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert_eq!(failure.hint, "put `package repository minor=v1.34` before this step");
     }
@@ -332,31 +332,31 @@ mod tests {
             " -o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={copy} \
              -o APT::Get::List-Cleanup=0 -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache="
         );
-        let bench = node()
+        let fixture = node()
             .says(QUERY, NEW)
             .says(&format!("apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0{other}"), "")
             .file(path, "deb http://x/core:/stable:/v1.34/deb/ /\n")
             .says("apt-mark unhold kubelet", "")
             .says("apt-mark hold kubelet", "")
             .says(&install(&format!(" --allow-downgrades{other}"), "1.33.4-1.1"), "");
-        let cx = bench.step(&args());
+        let cx = fixture.step(&args());
         let Check::Needs { undo_state: before, .. } = Install.check(&cx).await.unwrap() else { panic!() };
         Install.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(copy).unwrap(), "deb http://x/core:/stable:/v1.33/deb/ /\n");
-        assert_eq!(bench.content(path).unwrap(), "deb http://x/core:/stable:/v1.34/deb/ /\n");
-        assert!(bench.sent().ends_with("systemctl daemon-reload\nsystemctl restart kubelet\n"));
+        assert_eq!(fixture.content(copy).unwrap(), "deb http://x/core:/stable:/v1.33/deb/ /\n");
+        assert_eq!(fixture.content(path).unwrap(), "deb http://x/core:/stable:/v1.34/deb/ /\n");
+        assert!(fixture.sent().ends_with("systemctl daemon-reload\nsystemctl restart kubelet\n"));
     }
 
     #[tokio::test]
     async fn an_undo_after_an_interruption_restarts_a_new_kubelet() {
-        let bench = node().says("apt-mark hold kubelet", "");
-        let cx = bench.step(&args());
+        let fixture = node().says("apt-mark hold kubelet", "");
+        let cx = fixture.step(&args());
         let Check::Needs { undo_state: before, .. } = Install.check(&cx).await.unwrap() else { panic!() };
         for (running, restarts) in [("v1.33.4", false), ("v1.34.4", true)] {
-            bench.cluster.node("n1", running, false);
-            bench.sent();
+            fixture.cluster.node("n1", running, false);
+            fixture.sent();
             Install.undo(&cx, &before).await.unwrap();
-            assert_eq!(bench.sent().contains("systemctl restart kubelet\n"), restarts, "{running}");
+            assert_eq!(fixture.sent().contains("systemctl restart kubelet\n"), restarts, "{running}");
         }
     }
 }

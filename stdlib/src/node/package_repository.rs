@@ -99,7 +99,7 @@ async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool> {
 mod tests {
     use super::*;
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const PATH: &str = "/etc/apt/sources.list.d/kubernetes.list";
     const OLD: &str = "# deb http://x/core:/stable:/v1.32/deb/ /\ndeb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\ndeb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
@@ -113,8 +113,8 @@ mod tests {
 
     #[tokio::test]
     async fn changes_only_the_kubernetes_address_and_undo_restores_the_file() {
-        let bench = Bench::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
-        let cx = bench.step(&[minor()]);
+        let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
+        let cx = fixture.step(&[minor()]);
         let Check::Needs { current: now, desired: then, undo_state: before } =
             PackageRepository.check(&cx).await.unwrap()
         else {
@@ -122,26 +122,26 @@ mod tests {
         };
         assert_eq!((now.as_str(), then.as_str()), ("v1.33", "v1.34"));
         PackageRepository.start(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(PATH).unwrap(), OLD.replacen("/v1.33/", "/v1.34/", 1));
+        assert_eq!(fixture.content(PATH).unwrap(), OLD.replacen("/v1.33/", "/v1.34/", 1));
         assert!(matches!(PackageRepository.check(&cx).await, Ok(Check::Done(_))));
         PackageRepository.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(PATH).unwrap(), OLD);
+        assert_eq!(fixture.content(PATH).unwrap(), OLD);
     }
 
     #[tokio::test]
     async fn restores_the_file_if_the_new_repository_cannot_be_read() {
         let busy = "E: Failed to fetch https://pkgs.k8s.io/InRelease  503  Service Unavailable";
-        let bench = Bench::default().file(PATH, OLD).says(LIST, "").ends(UPDATE, 100, "", busy);
-        let failure = perform(&PackageRepository, &bench.step(&[minor()])).await.unwrap_err();
+        let fixture = Fixture::default().file(PATH, OLD).says(LIST, "").ends(UPDATE, 100, "", busy);
+        let failure = perform(&PackageRepository, &fixture.step(&[minor()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-        assert_eq!(bench.content(PATH).unwrap(), OLD);
+        assert_eq!(fixture.content(PATH).unwrap(), OLD);
     }
 
     #[tokio::test]
     async fn uses_a_mirror_until_the_undo() {
-        let bench = Bench::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
+        let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
         let base = ("base", Value::Text("http://10.0.0.5/core:/stable:/".into()));
-        let cx = bench.step(&[minor(), base]);
+        let cx = fixture.step(&[minor(), base]);
         let Check::Needs { undo_state: before, .. } = PackageRepository.check(&cx).await.unwrap() else {
             panic!()
         };
@@ -151,21 +151,21 @@ mod tests {
             "http://10.0.0.5/core:/stable:/v1.34/",
             1,
         );
-        assert_eq!(bench.content(PATH).unwrap(), new);
+        assert_eq!(fixture.content(PATH).unwrap(), new);
         assert!(matches!(PackageRepository.check(&cx).await, Ok(Check::Done(_))));
         PackageRepository.undo(&cx, &before).await.unwrap();
-        assert_eq!(bench.content(PATH).unwrap(), OLD);
+        assert_eq!(fixture.content(PATH).unwrap(), OLD);
         let wrong = ("base", Value::Text("https://mirror.example/debian".into()));
-        let failure = PackageRepository.check(&bench.step(&[minor(), wrong])).await.unwrap_err();
+        let failure = PackageRepository.check(&fixture.step(&[minor(), wrong])).await.unwrap_err();
         assert!(failure.hint.contains("such as https://mirror.example/core:/stable:"), "{failure:?}");
     }
 
     const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
     const FETCH: &str = "/usr/lib/apt/apt-helper download-file https://pkgs.k8s.io/core:/stable:/v1.34/deb/Release.key /tmp/kup-key-v1.34";
 
-    fn with_key(old: &str, new: &str) -> Bench {
-        let bench = Bench::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "").says(FETCH, "");
-        bench.file(KEYRING, old).file("/tmp/kup-key-v1.34", new)
+    fn with_key(old: &str, new: &str) -> Fixture {
+        let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "").says(FETCH, "");
+        fixture.file(KEYRING, old).file("/tmp/kup-key-v1.34", new)
     }
 
     fn fetch() -> (&'static str, Value) {
@@ -174,41 +174,41 @@ mod tests {
 
     #[tokio::test]
     async fn downloads_an_expired_key_before_it_reads_the_index() {
-        let bench = with_key(OVER, RENEWED);
+        let fixture = with_key(OVER, RENEWED);
         // The test clock is set to 2026.
-        perform(&PackageRepository, &bench.step(&[minor(), fetch()])).await.unwrap();
-        let sent = bench.sent();
+        perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap();
+        let sent = fixture.sent();
         assert!(
             sent.find(FETCH) < sent.find(UPDATE) && sent.contains(&format!("write {KEYRING} 644")),
             "{sent}"
         );
-        let again = PackageRepository.check(&bench.step(&[minor(), fetch()])).await;
+        let again = PackageRepository.check(&fixture.step(&[minor(), fetch()])).await;
         assert!(matches!(again, Ok(Check::Done(_))), "{again:?}");
     }
 
     #[tokio::test]
     async fn rejects_an_expired_or_invalid_key() {
         for (new, said) in [(OVER, "has expired, too"), ("<html>", "there is no key at https://")] {
-            let bench = with_key(OVER, new);
-            let failure = perform(&PackageRepository, &bench.step(&[minor(), fetch()])).await.unwrap_err();
+            let fixture = with_key(OVER, new);
+            let failure = perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap_err();
             assert!(failure.message.contains(said), "{failure:?}");
-            assert_eq!(bench.content(KEYRING).unwrap(), OVER);
+            assert_eq!(fixture.content(KEYRING).unwrap(), OVER);
         }
     }
 
     #[tokio::test]
     async fn keeps_a_valid_key_if_the_repository_serves_its_expired_copy() {
-        let bench = with_key(RENEWED, OVER);
-        perform(&PackageRepository, &bench.step(&[minor(), fetch()])).await.unwrap();
-        assert_eq!(bench.content(KEYRING).unwrap(), RENEWED);
+        let fixture = with_key(RENEWED, OVER);
+        perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap();
+        assert_eq!(fixture.content(KEYRING).unwrap(), RENEWED);
     }
 
     #[tokio::test]
     async fn takes_the_key_of_the_newest_release_if_an_old_one_serves_an_expired_copy() {
-        let bench = with_key(OVER, OVER)
+        let fixture = with_key(OVER, OVER)
             .says(&FETCH.replace("v1.34", "v1.37"), "")
             .file("/tmp/kup-key-v1.37", RENEWED);
-        let mut cx = bench.step(&[minor(), fetch()]);
+        let mut cx = fixture.step(&[minor(), fetch()]);
         std::sync::Arc::make_mut(&mut cx.inventory).releases.releases = vec!["v1.37.3".parse().unwrap()];
         perform(&PackageRepository, &cx).await.unwrap();
         let again = PackageRepository.check(&cx).await;
@@ -219,37 +219,37 @@ mod tests {
     async fn accepts_an_unknown_key_only_over_tls() {
         let plain = FETCH.replace("https://pkgs.k8s.io/", "http://mirror/");
         for (new, taken) in [(RENEWED, true), (OTHER, false)] {
-            let bench = with_key(OVER, new).says(&plain, "");
+            let fixture = with_key(OVER, new).says(&plain, "");
             let base = ("base", Value::Text("http://mirror/core:/stable:".into()));
-            let done = perform(&PackageRepository, &bench.step(&[minor(), base, fetch()])).await;
+            let done = perform(&PackageRepository, &fixture.step(&[minor(), base, fetch()])).await;
             assert_eq!(done.is_ok(), taken, "{done:?}");
-            assert_eq!(bench.sent().contains(&format!("write {KEYRING}")), taken);
+            assert_eq!(fixture.sent().contains(&format!("write {KEYRING}")), taken);
         }
     }
 
     #[tokio::test]
     async fn reports_a_node_without_a_repository_file() {
-        let failure = PackageRepository.check(&Bench::default().step(&[minor()])).await.unwrap_err();
+        let failure = PackageRepository.check(&Fixture::default().step(&[minor()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
     }
 
     #[tokio::test]
     async fn a_file_with_a_login_stays_on_the_node_and_keeps_its_mode() {
         let old = OLD.replace("https://", "https://ann:hunter2=@");
-        let bench = Bench::default().file(PATH, &old).says(LIST, NEW).says(UPDATE, "");
-        let bench = bench.says(&format!("stat -L -c %a {PATH}"), "640\n");
-        let cx = bench.step(&[minor(), ("base", Value::Text("http://mirror/core:/stable:".into()))]);
+        let fixture = Fixture::default().file(PATH, &old).says(LIST, NEW).says(UPDATE, "");
+        let fixture = fixture.says(&format!("stat -L -c %a {PATH}"), "640\n");
+        let cx = fixture.step(&[minor(), ("base", Value::Text("http://mirror/core:/stable:".into()))]);
         let Check::Needs { undo_state, .. } = PackageRepository.check(&cx).await.unwrap() else { panic!() };
         assert!(!undo_state.to_string().contains("hunter2"), "{undo_state}");
         // An undo can come before the first change, and a step can start twice.
         PackageRepository.undo(&cx, &undo_state).await.unwrap();
         for _ in 0..2 {
             PackageRepository.start(&cx, &undo_state).await.unwrap();
-            assert!(bench.content(PATH).unwrap().contains("] http://mirror/core:/stable:/v1.34/"));
+            assert!(fixture.content(PATH).unwrap().contains("] http://mirror/core:/stable:/v1.34/"));
         }
         PackageRepository.undo(&cx, &undo_state).await.unwrap();
-        assert_eq!(bench.content(PATH).unwrap(), old);
-        let sent = bench.sent();
+        assert_eq!(fixture.content(PATH).unwrap(), old);
+        let sent = fixture.sent();
         assert!(sent.contains(&format!("write {PATH} 640")) && !sent.contains(" 644"), "{sent}");
     }
 }

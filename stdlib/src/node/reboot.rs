@@ -141,20 +141,20 @@ fn marker(cx: &Context) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const MARKER: &str = "/var/lib/kup/r1-a2906e1d50.boot";
 
-    fn bench() -> Bench {
-        let bench = Bench::default().file(BOOT_ID, "old-1\n").loses("systemctl reboot");
-        bench.cluster.node("n1", "v1.34.4", false);
-        bench
+    fn fixture() -> Fixture {
+        let fixture = Fixture::default().file(BOOT_ID, "old-1\n").loses("systemctl reboot");
+        fixture.cluster.node("n1", "v1.34.4", false);
+        fixture
     }
 
-    fn booted(bench: &Bench, id: &str) {
-        let mut node = bench.cluster.get("/api/v1/nodes/n1");
+    fn booted(fixture: &Fixture, id: &str) {
+        let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["status"]["nodeInfo"]["bootID"] = serde_json::json!(id);
-        bench.cluster.put("/api/v1/nodes/n1", node);
+        fixture.cluster.put("/api/v1/nodes/n1", node);
     }
 
     async fn poll(cx: &Context, handle: &Value) -> String {
@@ -167,45 +167,45 @@ mod tests {
 
     #[tokio::test]
     async fn done_when_the_kubelet_reports_the_new_boot() {
-        let bench = bench();
-        let cx = bench.step(&[("always", Value::Bool(true))]);
+        let fixture = fixture();
+        let cx = fixture.step(&[("always", Value::Bool(true))]);
         let Check::Needs { undo_state: before, current: now, .. } = Reboot.check(&cx).await.unwrap() else {
             panic!()
         };
         assert_eq!(now, "boot old");
         let Progress::Pending { handle, .. } = Reboot.start(&cx, &before).await.unwrap() else { panic!() };
-        assert_eq!(bench.content(MARKER).as_deref(), Some("old-1\n"));
+        assert_eq!(fixture.content(MARKER).as_deref(), Some("old-1\n"));
         assert_eq!(poll(&cx, &handle).await, "n1 has not gone down yet");
-        let bench = bench.file(BOOT_ID, "new-1\n");
+        let fixture = fixture.file(BOOT_ID, "new-1\n");
         assert_eq!(poll(&cx, &handle).await, "the kubelet of n1 has not reported the new boot");
-        booted(&bench, "new-1");
+        booted(&fixture, "new-1");
         assert_eq!(poll(&cx, &handle).await, "done: boot new");
     }
 
     #[tokio::test]
     async fn does_not_reboot_a_node_twice_in_a_run() {
-        let bench = bench().file(MARKER, "older\n");
-        let cx = bench.step(&[("always", Value::Bool(true))]);
+        let fixture = fixture().file(MARKER, "older\n");
+        let cx = fixture.step(&[("always", Value::Bool(true))]);
         assert_eq!(Reboot.check(&cx).await, Ok(Check::Done("n1 was rebooted".into())));
         // The reboot was requested, but the boot ID has not changed, so it has not happened.
-        let bench = bench.file(MARKER, "old-1\n");
-        let cx = bench.step(&[]);
+        let fixture = fixture.file(MARKER, "old-1\n");
+        let cx = fixture.step(&[]);
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));
     }
 
     #[tokio::test]
     async fn reboots_only_if_needed_unless_always_is_set() {
         let test = "test -e /var/run/reboot-required";
-        let cx = bench().ends(test, 1, "", "").step(&[]);
+        let cx = fixture().ends(test, 1, "", "").step(&[]);
         let note = "nothing on n1 asks for a reboot; `always=true` reboots it anyway";
         assert_eq!(Reboot.check(&cx).await, Ok(Check::Done(note.into())));
-        let cx = bench().says(test, "").step(&[]);
+        let cx = fixture().says(test, "").step(&[]);
         assert!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })));
     }
 
-    async fn with_dnf(bench: Bench) -> Result<bool> {
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+    async fn with_dnf(fixture: Fixture) -> Result<bool> {
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         Ok(matches!(Reboot.check(&cx).await?, Check::Needs { .. }))
     }
 
@@ -214,15 +214,15 @@ mod tests {
         let program = "needs-restarting -r";
         let command = "dnf needs-restarting -r";
         let required = "Reboot is required to fully utilize these updates.\n";
-        let missing = || bench().ends(program, 1, "", "sudo: needs-restarting: command not found\n");
-        assert_eq!(with_dnf(bench().says(program, "")).await, Ok(false));
-        assert_eq!(with_dnf(bench().ends(program, 1, required, "")).await, Ok(true));
+        let missing = || fixture().ends(program, 1, "", "sudo: needs-restarting: command not found\n");
+        assert_eq!(with_dnf(fixture().says(program, "")).await, Ok(false));
+        assert_eq!(with_dnf(fixture().ends(program, 1, required, "")).await, Ok(true));
         assert_eq!(with_dnf(missing().says(command, "")).await, Ok(false));
         assert_eq!(with_dnf(missing().ends(command, 1, required, "")).await, Ok(true));
         let failure = with_dnf(missing().ends(command, 1, "", "No such command: needs-restarting.")).await;
         assert!(failure.unwrap_err().hint.contains("install dnf-utils"));
         let failure =
-            with_dnf(bench().ends(program, 1, "", "sudo-rs: interactive authentication is required")).await;
+            with_dnf(fixture().ends(program, 1, "", "sudo-rs: interactive authentication is required")).await;
         assert!(failure.unwrap_err().hint.contains("--ask-sudo-password"));
     }
 
@@ -234,23 +234,23 @@ mod tests {
             ("5.14.0-427.13.1.el9_4.x86_64", "5.14.0-503.11.1.el9_5.x86_64+debug", false),
         ] {
             let boot = format!("vmlinuz-{running}\nvmlinuz-{other}\n");
-            let bench = bench().says("needs-restarting -r", "").says("ls -A /boot", &boot);
-            assert_eq!(with_dnf(bench.file(RELEASE, running)).await, Ok(wanted), "{other}");
+            let fixture = fixture().says("needs-restarting -r", "").says("ls -A /boot", &boot);
+            assert_eq!(with_dnf(fixture.file(RELEASE, running)).await, Ok(wanted), "{other}");
         }
     }
 
     #[tokio::test]
     async fn a_host_outside_the_cluster_only_has_to_answer() {
-        let mut cx = Bench::default().file(BOOT_ID, "new-1\n").step(&[]);
-        bench::node(&mut cx).outside_cluster = true;
+        let mut cx = Fixture::default().file(BOOT_ID, "new-1\n").step(&[]);
+        fixture::node(&mut cx).outside_cluster = true;
         assert_eq!(poll(&cx, &record([("boot", Value::Text("old-1".into()))])).await, "done: boot new");
     }
 
     #[tokio::test]
     async fn waits_for_a_program_that_blocks_the_reboot() {
         let said = "Call to Reboot failed: Operation denied due to active block inhibitor";
-        let bench = Bench::default().file(BOOT_ID, "old-1\n").ends("systemctl reboot", 1, "", said);
-        let failure = perform(&Reboot, &bench.step(&[("always", Value::Bool(true))])).await.unwrap_err();
+        let fixture = Fixture::default().file(BOOT_ID, "old-1\n").ends("systemctl reboot", 1, "", said);
+        let failure = perform(&Reboot, &fixture.step(&[("always", Value::Bool(true))])).await.unwrap_err();
         assert!(failure.is_busy() && failure.hint.contains("systemd-inhibit --list"), "{failure:?}");
     }
 
@@ -261,8 +261,9 @@ mod tests {
         for (running, wanted) in
             [("6.1.0-37-amd64\n", true), ("6.1.0-40-amd64\n", false), ("5.10.0-1-cloud\n", false)]
         {
-            let bench = bench().ends("test -e /var/run/reboot-required", 1, "", "").says("ls -A /boot", all);
-            let cx = bench.file(RELEASE, running).step(&[]);
+            let fixture =
+                fixture().ends("test -e /var/run/reboot-required", 1, "", "").says("ls -A /boot", all);
+            let cx = fixture.file(RELEASE, running).step(&[]);
             assert_eq!(matches!(Reboot.check(&cx).await, Ok(Check::Needs { .. })), wanted, "{running}");
         }
     }
@@ -270,7 +271,7 @@ mod tests {
     #[tokio::test]
     async fn reports_a_node_that_refuses_to_reboot() {
         let refuses =
-            Bench::default().file(BOOT_ID, "old-1\n").ends("systemctl reboot", 1, "", "Access denied");
+            Fixture::default().file(BOOT_ID, "old-1\n").ends("systemctl reboot", 1, "", "Access denied");
         let failure = perform(&Reboot, &refuses.step(&[("always", Value::Bool(true))])).await.unwrap_err();
         assert!(failure.message.contains("systemctl reboot"), "{}", failure.message);
     }

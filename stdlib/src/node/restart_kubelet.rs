@@ -312,16 +312,16 @@ pub fn running_version(node: &LiveNode) -> Option<Version> {
 mod tests {
     #[tokio::test]
     async fn reports_a_unit_that_runs_another_file() {
-        use crate::testing::bench::Bench;
+        use crate::testing::fixture::Fixture;
         let show = "systemctl show kubelet -p ExecStart";
         let runs = |path: &str| {
-            Bench::default()
+            Fixture::default()
                 .says(show, &format!("ExecStart={{ path={path} ; argv[]={path} ; ignore_errors=no }}\n"))
                 .says("/usr/local/bin/kubelet --version", "Kubernetes v1.33.4\n")
                 .says("/usr/bin/kubelet --version", "Kubernetes v1.34.2\n")
         };
-        let installed = async |bench: Bench| {
-            let found = super::installed(&super::Host::of(&bench.step(&[])).unwrap()).await;
+        let installed = async |fixture: Fixture| {
+            let found = super::installed(&super::Host::of(&fixture.step(&[])).unwrap()).await;
             found.map(|version| version.to_string()).map_err(|failure| failure.message)
         };
         assert_eq!(installed(runs("/usr/bin/kubelet")).await, Ok("v1.34.2".to_string()));
@@ -340,7 +340,7 @@ mod tests {
     }
 
     use super::*;
-    use crate::testing::bench::{self, Bench, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const SHOW: &str =
         "systemctl show kubelet -p ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestamp";
@@ -349,28 +349,28 @@ mod tests {
 
     #[tokio::test]
     async fn an_old_process_that_ends_is_no_crash() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends("systemctl is-active kubelet", 3, "deactivating\n", "")
             .says(SHOW, "ActiveState=deactivating\nSubState=stop-sigterm\nNRestarts=0\n");
-        let cx = bench.step(&[]);
+        let cx = fixture.step(&[]);
         let problem = waits_for(&cx, &Host::of(&cx).unwrap(), &Value::None, KUBELET).await.unwrap();
         assert_eq!(problem.as_deref(), Some("waiting for kubelet of n1 to stop"));
     }
 
-    fn node() -> Bench {
-        let bench = Bench::default()
+    fn node() -> Fixture {
+        let fixture = Fixture::default()
             .says("kubelet --version", "Kubernetes v1.34.4\n")
             .says("systemctl is-active kubelet", "active\n")
             .says(SHOW, RUNS);
-        bench.cluster.node("n1", "v1.33.4", false);
-        bench
+        fixture.cluster.node("n1", "v1.33.4", false);
+        fixture
     }
 
-    async fn restarted(bench: &Bench, cx: &Context) -> Value {
+    async fn restarted(fixture: &Fixture, cx: &Context) -> Value {
         let Ok(Progress::Pending { handle, .. }) = RestartKubelet.start(cx, &Value::None).await else {
             panic!()
         };
-        bench.sent();
+        fixture.sent();
         handle
     }
 
@@ -384,45 +384,47 @@ mod tests {
 
     #[tokio::test]
     async fn the_version_alone_does_not_prove_that_a_kubelet_is_current() {
-        let bench = node();
-        bench.cluster.node("n1", "v1.34.4", false);
-        let Ok(Check::Needs { current, .. }) = RestartKubelet.check(&bench.step(&[])).await else { panic!() };
+        let fixture = node();
+        fixture.cluster.node("n1", "v1.34.4", false);
+        let Ok(Check::Needs { current, .. }) = RestartKubelet.check(&fixture.step(&[])).await else {
+            panic!()
+        };
         assert_eq!(current, "systemd does not say when kubelet has started");
     }
 
     #[tokio::test]
     async fn restarts_a_current_kubelet_whose_settings_have_changed() {
-        let bench = node();
-        bench.cluster.node("n1", "v1.34.4", false);
-        let cx = Context { has_new_settings: true, ..bench.step(&[]) };
+        let fixture = node();
+        fixture.cluster.node("n1", "v1.34.4", false);
+        let cx = Context { has_new_settings: true, ..fixture.step(&[]) };
         assert_eq!(RestartKubelet.check(&cx).await, Ok(needs("", "new settings")));
     }
 
     #[tokio::test]
     async fn waits_for_the_version_and_a_new_lease() {
-        let bench = node();
-        let cx = bench.step(&[]);
-        let handle = restarted(&bench, &cx).await;
+        let fixture = node();
+        let cx = fixture.step(&[]);
+        let handle = restarted(&fixture, &cx).await;
         assert_eq!(reason(&cx, &handle).await, "the kubelet still reports v1.33.4");
-        bench.cluster.node("n1", "v1.34.4", false);
+        fixture.cluster.node("n1", "v1.34.4", false);
         assert_eq!(reason(&cx, &handle).await, "the kubelet has not renewed its lease yet");
-        bench.cluster.lease("kube-node-lease", "n1", "2026-11-21T12:00:05.000000Z");
-        bench.cluster.down(true);
+        fixture.cluster.lease("kube-node-lease", "n1", "2026-11-21T12:00:05.000000Z");
+        fixture.cluster.down(true);
         assert!(reason(&cx, &handle).await.contains("the API cannot be reached"));
-        bench.cluster.down(false);
+        fixture.cluster.down(false);
         assert_eq!(reason(&cx, &handle).await, "done: v1.34.4");
-        assert!(bench.cluster.get(LEASE).is_object());
+        assert!(fixture.cluster.get(LEASE).is_object());
     }
 
     #[tokio::test]
     async fn waits_longer_on_a_control_plane_node() {
         for (control_plane, settles) in [(false, SETTLE), (true, SETTLE_STATIC_PODS)] {
-            let bench = node();
-            let mut cx = bench.step(&[]);
-            bench::node(&mut cx).control_plane = control_plane;
-            let handle = restarted(&bench, &cx).await;
-            bench.cluster.node("n1", "v1.34.4", control_plane);
-            bench.cluster.lease("kube-node-lease", "n1", "2026-11-21T12:00:05.000000Z");
+            let fixture = node();
+            let mut cx = fixture.step(&[]);
+            fixture::node(&mut cx).control_plane = control_plane;
+            let handle = restarted(&fixture, &cx).await;
+            fixture.cluster.node("n1", "v1.34.4", control_plane);
+            fixture.cluster.lease("kube-node-lease", "n1", "2026-11-21T12:00:05.000000Z");
             let before = cx.ports.clock.now();
             assert_eq!(reason(&cx, &handle).await, "done: v1.34.4");
             assert_eq!(cx.ports.clock.now() - before, settles);
@@ -431,8 +433,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_rollback_waits_for_the_old_version_but_not_forever() {
-        let bench = node();
-        let cx = bench.step(&[]);
+        let fixture = node();
+        let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         for (version, lasts) in [("v1.33.4", Duration::ZERO), ("v1.32.8", ROLLBACK_TIMEOUT)] {
             let before = cx.ports.clock.now();
@@ -444,7 +446,7 @@ mod tests {
     #[tokio::test]
     async fn an_unknown_flag_is_final_and_shows_the_journal() {
         let loops = "ActiveState=activating\nSubState=auto-restart\nNRestarts=1\nExecMainStatus=1\n";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("kubelet --version", "Kubernetes v1.34.4\n")
             .ends("systemctl is-active kubelet", 3, "activating\n", "")
             .says(SHOW, loops)
@@ -452,8 +454,8 @@ mod tests {
                 "journalctl -u kubelet -n 40 --no-pager -o cat",
                 "E1121 \"command failed\" err=\"failed to parse kubelet flag: unknown flag: --container-runtime\"\n",
             );
-        bench.cluster.node("n1", "v1.33.4", false);
-        let failure = perform(&RestartKubelet, &bench.step(&[])).await.unwrap_err();
+        fixture.cluster.node("n1", "v1.33.4", false);
+        let failure = perform(&RestartKubelet, &fixture.step(&[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(failure.output.contains("--container-runtime"), "{failure:?}");
     }

@@ -94,28 +94,28 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
-    fn node(gpus: &str, state: Option<&str>) -> Bench {
-        let bench = Bench::default();
-        bench.cluster.node("n1", "v1.34.2", false);
-        let mut node = bench.cluster.get("/api/v1/nodes/n1");
+    fn node(gpus: &str, state: Option<&str>) -> Fixture {
+        let fixture = Fixture::default();
+        fixture.cluster.node("n1", "v1.34.2", false);
+        let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["status"]["allocatable"]["nvidia.com/gpu"] = json!(gpus);
         node["metadata"]["labels"] = state.map_or(json!({}), |state| json!({ UPGRADE: state }));
-        bench.cluster.put("/api/v1/nodes/n1", node);
-        bench
+        fixture.cluster.put("/api/v1/nodes/n1", node);
+        fixture
     }
 
-    fn step(bench: &Bench, gpu: u64) -> Context {
-        let mut cx = bench.step(&[]);
+    fn step(fixture: &Fixture, gpu: u64) -> Context {
+        let mut cx = fixture.step(&[]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].gpu = gpu;
         cx.inventory = Arc::new(inventory);
         cx
     }
 
-    async fn reason(bench: &Bench) -> String {
-        match WaitGpus.poll(&step(bench, 4), &Value::Number(0)).await {
+    async fn reason(fixture: &Fixture) -> String {
+        match WaitGpus.poll(&step(fixture, 4), &Value::Number(0)).await {
             Ok(Progress::Noted(note)) => panic!("{note}"),
             Ok(Progress::Pending { reason, .. }) => reason.to_string(),
             Ok(Progress::Done(value)) => format!("done: {value}"),
@@ -126,11 +126,11 @@ mod tests {
     #[tokio::test]
     async fn waits_for_all_gpus_in_two_checks() {
         assert_eq!(reason(&node("0", None)).await, "n1 offers 0 of 4 GPUs");
-        let bench = node("4", Some("upgrade-done"));
-        assert_eq!(reason(&bench).await, "4 GPUs are there; is it stable?");
-        let last = WaitGpus.poll(&step(&bench, 4), &Value::Number(1)).await.unwrap();
+        let fixture = node("4", Some("upgrade-done"));
+        assert_eq!(reason(&fixture).await, "4 GPUs are there; is it stable?");
+        let last = WaitGpus.poll(&step(&fixture, 4), &Value::Number(1)).await.unwrap();
         assert!(matches!(last, Progress::Done(Value::Text(said)) if said == "4 GPUs"));
-        assert!(matches!(WaitGpus.check(&step(&bench, 0)).await, Ok(Check::Done(_))));
+        assert!(matches!(WaitGpus.check(&step(&fixture, 0)).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
@@ -139,11 +139,11 @@ mod tests {
         assert!(
             reason(&node("4", Some("upgrade-failed"))).await.contains("could not upgrade the driver of n1")
         );
-        let bench = node("4", None);
-        bench.cluster.pod("gpu-operator", "nvidia-driver-x", "n1", |pod| {
+        let fixture = node("4", None);
+        fixture.cluster.pod("gpu-operator", "nvidia-driver-x", "n1", |pod| {
             pod["metadata"]["ownerReferences"][0]["kind"] = json!("DaemonSet");
             pod["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
         });
-        assert_eq!(reason(&bench).await, "nvidia-driver-x is not Ready");
+        assert_eq!(reason(&fixture).await, "nvidia-driver-x is not Ready");
     }
 }

@@ -271,7 +271,7 @@ mod tests {
     use std::sync::Arc;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::servers::State;
     use crate::testing::{self, Cluster, context, named};
 
@@ -311,7 +311,7 @@ mod tests {
         cluster.put(path, object);
     }
 
-    fn healthy_servers() -> Bench {
+    fn healthy_servers() -> Fixture {
         testing::servers::healthy(&["cp1", "cp2"])
     }
 
@@ -392,7 +392,7 @@ mod tests {
         const LOOK: &str = "sh -c date +%s; cat /proc/uptime; systemctl show kubelet -p LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
         let cluster = cluster();
         let (mut cx, mut handle) = waiting(&cluster, "node").await;
-        testing::bench::node(&mut cx).cgroup = "v2".to_string();
+        testing::fixture::node(&mut cx).cgroup = "v2".to_string();
         // The process has started an hour before the last report of the node.
         let ports = |state: &str| {
             let said = format!(
@@ -503,7 +503,7 @@ mod tests {
     }
 
     /// Returns servers of which one component runs and fails.
-    fn failing(component: &str, node: &str) -> Bench {
+    fn failing(component: &str, node: &str) -> Fixture {
         let state = if component == "etcd" { State::FailingMember } else { State::FailingApiServer };
         testing::servers::with(
             &["cp1", "cp2"].map(|name| (name, if name == node { state } else { State::Healthy })),
@@ -513,21 +513,21 @@ mod tests {
     #[tokio::test]
     async fn asks_etcd_and_the_apiserver_before_their_kubelet_reports_them() {
         let well = "control plane looks healthy; is it stable?";
-        let look = async |pod: &str, state: Json, bench: Bench| {
+        let look = async |pod: &str, state: Json, fixture: Fixture| {
             let cluster = cluster();
             let (mut cx, mut handle) = waiting(&cluster, "control_plane").await;
             change(&cluster, &format!("{POD}/{pod}"), |pod| {
                 pod["status"]["conditions"][0]["status"] = json!("False");
                 pod["status"]["containerStatuses"][0]["state"] = state;
             });
-            cx.ports = bench.ports(Some(&cluster));
+            cx.ports = fixture.ports(Some(&cluster));
             poll(&cx, &mut handle).await
         };
         let running = || json!({ "running": { "startedAt": "2026-11-21T12:00:00Z" } });
         assert_eq!(look("kube-apiserver-cp1", running(), healthy_servers()).await, well);
         assert_eq!(look("etcd-cp1", running(), healthy_servers()).await, well);
         let lost = "the etcd of cp1 is not ready <- cannot reach cp1: connection refused";
-        assert_eq!(look("etcd-cp1", running(), Bench::unreachable()).await, lost);
+        assert_eq!(look("etcd-cp1", running(), Fixture::unreachable()).await, lost);
         // kup does not ask a component if its kubelet reports that the container has ended.
         let ended = json!({ "waiting": { "reason": "CrashLoopBackOff" } });
         let finding = look("kube-apiserver-cp1", ended, healthy_servers()).await;

@@ -141,11 +141,11 @@ async fn reason(kube: &kube::Client, all: &PodsByNamespace, owners: &BTreeSet<Ow
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     /// Adds a pod of a ReplicaSet on `n1`.
-    fn pod(bench: &Bench, name: &str, set: &str, kind: &str, ready: bool) {
-        bench.cluster.pod("ml", name, "n1", |pod| {
+    fn pod(fixture: &Fixture, name: &str, set: &str, kind: &str, ready: bool) {
+        fixture.cluster.pod("ml", name, "n1", |pod| {
             pod["metadata"]["ownerReferences"][0]["kind"] = json!(kind);
             pod["metadata"]["ownerReferences"][0]["name"] = json!(set);
             pod["status"]["conditions"] =
@@ -163,23 +163,23 @@ mod tests {
 
     #[tokio::test]
     async fn records_controllers_whose_pods_are_ready() {
-        let bench = Bench::default();
-        bench.cluster.node("n1", "v1.34.2", false);
-        pod(&bench, "llm-1", "llm", "ReplicaSet", true);
-        pod(&bench, "llm-2", "llm", "ReplicaSet", true);
-        pod(&bench, "sick-1", "sick", "ReplicaSet", false);
-        pod(&bench, "train-1", "train", "Job", true);
-        pod(&bench, "exporter-1", "exporter", "DaemonSet", true);
-        let given = perform(&NotePods, &bench.step(&[])).await.unwrap();
+        let fixture = Fixture::default();
+        fixture.cluster.node("n1", "v1.34.2", false);
+        pod(&fixture, "llm-1", "llm", "ReplicaSet", true);
+        pod(&fixture, "llm-2", "llm", "ReplicaSet", true);
+        pod(&fixture, "sick-1", "sick", "ReplicaSet", false);
+        pod(&fixture, "train-1", "train", "Job", true);
+        pod(&fixture, "exporter-1", "exporter", "DaemonSet", true);
+        let given = perform(&NotePods, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{owners: ml/ReplicaSet/llm, pods: 3}");
     }
 
     #[tokio::test]
     async fn waits_for_a_pod_that_loads_a_model() {
-        let bench = Bench::default();
-        pod(&bench, "llm-1", "llm", "ReplicaSet", true);
-        pod(&bench, "llm-3", "llm", "ReplicaSet", false);
-        let cx = bench.step(&[of(&["ml/ReplicaSet/llm"])]);
+        let fixture = Fixture::default();
+        pod(&fixture, "llm-1", "llm", "ReplicaSet", true);
+        pod(&fixture, "llm-3", "llm", "ReplicaSet", false);
+        let cx = fixture.step(&[of(&["ml/ReplicaSet/llm"])]);
         let Ok(Progress::Pending { handle, reason, .. }) = WaitPods.poll(&cx, &Value::Number(1)).await else {
             panic!()
         };
@@ -188,15 +188,15 @@ mod tests {
             reason.contains("ml/llm-3") && reason.contains("its startup probe has not passed yet"),
             "{reason}"
         );
-        pod(&bench, "llm-3", "llm", "ReplicaSet", true);
+        pod(&fixture, "llm-3", "llm", "ReplicaSet", true);
         assert_eq!(perform(&WaitPods, &cx).await.unwrap().as_text(), Some("1 workload is Ready"));
     }
 
     #[tokio::test]
     async fn waits_for_nothing_without_pods() {
-        let bench = Bench::default();
-        assert!(matches!(WaitPods.check(&bench.step(&[of(&[])])).await, Ok(Check::Done(_))));
-        let wrong = WaitPods.check(&bench.step(&[of(&["llm"])])).await.unwrap_err();
+        let fixture = Fixture::default();
+        assert!(matches!(WaitPods.check(&fixture.step(&[of(&[])])).await, Ok(Check::Done(_))));
+        let wrong = WaitPods.check(&fixture.step(&[of(&["llm"])])).await.unwrap_err();
         assert!(wrong.message.contains("NAMESPACE/KIND/NAME"));
     }
 }

@@ -103,7 +103,7 @@ fn to_install(line: &str) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench};
+    use crate::testing::fixture::{self, Fixture};
 
     #[tokio::test]
     async fn lists_updates_of_apt_without_kubernetes() {
@@ -115,8 +115,8 @@ mod tests {
                     Inst linux-image-6.1.0-40-amd64 (6.1.153-1 Debian-Security:12/stable-security [amd64])\n\
                     Inst kubelet [1.34.1-1.1] (1.34.4-1.1 kubernetes [amd64])\n\
                     Conf openssl (3.0.17-1 Debian-Security:12/stable-security [amd64])\n";
-        let bench = Bench::default().says("apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0", said);
-        let host = Host::of(&bench.step(&[])).unwrap();
+        let fixture = Fixture::default().says("apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0", said);
+        let host = Host::of(&fixture.step(&[])).unwrap();
         let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
         assert_eq!(updates.own, ["linux-image-6.1.0-40-amd64", "openssl"]);
         assert_eq!(updates.kubernetes, ["kubelet"]);
@@ -132,11 +132,11 @@ mod tests {
             ("kernel6.12-tools\n", vec!["kernel6.12-tools"], false),
             ("", vec![], false),
         ] {
-            let bench = Bench::default()
+            let fixture = Fixture::default()
                 .says("dnf -q repoquery --upgrades --qf %{name}\\n", said)
                 .says("dnf -q versionlock list --disablerepo=*", "kernel-0:5.14.0-503.el9.*\n");
-            let mut cx = bench.step(&[]);
-            bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+            let mut cx = fixture.step(&[]);
+            fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
             let host = Host::of(&cx).unwrap();
             let updates = Updates::of(&Packages::of(&host).await.unwrap()).await.unwrap();
             assert_eq!(

@@ -117,13 +117,13 @@ async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obs
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn finds_what_would_stop_apt_after_the_drain() {
         let judge = async |release: &str, held: &str| {
             let index = ["1.7.24~ds1-6", "1.6.20~ds1-1+b1", "1.4.13~ds1-1"];
-            let bench = Bench::default()
+            let fixture = Fixture::default()
                 .says(
                     r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n containerd",
                     "containerd 1.6.18~ds1-1 installed\n",
@@ -135,7 +135,7 @@ mod tests {
                 );
             let args =
                 [("release", Value::Text(release.into())), ("package", Value::Text("containerd".into()))];
-            check(&bench.step(&args))
+            check(&fixture.step(&args))
                 .await
                 .map(|note| note.to_string())
                 .unwrap_or_else(|f| format!("{}; {}", f.message, f.hint))

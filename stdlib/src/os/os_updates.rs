@@ -27,7 +27,7 @@ impl Action for OsUpdates {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
 
     const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
     const ASK: &str = "apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0";
@@ -35,12 +35,12 @@ mod tests {
 
     #[tokio::test]
     async fn reports_updates_and_a_needed_reboot() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(UPDATE, "")
             .says(ASK, "Inst openssl [1] (2 x [amd64])\n")
             .ends(REBOOT, 1, "", "")
             .says("ls -A /boot", "");
-        let given = perform(&OsUpdates, &bench.step(&[])).await.unwrap();
+        let given = perform(&OsUpdates, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 1, kernel: false, reboot: false, wanted: true}");
         expect_test::expect![[r#"
             apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0
@@ -48,22 +48,22 @@ mod tests {
             test -e /var/run/reboot-required
             ls -A /boot
         "#]]
-        .assert_eq(&bench.sent());
+        .assert_eq(&fixture.sent());
     }
 
     #[tokio::test]
     async fn a_needed_reboot_is_work() {
-        let bench = Bench::default().says(UPDATE, "").says(ASK, "").says(REBOOT, "");
-        let given = perform(&OsUpdates, &bench.step(&[])).await.unwrap();
+        let fixture = Fixture::default().says(UPDATE, "").says(ASK, "").says(REBOOT, "");
+        let given = perform(&OsUpdates, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 0, kernel: false, reboot: true, wanted: true}");
     }
 
     #[tokio::test]
     async fn fails_if_the_index_cannot_be_read() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends(UPDATE, 100, "", "E: The repository 'http://x' is not signed.")
             .says(ASK, "");
-        perform(&OsUpdates, &bench.step(&[])).await.unwrap_err();
-        assert!(!bench.sent().contains(ASK));
+        perform(&OsUpdates, &fixture.step(&[])).await.unwrap_err();
+        assert!(!fixture.sent().contains(ASK));
     }
 }

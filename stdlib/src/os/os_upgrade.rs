@@ -110,7 +110,7 @@ fn with(unit: &Value, before: &Value) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const ASK: &str = "apt-get -s -q --with-new-pkgs upgrade -o APT::Color=0";
     const UPGRADE: &str = "apt-get upgrade -y -q --with-new-pkgs -o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confdef -o Dpkg::Options::=--force-confold -o APT::Color=0";
@@ -119,24 +119,25 @@ mod tests {
 
     #[tokio::test]
     async fn upgrades_packages_and_reports_a_needed_reboot() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(ASK, OPENSSL)
             .says(UPGRADE, "Setting up openssl (2) ...\n")
             .says(REBOOT, "");
-        let given = perform(&OsUpgrade, &bench.step(&[])).await.unwrap();
+        let given = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 1, kernel: false, reboot: true}");
     }
 
     #[tokio::test]
     async fn only_real_commands_have_backticks() {
-        let failure = async |bench: Bench| perform(&OsUpgrade, &bench.step(&[])).await.unwrap_err().message;
-        let upgrade = |stderr| Bench::default().says(ASK, OPENSSL).ends(UPGRADE, 100, "", stderr);
+        let failure =
+            async |fixture: Fixture| perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err().message;
+        let upgrade = |stderr| Fixture::default().says(ASK, OPENSSL).ends(UPGRADE, 100, "", stderr);
         assert_eq!(failure(upgrade("broken")).await, "the upgrade ended with exit code 100");
         assert_eq!(failure(upgrade("No space left on device")).await, "the upgrade: the node's disk is full");
-        let question = Bench::default().ends(ASK, 100, "", "broken");
+        let question = Fixture::default().ends(ASK, 100, "", "broken");
         assert_eq!(failure(question).await, "`apt-get` ended with exit code 100");
 
-        let cx = Bench::default().step(&[]);
+        let cx = Fixture::default().step(&[]);
         let progress = background::started(&cx, &Value::None, &Host::of(&cx).unwrap(), WHAT);
         let Progress::Pending { reason, .. } = progress else { panic!() };
         assert_eq!(reason.to_string(), "the upgrade runs");
@@ -145,36 +146,36 @@ mod tests {
     #[tokio::test]
     async fn a_new_kernel_needs_a_reboot() {
         let kernel = "Inst linux-image-6.1.0-40-amd64 (6.1.153-1 x [amd64])\n";
-        let bench = Bench::default().says(ASK, kernel).says(UPGRADE, "").ends(REBOOT, 1, "", "");
-        let given = perform(&OsUpgrade, &bench.step(&[])).await.unwrap();
+        let fixture = Fixture::default().says(ASK, kernel).says(UPGRADE, "").ends(REBOOT, 1, "", "");
+        let given = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 1, kernel: true, reboot: true}");
     }
 
     #[tokio::test]
     async fn does_nothing_without_updates() {
-        let check = OsUpgrade.check(&Bench::default().says(ASK, "").step(&[])).await;
+        let check = OsUpgrade.check(&Fixture::default().says(ASK, "").step(&[])).await;
         assert_eq!(check, Ok(Check::Done("no package of n1 waits for an update".into())));
-        let mut cx = Bench::default().says("dnf -q repoquery --upgrades --qf %{name}\\n", "").step(&[]);
-        bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+        let mut cx = Fixture::default().says("dnf -q repoquery --upgrades --qf %{name}\\n", "").step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         assert!(matches!(OsUpgrade.check(&cx).await, Ok(Check::Done(_))));
     }
 
     #[tokio::test]
     async fn refuses_to_change_kubernetes_packages() {
         let both = format!("{OPENSSL}Inst kubelet [1.34.1-1.1] (1.34.4-1.1 kubernetes [amd64])\n");
-        let bench = Bench::default().says(ASK, &both);
-        let failure = perform(&OsUpgrade, &bench.step(&[])).await.unwrap_err();
+        let fixture = Fixture::default().says(ASK, &both);
+        let failure = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert_eq!(
             failure.message,
             "it would bring kubelet to another version, too, because nothing holds them"
         );
         assert_eq!(failure.hint, "hold them on n1: apt-mark hold kubelet");
-        assert!(!bench.sent().contains(UPGRADE));
+        assert!(!fixture.sent().contains(UPGRADE));
         let asks = "dnf -q repoquery --upgrades --qf %{name}\\n";
         let locks = "dnf -q versionlock list --disablerepo=*";
-        let mut cx = Bench::default().says(asks, "kubelet\nopenssl\n").says(locks, "").step(&[]);
-        bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+        let mut cx = Fixture::default().says(asks, "kubelet\nopenssl\n").says(locks, "").step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         let failure = perform(&OsUpgrade, &cx).await.unwrap_err();
         assert!(failure.hint.ends_with("exclude=kubelet"), "{}", failure.hint);
     }
@@ -183,39 +184,39 @@ mod tests {
     async fn keeps_packages_of_k3s_and_rke2() {
         let said = "openssl\nrke2-agent\nrke2-common\nk3s-selinux\n";
         let upgrade = "dnf -y upgrade --exclude=k3s-selinux --exclude=rke2-agent --exclude=rke2-common";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("dnf -q repoquery --upgrades --qf %{name}\\n", said)
             .says("dnf -q versionlock list --disablerepo=*", "")
             .says(upgrade, "Complete!\n")
             .ends("needs-restarting -r", 0, "", "");
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         let given = perform(&OsUpgrade, &cx).await.unwrap();
         assert_eq!(given.get("packages"), Some(&Value::Number(1)));
-        let apt = Bench::default().says(ASK, &format!("{OPENSSL}Inst k3s [1] (2 x [amd64])\n"));
+        let apt = Fixture::default().says(ASK, &format!("{OPENSSL}Inst k3s [1] (2 x [amd64])\n"));
         let failure = perform(&OsUpgrade, &apt.step(&[])).await.unwrap_err();
         assert_eq!(failure.hint, "hold them on n1: apt-mark hold k3s");
     }
 
     #[tokio::test]
     async fn runs_a_script_instead_of_the_package_manager() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .file("/playbooks/patch.sh", "echo patched\n")
             .says(ASK, OPENSSL)
             .says("sh /run/kup/r1-a2906e1d50.script", "patched\n")
             .ends(REBOOT, 1, "", "");
-        let cx = bench.step(&[("script", Value::Path("./patch.sh".into()))]);
+        let cx = fixture.step(&[("script", Value::Path("./patch.sh".into()))]);
         let given = perform(&OsUpgrade, &cx).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 1, kernel: false, reboot: false}");
-        assert!(!bench.sent().contains(UPGRADE));
-        assert!(bench.content("/run/kup/r1-a2906e1d50.script").is_some());
+        assert!(!fixture.sent().contains(UPGRADE));
+        assert!(fixture.content("/run/kup/r1-a2906e1d50.script").is_some());
     }
 
     #[tokio::test]
     async fn a_plan_reports_a_missing_script() {
-        let bench = Bench::default().says(ASK, OPENSSL);
+        let fixture = Fixture::default().says(ASK, OPENSSL);
         let script = Value::Path("./patch.sh".into());
-        let failure = OsUpgrade.check(&bench.step(&[("script", script)])).await.unwrap_err();
+        let failure = OsUpgrade.check(&fixture.step(&[("script", script)])).await.unwrap_err();
         assert_eq!(
             (failure.message.as_str(), failure.certain),
             ("there is no file /playbooks/patch.sh", true)
@@ -225,33 +226,33 @@ mod tests {
     #[tokio::test]
     async fn runs_detached_and_is_followed() {
         let show = "systemctl show kup-r1-a2906e1d50-1.service -p LoadState,ActiveState,SubState,Result,ExecMainCode,ExecMainStatus";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(ASK, OPENSSL)
             .says(show, "LoadState=not-found\n")
             .says(show, "LoadState=loaded\nActiveState=active\nSubState=running\n")
             .says(show, "LoadState=loaded\nActiveState=active\nSubState=exited\nResult=success\nExecMainCode=1\nExecMainStatus=0\n")
             .says(REBOOT, "");
-        let mut cx = bench.step(&[]);
+        let mut cx = fixture.step(&[]);
         cx.long = true;
         let given = perform(&OsUpgrade, &cx).await.unwrap();
         assert_eq!(given.to_string(), "{packages: 1, kernel: false, reboot: true}");
         assert!(
-            bench.sent().contains("--setenv=NEEDRESTART_MODE=l"),
+            fixture.sent().contains("--setenv=NEEDRESTART_MODE=l"),
             "needrestart must not restart the kubelet"
         );
     }
 
     #[tokio::test]
     async fn completes_an_interrupted_dpkg_and_retries() {
-        let bench = Bench::default().says(ASK, OPENSSL).says("dpkg --configure -a", "").ends(
+        let fixture = Fixture::default().says(ASK, OPENSSL).says("dpkg --configure -a", "").ends(
             UPGRADE,
             100,
             "",
             "E: dpkg was interrupted, you must manually run 'dpkg --configure -a'",
         );
-        let failure = perform(&OsUpgrade, &bench.step(&[])).await.unwrap_err();
+        let failure = perform(&OsUpgrade, &fixture.step(&[])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
-        assert!(bench.sent().contains("dpkg --configure -a"));
+        assert!(fixture.sent().contains("dpkg --configure -a"));
     }
 
     #[tokio::test]
@@ -259,15 +260,15 @@ mod tests {
         let asks = "dnf -q repoquery --upgrades --qf %{name}\\n";
         let upgrade = "dnf -y upgrade --releasever=latest";
         let newer = "dnf upgrade --releasever=2023.9.20251208\n  dnf upgrade --releasever=2023.12.20261012\n";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(asks, "")
             .says(&format!("{asks} --releasever=latest"), "kernel6.12\n")
             .says("dnf -q versionlock list --disablerepo=*", "")
             .ends("dnf check-release-update", 100, "", newer)
             .says(upgrade, "");
         let upgraded = async |os: &str, args: &[(&str, Value)]| {
-            let mut cx = bench.step(args);
-            let node = bench::node(&mut cx);
+            let mut cx = fixture.step(args);
+            let node = fixture::node(&mut cx);
             node.packages = Some(PackageManager::Dnf);
             node.os = os.to_string();
             perform(&OsUpgrade, &cx).await.unwrap().to_string()
@@ -281,17 +282,17 @@ mod tests {
         );
         assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "no package of n1 waits for an update");
         assert_eq!(upgraded(amazon, &latest).await, "{packages: 1, kernel: true, reboot: true}");
-        assert!(bench.sent().contains(upgrade));
+        assert!(fixture.sent().contains(upgrade));
     }
 
     #[tokio::test]
     async fn a_locked_release_is_reported_although_other_updates_wait() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("dnf -q repoquery --upgrades --qf %{name}\\n", "openssl\n")
             .says("dnf -q versionlock list --disablerepo=*", "")
             .ends("dnf check-release-update", 100, "", "dnf upgrade --releasever=2023.12.20261012\n");
-        let mut cx = bench.step(&[]);
-        let node = bench::node(&mut cx);
+        let mut cx = fixture.step(&[]);
+        let node = fixture::node(&mut cx);
         node.packages = Some(PackageManager::Dnf);
         node.os = "Amazon Linux 2023.8.20250915".to_string();
         let Ok(Check::Needs { desired, .. }) = OsUpgrade.check(&cx).await else { panic!("an update waits") };

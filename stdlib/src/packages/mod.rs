@@ -490,7 +490,7 @@ pub(crate) fn words_of(line: &str) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench};
+    use crate::testing::fixture::{self, Fixture};
 
     #[test]
     fn reads_the_kubernetes_version_of_a_package() {
@@ -504,8 +504,8 @@ mod tests {
     #[tokio::test]
     async fn compares_complete_versions() {
         let list = " kubeadm | 1.34.10-1.1 | http://x/v1.34/deb  Packages\n kubeadm | 1.34.1-1.1 | http://x/v1.34/deb  Packages\n kubeadm | 1.34.1-1.10 | http://x  Packages\n";
-        let bench = Bench::default().says("apt-cache madison kubeadm", list);
-        let host = Host::of(&bench.step(&[])).unwrap();
+        let fixture = Fixture::default().says("apt-cache madison kubeadm", list);
+        let host = Host::of(&fixture.step(&[])).unwrap();
         let packages = Packages::of(&host).await.unwrap();
         let resolved = packages.resolve(&["kubeadm".into()], &"v1.34.1".parse().unwrap()).await.unwrap();
         assert_eq!(resolved.unwrap()[0].version, "1.34.1-1.10");
@@ -515,13 +515,13 @@ mod tests {
     #[tokio::test]
     async fn packages_that_are_not_installed_are_missing() {
         let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubeadm kubectl kubelet";
-        let bench = Bench::default().ends(
+        let fixture = Fixture::default().ends(
             query,
             1,
             "kubeadm 1.33.4-1.1 installed\nkubelet 1.33.4-1.1 config-files\n",
             "dpkg-query: no packages found matching kubectl\n",
         );
-        let host = Host::of(&bench.step(&[])).unwrap();
+        let host = Host::of(&fixture.step(&[])).unwrap();
         let names = ["kubeadm", "kubectl", "kubelet"].map(str::to_string);
         let installed = Packages::of(&host).await.unwrap().installed(&names).await.unwrap();
         assert_eq!(installed, [Package { name: "kubeadm".into(), version: "1.33.4-1.1".into() }]);
@@ -555,16 +555,16 @@ mod tests {
         let query = r"rpm -q --qf %{NAME} %{VERSION}-%{RELEASE}\n kubelet";
         let add = "dnf -q versionlock add kubelet-1.34.4-150500.1.1 --disablerepo=*";
         let old = "kubelet-0:1.33.4-150500.1.1.*\n!kubelet-0:1.34.3-150500.1.1.*\ncri-tools-0:1.33.0-1.1.*\n";
-        let bench = Bench::default().says(list, old).says(delete, "").says(add, "");
-        let bench = bench.says(query, "kubelet 1.34.4-150500.1.1\n");
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+        let fixture = Fixture::default().says(list, old).says(delete, "").says(add, "");
+        let fixture = fixture.says(query, "kubelet 1.34.4-150500.1.1\n");
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         let host = Host::of(&cx).unwrap();
         let packages = Packages::of(&host).await.unwrap();
         let names = ["kubelet", "kubectl"].map(str::to_string);
         assert_eq!(packages.held(&names).await.unwrap(), ["kubelet"]);
         packages.hold(&names[..1]).await.unwrap();
-        assert_eq!(bench.sent(), format!("{list}\n{list}\n{delete}\n{query}\n{add}\n"));
+        assert_eq!(fixture.sent(), format!("{list}\n{list}\n{delete}\n{query}\n{add}\n"));
     }
 
     #[tokio::test]
@@ -573,9 +573,9 @@ mod tests {
             (1, "No such command: versionlock. Please use /usr/bin/dnf --help"),
             (2, "Unknown argument \"versionlock\" for command \"dnf5\"."),
         ] {
-            let bench = Bench::default().ends("dnf -q versionlock list --disablerepo=*", code, "", said);
-            let mut cx = bench.step(&[]);
-            bench::node(&mut cx).packages = Some(PackageManager::Dnf);
+            let fixture = Fixture::default().ends("dnf -q versionlock list --disablerepo=*", code, "", said);
+            let mut cx = fixture.step(&[]);
+            fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
             let host = Host::of(&cx).unwrap();
             let packages = Packages::of(&host).await.unwrap();
             assert_eq!(packages.held(&["kubelet".to_string()]).await, Ok(Vec::new()));
@@ -584,14 +584,14 @@ mod tests {
 
     #[tokio::test]
     async fn detects_dnf_from_os_release() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("cat /etc/machine-id /etc/os-release", "abc\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n")
             .says(
                 "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=kubernetes",
                 "Installed Packages\nkubeadm.x86_64  1.33.4-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-150500.1.1 kubernetes\n",
             );
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).packages = None;
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = None;
         let host = Host::of(&cx).unwrap();
         let packages = Packages::of(&host).await.unwrap();
         let found =

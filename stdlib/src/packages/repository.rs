@@ -309,7 +309,7 @@ pub(crate) fn core(line: &str) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{self, Bench};
+    use crate::testing::fixture::{self, Fixture};
 
     const LINE: &str = "deb [signed-by=/k.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\n";
     const STANZA: &str =
@@ -318,9 +318,10 @@ mod tests {
     const CRIO: &str = "deb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
 
     async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Option<Repository>> {
-        let bench = files.iter().fold(Bench::default(), |bench, (path, content)| bench.file(path, content));
-        let mut cx = bench.step(&[]);
-        bench::node(&mut cx).packages = Some(manager);
+        let fixture =
+            files.iter().fold(Fixture::default(), |fixture, (path, content)| fixture.file(path, content));
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = Some(manager);
         Repository::find(&Host::of(&cx).unwrap(), manager).await
     }
 

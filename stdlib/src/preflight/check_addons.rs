@@ -196,16 +196,16 @@ impl Addon {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use serde_json::json;
 
     async fn check(image: &str, to: &str, untested: &str) -> Result<String, String> {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let spec = json!({ "selector": {}, "template": { "spec": { "containers": [{ "name": "a", "image": image }] } } });
         let path = "/apis/apps/v1/namespaces/cni/daemonsets/node";
-        bench.cluster.put(path, json!({ "metadata": named("cni", "node"), "spec": spec }));
-        let cx = bench
+        fixture.cluster.put(path, json!({ "metadata": named("cni", "node"), "spec": spec }));
+        let cx = fixture
             .step(&[("to", Value::Minor(to.parse().unwrap())), ("untested", Value::Text(untested.into()))]);
         super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
@@ -335,13 +335,13 @@ mod tests {
     #[tokio::test]
     async fn an_image_without_a_version_has_the_release_of_its_label() {
         let judge = async |image: &str, labels: serde_json::Value, to: &str| {
-            let bench = Bench::default();
+            let fixture = Fixture::default();
             let pod = json!({ "containers": [{ "name": "a", "image": image }] });
             let spec =
                 json!({ "selector": {}, "template": { "metadata": { "labels": labels }, "spec": pod } });
             let set = json!({ "metadata": named("cni", "node"), "spec": spec });
-            bench.cluster.put("/apis/apps/v1/namespaces/cni/daemonsets/node", set);
-            super::check(&bench.step(&[("to", Value::Version(to.parse().unwrap()))])).await.unwrap()
+            fixture.cluster.put("/apis/apps/v1/namespaces/cni/daemonsets/node", set);
+            super::check(&fixture.step(&[("to", Value::Version(to.parse().unwrap()))])).await.unwrap()
         };
         let label = json!({ "app.kubernetes.io/version": "v3.29.1" });
         for image in ["quay.io/calico/node@sha256:00", "mirror:5000/calico/node", "calico/node:latest"] {

@@ -42,18 +42,18 @@ fn is_pending(request: &CertificateSigningRequest) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use serde_json::{Value as Json, json};
 
     async fn check(created: &str, status: Json) -> Result<String, String> {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let mut metadata = named("", "csr-1");
         metadata["creationTimestamp"] = json!(created);
         let spec = json!({ "request": "", "signerName": "kubernetes.io/kubelet-serving", "username": "system:node:w1", "usages": [] });
         let request = json!({ "metadata": metadata, "spec": spec, "status": status });
-        bench.cluster.put("/apis/certificates.k8s.io/v1/certificatesigningrequests/csr-1", request);
-        super::check(&bench.step(&[])).await.map_err(|failure| failure.message)
+        fixture.cluster.put("/apis/certificates.k8s.io/v1/certificatesigningrequests/csr-1", request);
+        super::check(&fixture.step(&[])).await.map_err(|failure| failure.message)
     }
 
     #[tokio::test]

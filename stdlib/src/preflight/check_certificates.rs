@@ -72,7 +72,7 @@ async fn of_kubelet(cx: &Context, node: &Node, left: Duration, refuse: bool) -> 
 mod tests {
     use super::*;
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use dsl::value::Value;
 
     const ASK: &str = "kubeadm certs check-expiration -o json";
@@ -93,12 +93,12 @@ mod tests {
     }
 
     async fn judge(leaf: i64, authority: i64) -> Result<String> {
-        on(Bench::default().says(ASK, &said(leaf, authority)), false).await
+        on(Fixture::default().says(ASK, &said(leaf, authority)), false).await
     }
 
-    async fn on(bench: Bench, renewing: bool) -> Result<String> {
+    async fn on(fixture: Fixture, renewing: bool) -> Result<String> {
         let mut cx =
-            bench.step(&[("left", Value::Duration(7 * 86_400_000)), ("renewing", Value::Bool(renewing))]);
+            fixture.step(&[("left", Value::Duration(7 * 86_400_000)), ("renewing", Value::Bool(renewing))]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
@@ -127,10 +127,10 @@ mod tests {
 
     #[tokio::test]
     async fn an_expired_kubelet_conf_is_named_and_does_not_prevent_a_renewal() {
-        let bench = Bench::default().says(ASK, &said(300 * 86400, 3000 * 86400));
-        let bench = bench.file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
-        assert!(on(bench.clone(), false).await.unwrap_err().message.contains("kubelet.conf expired"));
-        let text = on(bench, true).await.unwrap();
+        let fixture = Fixture::default().says(ASK, &said(300 * 86400, 3000 * 86400));
+        let fixture = fixture.file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
+        assert!(on(fixture.clone(), false).await.unwrap_err().message.contains("kubelet.conf expired"));
+        let text = on(fixture, true).await.unwrap();
         assert!(
             text.contains("warning: n1: the certificate in /etc/kubernetes/kubelet.conf expired"),
             "{text}"

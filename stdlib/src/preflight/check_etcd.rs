@@ -102,18 +102,18 @@ async fn without_snapshot_tool(cx: &Context, etcd: &Etcd, members: &[&Node]) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::{Cluster, context, servers, with};
     use engine::inventory::Inventory;
     use serde_json::json;
 
     const CTL: &str = "etcdctl --endpoints=http://e1:2379";
 
-    fn external(version: &str, members: &str) -> Bench {
+    fn external(version: &str, members: &str) -> Fixture {
         let status =
             r#"[{"Endpoint":"http://e1:2379","Status":{"header":{"revision":9},"version":"VERSION"}}]"#;
         let status = &status.replace("VERSION", version);
-        Bench::default()
+        Fixture::default()
             .on("e1")
             .says("systemctl show etcd.service -p MainPID", "MainPID=7\n")
             .file("/proc/7/cmdline", "etcd\0--advertise-client-urls=http://e1:2379\0")
@@ -123,7 +123,7 @@ mod tests {
             .says(&format!("{CTL} endpoint status --cluster -w json"), status)
     }
 
-    async fn judge(bench: &Bench, hosts: &[&str], args: &[(&str, Value)]) -> String {
+    async fn judge(fixture: &Fixture, hosts: &[&str], args: &[(&str, Value)]) -> String {
         let node = |name: &&str| {
             let node = Node {
                 name: (*name).into(),
@@ -135,7 +135,7 @@ mod tests {
             (node.name.clone(), node)
         };
         let inventory = Inventory { nodes: hosts.iter().map(node).collect(), ..Inventory::default() };
-        let cx = with(bench.ports(None), inventory, "", args);
+        let cx = with(fixture.ports(None), inventory, "", args);
         match check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}", failure.message),

@@ -140,22 +140,22 @@ fn of_configuration(cluster: &Json, known: &[String], to: Minor) -> Vec<String> 
 mod tests {
     use super::*;
     use crate::components::settings::tests::{SHOW, unit};
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use dsl::value::Value;
 
     const APISERVER: &str = "spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --cloud-provider=external\n    - \
         --feature-gates=KMSv2=true,InPlacePodVerticalScaling=true\n    - --enable-admission-plugins=NodeRestriction,SecurityContextDeny\n";
 
     async fn check(apiserver: &str, env: &str, config: &str, to: &str) -> Result<String, String> {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .file("/etc/kubernetes/manifests/kube-apiserver.yaml", apiserver)
             .file("/var/lib/kubelet/kubeadm-flags.env", env)
             .file("/var/lib/kubelet/config.yaml", config);
-        on(bench, to).await
+        on(fixture, to).await
     }
 
-    async fn on(bench: Bench, to: &str) -> Result<String, String> {
-        let mut cx = bench.step(&[("to", Value::Minor(to.parse().unwrap()))]);
+    async fn on(fixture: Fixture, to: &str) -> Result<String, String> {
+        let mut cx = fixture.step(&[("to", Value::Minor(to.parse().unwrap()))]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
@@ -256,15 +256,15 @@ mod tests {
 
     #[tokio::test]
     async fn names_the_place_of_a_setting_of_the_kubelet() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, &unit("--pod-infra-container-image=pause --config-dir=/d"))
             .file("/d/gates.conf", "featureGates: { AppArmor: true }\n");
         assert_eq!(
-            on(bench, "v1.35").await.unwrap_err(),
+            on(fixture, "v1.35").await.unwrap_err(),
             "n1: kubelet has --pod-infra-container-image, which is gone since v1.35: the unit kubelet or its drop-ins /etc/20-own.conf; \
              n1: kubelet has the feature gate AppArmor, which is gone since v1.33: /d/gates.conf"
         );
-        let changed = Bench::default().says(SHOW, &(unit("") + "NeedDaemonReload=yes\n"));
+        let changed = Fixture::default().says(SHOW, &(unit("") + "NeedDaemonReload=yes\n"));
         assert!(on(changed, "v1.35").await.unwrap().contains("systemctl daemon-reload"));
     }
 
@@ -309,27 +309,27 @@ mod tests {
                 "spec: {{ containers: [{{ args: [{flags}], volumeMounts: [{{ name: a, mountPath: /in }}] }}], \
                  volumes: [{{ name: a, hostPath: {{ path: /out }} }}] }}"
             );
-            let bench = Bench::default()
+            let fixture = Fixture::default()
                 .file(&format!("/etc/kubernetes/manifests/{component}.yaml"), &pod)
                 .file("/out/a", &file);
-            let said = on(bench, to).await.err().unwrap_or_default();
+            let said = on(fixture, to).await.err().unwrap_or_default();
             assert!(said.contains(text) && said.is_empty() == text.is_empty(), "{file}: {said}");
         }
     }
 
     #[tokio::test]
     async fn reads_the_configurations_in_the_cluster() {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let cluster = "kind: ClusterConfiguration\nscheduler: { extraArgs: { feature-gates: SidecarContainers=false } }\n";
         for (name, key, text) in [
             ("kube-proxy", "config.conf", "featureGates: { NFTablesProxyMode: false }"),
             ("kubeadm-config", "ClusterConfiguration", cluster),
         ] {
             let map = serde_json::json!({ "metadata": { "name": name }, "data": { key: text } });
-            bench.cluster.put(&format!("/api/v1/namespaces/kube-system/configmaps/{name}"), map);
+            fixture.cluster.put(&format!("/api/v1/namespaces/kube-system/configmaps/{name}"), map);
         }
         assert_eq!(
-            on(bench, "v1.33").await.unwrap_err(),
+            on(fixture, "v1.33").await.unwrap_err(),
             "the ClusterConfiguration: kube-scheduler has the feature gate SidecarContainers=false, which is locked to true since v1.33; \
              kube-proxy has the feature gate NFTablesProxyMode=false, which is locked to true since v1.33: the ConfigMap kube-system/kube-proxy"
         );
@@ -343,13 +343,13 @@ mod tests {
             ("NodeLocalCRISocket", "v1.36", "v1.37"),
             ("PublicKeysECDSA", "v1.36", "v1.37"),
         ] {
-            let bench = Bench::default();
+            let fixture = Fixture::default();
             let text = format!("kind: ClusterConfiguration\nfeatureGates: {{ {gate}: true }}\n");
             let map =
                 json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } });
-            bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-            assert!(on(bench.clone(), last).await.is_ok(), "{gate}");
-            let said = on(bench, removed).await.unwrap_err();
+            fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+            assert!(on(fixture.clone(), last).await.is_ok(), "{gate}");
+            let said = on(fixture, removed).await.unwrap_err();
             assert!(said.ends_with(&format!("feature gate {gate}, which is gone since {removed}")), "{said}");
         }
     }

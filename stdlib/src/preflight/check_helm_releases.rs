@@ -64,7 +64,7 @@ fn unpack(packed: &[u8]) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use dsl::value::Value;
     use serde_json::json;
@@ -79,12 +79,12 @@ mod tests {
     }
 
     async fn check(data: &str, to: &str) -> Result<String, String> {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let mut metadata = named("shop", "sh.helm.release.v1.web.v3");
         metadata["labels"] = json!({ "owner": "helm", "status": "deployed", "name": "web" });
         let secret = json!({ "metadata": metadata, "data": { "release": data } });
-        bench.cluster.put("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v3", secret);
-        let cx = bench.step(&[("to", Value::Minor(to.parse().unwrap()))]);
+        fixture.cluster.put("/api/v1/namespaces/shop/secrets/sh.helm.release.v1.web.v3", secret);
+        let cx = fixture.step(&[("to", Value::Minor(to.parse().unwrap()))]);
         super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 

@@ -124,31 +124,32 @@ mod tests {
     use dsl::value::Value;
     use serde_json::json;
 
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     async fn check(configuration: &str, machine: &str, registry: Option<&str>) -> Result<String, String> {
         let to = Value::Minor("v1.34".parse().unwrap());
-        judge(Bench::default(), to, configuration, machine, registry).await
+        judge(Fixture::default(), to, configuration, machine, registry).await
     }
 
     async fn judge(
-        bench: Bench,
+        fixture: Fixture,
         to: Value,
         configuration: &str,
         machine: &str,
         registry: Option<&str>,
     ) -> Result<String, String> {
         let (containerd, flags) = machine.split_once("== flags\n").unwrap_or((machine, ""));
-        let bench = bench.file("/etc/containerd/config.toml", containerd).file("/etc/default/kubelet", flags);
+        let fixture =
+            fixture.file("/etc/containerd/config.toml", containerd).file("/etc/default/kubelet", flags);
         let text = format!("apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\n{configuration}");
         let map = json!({
             "metadata": { "name": "kubeadm-config", "namespace": "kube-system" },
             "data": { "ClusterConfiguration": text },
         });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
         let mut args = vec![("to", to)];
         args.extend(registry.map(|registry| ("registry", Value::Text(registry.into()))));
-        let mut cx = bench.step(&args);
+        let mut cx = fixture.step(&args);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
@@ -163,7 +164,7 @@ mod tests {
 
     #[tokio::test]
     async fn fails_without_the_configuration_of_kubeadm() {
-        let cx = Bench::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
+        let cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
         let failure = super::check(&cx).await.unwrap_err();
         assert_eq!(failure.message, "kube-system has no ConfigMap kubeadm-config");
         assert_eq!(failure.class, engine::event::Class::Final);
@@ -196,13 +197,13 @@ mod tests {
             application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
             application/vnd.docker.distribution.manifest.v2+json https://m.example/v2/k";
         let tag = crate::release::RELEASES.of("v1.34".parse().unwrap()).unwrap().coredns.clone();
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(&format!("{CURL}/kube-proxy/manifests/v1.34.2"), "404")
             .says(&format!("{CURL}/kube-scheduler/manifests/v1.34.2"), "401")
             .says(&format!("{CURL}/coredns/manifests/{tag}"), "404")
             .says(&format!("{CURL}/coredns/tags/list"), "404");
         let to = Value::Version("v1.34.2".parse().unwrap());
-        let text = judge(bench, to, "imageRepository: m.example/k\n", "", None).await.unwrap_err();
+        let text = judge(fixture, to, "imageRepository: m.example/k\n", "", None).await.unwrap_err();
         assert_eq!(
             text,
             "there is no m.example/k/kube-proxy:v1.34.2; there is no m.example/k/coredns: a copy of registry.k8s.io has it one folder deeper, \

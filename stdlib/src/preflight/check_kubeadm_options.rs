@@ -170,11 +170,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     fn check(to: &str, cluster: Json, skipped: &[&str], there: [bool; 2]) -> Result<String, String> {
         let list = skipped.iter().map(|phase| Value::Text((*phase).into())).collect();
-        let options = Options::of(&Bench::default().step(&[("skip_phases", Value::List(list))])).unwrap();
+        let options = Options::of(&Fixture::default().step(&[("skip_phases", Value::List(list))])).unwrap();
         let addons = [
             Addon {
                 name: "kube-proxy",
@@ -242,16 +242,16 @@ mod tests {
     async fn on(cgroup: &str, to: &str, more: &[(&str, Value)]) -> Result<String> {
         let patch = "/p/corednsdeployment.yaml:spec: { template: { spec: { containers: [{ name: coredns, resources: \
                      { limits: { memory: 1Gi } } }] } } }\n";
-        let bench = Bench::default().says("grep -Ra  /p", patch);
+        let fixture = Fixture::default().says("grep -Ra  /p", patch);
         let data =
             json!({ "ClusterConfiguration": "kind: ClusterConfiguration\nproxy: { disabled: true }\n" });
         let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": data });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
         let containers = json!([{ "name": "coredns", "resources": { "limits": { "memory": "1Gi" } } }]);
         let spec = json!({ "selector": {}, "template": { "spec": { "containers": containers } } });
         let dns = json!({ "metadata": { "name": "coredns" }, "spec": spec });
-        bench.cluster.put("/apis/apps/v1/namespaces/kube-system/deployments/coredns", dns);
-        let mut cx = bench.step(&[&[("to", Value::Version(to.parse().unwrap()))], more].concat());
+        fixture.cluster.put("/apis/apps/v1/namespaces/kube-system/deployments/coredns", dns);
+        let mut cx = fixture.step(&[&[("to", Value::Version(to.parse().unwrap()))], more].concat());
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         inventory.nodes[0].cgroup = cgroup.into();
@@ -279,12 +279,12 @@ mod tests {
 
     #[tokio::test]
     async fn the_right_to_list_an_addon_is_enough() {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let path = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
-        bench.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
-        bench.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
+        fixture.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
+        fixture.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
         let found =
-            pods_of(&bench.cluster.client(), ApiResource::erase::<DaemonSet>(&()), "kube-proxy").await;
+            pods_of(&fixture.cluster.client(), ApiResource::erase::<DaemonSet>(&()), "kube-proxy").await;
         assert!(found.unwrap().is_some());
     }
 

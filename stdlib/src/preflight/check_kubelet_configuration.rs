@@ -158,7 +158,7 @@ mod tests {
     use super::*;
     use crate::components::settings::tests::{SHOW, unit};
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const KEPT: &str =
         "kind: KubeletConfiguration\ncgroupDriver: systemd\nevictionHard:\n  memory.available: 100Mi\n";
@@ -173,41 +173,44 @@ mod tests {
         patch: Option<&str>,
         next: Option<&str>,
     ) -> Result<String, String> {
-        on(Bench::default(), there, lost, patch, next).await
+        on(Fixture::default(), there, lost, patch, next).await
     }
 
     async fn on(
-        bench: Bench,
+        fixture: Fixture,
         there: &str,
         lost: &str,
         patch: Option<&str>,
         next: Option<&str>,
     ) -> Result<String, String> {
-        let mut bench = bench.file("/var/lib/kubelet/config.yaml", there);
+        let mut fixture = fixture.file("/var/lib/kubelet/config.yaml", there);
         let mut args = vec![("lost", Value::Text(lost.into()))];
         if let Some(patch) = patch {
             args.push(("patches", Value::Text("/p".into())));
-            bench = bench.says("grep -Ra  /p", &format!("/p/kubeletconfiguration.yaml:{patch}\n"));
+            fixture = fixture.says("grep -Ra  /p", &format!("/p/kubeletconfiguration.yaml:{patch}\n"));
         }
         if let Some(next) = next {
             args.push(("from", Value::Path("c.yaml".into())));
-            bench = bench.file("/playbooks/c.yaml", next);
+            fixture = fixture.file("/playbooks/c.yaml", next);
         }
         let map = json!({ "metadata": { "name": "kubelet-config" }, "data": { "kubelet": KEPT } });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
-        super::check(&bench.step(&args)).await.map(|note| note.to_string()).map_err(|failure| failure.message)
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
+        super::check(&fixture.step(&args))
+            .await
+            .map(|note| note.to_string())
+            .map_err(|failure| failure.message)
     }
 
     #[tokio::test]
     async fn refuses_a_cluster_that_kubeadm_did_not_create() {
-        let bench = Bench::default();
-        let failure = super::check(&bench.step(&[])).await.unwrap_err();
+        let fixture = Fixture::default();
+        let failure = super::check(&fixture.step(&[])).await.unwrap_err();
         assert_eq!(failure.message, "kube-system has no ConfigMap kubeadm-config");
         assert!(failure.certain);
         let data = json!({ "ClusterConfiguration": "kind: ClusterConfiguration\n" });
         let map = json!({ "metadata": { "name": "kubeadm-config" }, "data": data });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-        let text = super::check(&bench.step(&[])).await.unwrap();
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+        let text = super::check(&fixture.step(&[])).await.unwrap();
         assert_eq!(text, "kubeadm keeps no configuration of kubelets in this cluster");
     }
 
@@ -245,17 +248,17 @@ mod tests {
 
     #[tokio::test]
     async fn dangerous_losses_cannot_be_allowed() {
-        let swap = || Bench::default().file("/proc/swaps", "Filename\n/dev/sda2\n");
-        let flag = Bench::default().says(SHOW, &unit("--cpu-manager-policy=static"));
-        for (bench, there, is_dangerous) in [
-            (Bench::default(), "cgroupDriver: cgroupfs", true),
-            (Bench::default(), "cpuManagerPolicy: static", true),
-            (Bench::default(), "cpuManagerPolicy: none", false),
+        let swap = || Fixture::default().file("/proc/swaps", "Filename\n/dev/sda2\n");
+        let flag = Fixture::default().says(SHOW, &unit("--cpu-manager-policy=static"));
+        for (fixture, there, is_dangerous) in [
+            (Fixture::default(), "cgroupDriver: cgroupfs", true),
+            (Fixture::default(), "cpuManagerPolicy: static", true),
+            (Fixture::default(), "cpuManagerPolicy: none", false),
             (flag, "cpuManagerPolicy: static", false),
-            (Bench::default(), "failSwapOn: false", false),
+            (Fixture::default(), "failSwapOn: false", false),
             (swap(), "failSwapOn: false", true),
         ] {
-            assert_eq!(on(bench, there, "allow", None, None).await.is_err(), is_dangerous, "{there}");
+            assert_eq!(on(fixture, there, "allow", None, None).await.is_err(), is_dangerous, "{there}");
         }
     }
 
@@ -263,7 +266,7 @@ mod tests {
     async fn a_setting_is_not_lost_if_the_kubelet_gets_it_elsewhere() {
         let with = |flag: &str| {
             let drop_in = "maxPods: 250\nevictionHard: { memory.available: 1Gi }\n";
-            Bench::default().says(SHOW, &unit(flag)).file("/d/own.conf", drop_in)
+            Fixture::default().says(SHOW, &unit(flag)).file("/d/own.conf", drop_in)
         };
         let edited = format!("{KEPT}maxPods: 250\n").replace("100Mi", "1Gi");
         assert!(
@@ -275,8 +278,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_new_configuration_needs_a_kubelet_that_can_start_again() {
-        let bench = Bench::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
-        let text = on(bench, KEPT, "allow", None, Some("kind: KubeletConfiguration\nmaxPods: 9\n"))
+        let fixture = Fixture::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
+        let text = on(fixture, KEPT, "allow", None, Some("kind: KubeletConfiguration\nmaxPods: 9\n"))
             .await
             .unwrap_err();
         assert!(text.contains("kubelet.conf expired"), "{text}");

@@ -370,7 +370,7 @@ mod tests {
     use crate::components::settings::tests::{SHOW, unit};
     use crate::kubeadm::kubelet_certificate::tests::{EXPIRED, kubeconfig};
     use crate::testing::NOW;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use dsl::value::Value;
 
     const DF: &str =
@@ -397,13 +397,13 @@ mod tests {
     };
 
     async fn check(machine: &Machine, to: &str) -> Result<String, String> {
-        let bench = Bench::default();
-        let judged = on(bench.clone(), machine, to).await;
-        assert_eq!(bench.sent().lines().count(), 1, "one command a machine");
+        let fixture = Fixture::default();
+        let judged = on(fixture.clone(), machine, to).await;
+        assert_eq!(fixture.sent().lines().count(), 1, "one command a machine");
         judged
     }
 
-    async fn on(bench: Bench, machine: &Machine, to: &str) -> Result<String, String> {
+    async fn on(fixture: Fixture, machine: &Machine, to: &str) -> Result<String, String> {
         let df = DF.replace("LEFT", &machine.left.to_string());
         let disks = [
             "-PB1 /var/lib/kubelet",
@@ -411,14 +411,14 @@ mod tests {
             "-PB1 /var/lib/containerd",
             "-PB1 /etc/kubernetes",
         ];
-        let bench = disks
+        let fixture = disks
             .iter()
-            .fold(bench, |bench, disk| bench.says(&format!("df {disk}"), &df))
+            .fold(fixture, |fixture, disk| fixture.says(&format!("df {disk}"), &df))
             .says(TIME.1, &format!("{}\n", NOW as f64 + machine.clock))
             .says("du -sB1 /var/lib/etcd/", &format!("{}\t/var/lib/etcd/\n", machine.etcd))
             .file("/proc/swaps", &format!("Filename Type Size Used Priority\n{}", machine.swap))
             .file("/var/lib/kubelet/config.yaml", machine.config);
-        let mut cx = bench.step(&[("to", Value::Minor(to.parse().unwrap()))]);
+        let mut cx = fixture.step(&[("to", Value::Minor(to.parse().unwrap()))]);
         let mut inventory = (*cx.inventory).clone();
         let node = &mut inventory.nodes[0];
         node.control_plane = true;
@@ -474,7 +474,7 @@ mod tests {
             let text = check(&Machine { config, ..WELL }, "v1.34").await.unwrap();
             assert!(text.contains(&warning(value)) && text.ends_with("the upgrade can run"), "{text}");
         }
-        let flag = Bench::default().says(SHOW, &unit("--eviction-hard=nodefs.available<much"));
+        let flag = Fixture::default().says(SHOW, &unit("--eviction-hard=nodefs.available<much"));
         let text = on(flag, &WELL, "v1.34").await.unwrap();
         assert!(text.contains(&warning("much")), "{text}");
         let never = Machine { config: "evictionHard: { nodefs.available: \"100%\" }\n", ..WELL };
@@ -525,7 +525,7 @@ mod tests {
         let etcd = "spec: { containers: [{ name: etcd, command: [etcd, --data-dir=/e], volumeMounts: [{ name: d, mountPath: /e }] }], \
                     volumes: [{ name: d, hostPath: { path: /data/etcd } }] }";
         let full = DF.replace("LEFT", "1000000000");
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(SHOW, &unit("--root-dir=/data/kubelet"))
             .file(
                 "/etc/containerd/config.toml",
@@ -536,7 +536,7 @@ mod tests {
             .says("df -PB1 /data/images", &full)
             .says("du -sB1 /data/etcd/", "79000000000\t/data/etcd/\n");
         assert_eq!(
-            on(bench, &WELL, "v1.34").await.unwrap_err(),
+            on(fixture, &WELL, "v1.34").await.unwrap_err(),
             "n1: the disk of /data/kubelet is nearly full, 1 % are left; n1: the disk of the images is nearly full, 1 % are left; \
              n1: kubeadm will copy etcd's 73.6 GiB to /etc/kubernetes/tmp, where 74.5 GiB are left"
         );
@@ -545,7 +545,7 @@ mod tests {
     #[tokio::test]
     async fn flags_and_drop_ins_override_the_configuration() {
         let with = |flags: &str| {
-            Bench::default()
+            Fixture::default()
                 .says(SHOW, &unit(flags))
                 .file("/d/a.conf", "failSwapOn: false\nfailCgroupV1: false\n")
         };
@@ -564,9 +564,9 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_kubelet_that_cannot_start_again() {
-        let bench = Bench::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
+        let fixture = Fixture::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(EXPIRED));
         assert!(
-            on(bench, &WELL, "v1.34").await.unwrap_err().contains("/etc/kubernetes/kubelet.conf expired")
+            on(fixture, &WELL, "v1.34").await.unwrap_err().contains("/etc/kubernetes/kubelet.conf expired")
         );
     }
 
@@ -579,7 +579,7 @@ mod tests {
             ("ann:65536:4294901760", "v1.38", false),
         ] {
             let said =
-                on(Bench::default().file("/etc/subgid", line), &WELL, to).await.err().unwrap_or_default();
+                on(Fixture::default().file("/etc/subgid", line), &WELL, to).await.err().unwrap_or_default();
             assert_eq!(said.contains("/etc/subgid reaches 4294967295"), is_refused, "{line} {to}");
         }
     }

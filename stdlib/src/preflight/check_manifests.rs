@@ -322,24 +322,24 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const CONFIG: &str = "apiServer:\n  extraArgs:\n  - name: audit-log-path\n    value: /var/log/audit.log\nkind: ClusterConfiguration\n";
     const WELL: &str = "spec:\n  containers:\n  - command:\n    - kube-apiserver\n    - --secure-port=6443\n    - --audit-log-path=/var/log/audit.log\n    name: kube-apiserver\n";
     const ENCRYPTED: &str = "    - --encryption-provider-config=/etc/kubernetes/enc.yaml\n    name:";
     const PATCHES: &str = "grep -Ra  /etc/kubernetes/patches";
 
-    async fn judge(bench: Bench, apiserver: &str, args: &[(&str, Value)]) -> Result<String, String> {
-        let bench = bench.file("/etc/kubernetes/manifests/kube-apiserver.yaml", apiserver);
-        with_configuration(bench, CONFIG, args).await.map_err(|failure| failure.message)
+    async fn judge(fixture: Fixture, apiserver: &str, args: &[(&str, Value)]) -> Result<String, String> {
+        let fixture = fixture.file("/etc/kubernetes/manifests/kube-apiserver.yaml", apiserver);
+        with_configuration(fixture, CONFIG, args).await.map_err(|failure| failure.message)
     }
 
-    async fn with_configuration(bench: Bench, config: &str, args: &[(&str, Value)]) -> Result<String> {
-        let bench = bench.ends("test -d /etc/kubernetes/patches", 1, "", "");
+    async fn with_configuration(fixture: Fixture, config: &str, args: &[(&str, Value)]) -> Result<String> {
+        let fixture = fixture.ends("test -d /etc/kubernetes/patches", 1, "", "");
         let map =
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": config } });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
-        let mut cx = bench.step(args);
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubeadm-config", map);
+        let mut cx = fixture.step(args);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         cx.inventory = inventory.into();
@@ -347,16 +347,16 @@ mod tests {
     }
 
     async fn check(apiserver: &str, lost: &str) -> Result<String, String> {
-        judge(Bench::default(), apiserver, &[("lost", Value::Text(lost.into()))]).await
+        judge(Fixture::default(), apiserver, &[("lost", Value::Text(lost.into()))]).await
     }
 
     /// Checks files in the folder of manifests with `lost=allow`.
-    async fn allowed(bench: Bench, config: &str, files: &[(&str, &str)]) -> Result<String> {
-        let put = |bench: Bench, (name, text): &(&str, &str)| {
-            bench.file(&format!("/etc/kubernetes/manifests/{name}"), text)
+    async fn allowed(fixture: Fixture, config: &str, files: &[(&str, &str)]) -> Result<String> {
+        let put = |fixture: Fixture, (name, text): &(&str, &str)| {
+            fixture.file(&format!("/etc/kubernetes/manifests/{name}"), text)
         };
         let config = format!("kind: ClusterConfiguration\n{config}");
-        with_configuration(files.iter().fold(bench, put), &config, &[("lost", Value::Text("allow".into()))])
+        with_configuration(files.iter().fold(fixture, put), &config, &[("lost", Value::Text("allow".into()))])
             .await
     }
 
@@ -374,8 +374,8 @@ mod tests {
         json!({ "kind": "Pod", "metadata": metadata, "spec": { "containers": [container], "volumes": volumes } }).to_string()
     }
 
-    async fn with_patches(bench: Bench, apiserver: &str) -> Result<String, String> {
-        judge(bench, apiserver, &[("patches", Value::Text("/etc/kubernetes/patches".into()))]).await
+    async fn with_patches(fixture: Fixture, apiserver: &str) -> Result<String, String> {
+        judge(fixture, apiserver, &[("patches", Value::Text("/etc/kubernetes/patches".into()))]).await
     }
 
     #[tokio::test]
@@ -415,9 +415,9 @@ mod tests {
             .iter()
             .map(|line| format!("/etc/kubernetes/patches/kube-apiserver+json.yaml:{line}\n"))
             .collect();
-        let text = with_patches(Bench::default().says(PATCHES, &shown), &encrypted).await.unwrap();
+        let text = with_patches(Fixture::default().says(PATCHES, &shown), &encrypted).await.unwrap();
         assert_eq!(text, "the static pods of 1 control planes are as kubeadm would write them");
-        let other = Bench::default().says(PATCHES, "/etc/kubernetes/patches/apiserver.yaml:a: b\n");
+        let other = Fixture::default().says(PATCHES, "/etc/kubernetes/patches/apiserver.yaml:a: b\n");
         let text = with_patches(other, &encrypted).await.unwrap_err();
         assert!(text.contains("which is neither in the ClusterConfiguration nor in /etc/kubernetes/patches: kubeadm would remove it"), "{text}");
     }
@@ -426,9 +426,9 @@ mod tests {
     async fn reports_only_settings_that_the_old_configuration_does_not_have() {
         let encrypted = WELL.replace("    name:", ENCRYPTED);
         let next = |apiserver: &str, file: &str| {
-            let bench = Bench::default().file("/playbooks/c.yaml", file);
+            let fixture = Fixture::default().file("/playbooks/c.yaml", file);
             let apiserver = apiserver.to_string();
-            async move { judge(bench, &apiserver, &[("from", Value::Path("c.yaml".into()))]).await }
+            async move { judge(fixture, &apiserver, &[("from", Value::Path("c.yaml".into()))]).await }
         };
         let arg = |name: &str, value: &str| format!("  - name: {name}\n    value: {value}\n");
         let other = format!(
@@ -461,17 +461,17 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_missing_folder_of_patches() {
-        let missing = Bench::default().ends(PATCHES, 2, "", "No such file");
+        let missing = Fixture::default().ends(PATCHES, 2, "", "No such file");
         let text = with_patches(missing, WELL).await.unwrap_err();
         assert_eq!(text, "n1: there is no folder /etc/kubernetes/patches, and kubeadm would stop there");
     }
 
     #[tokio::test]
     async fn reports_missing_certificates_for_an_external_etcd() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .ends("test -e /etc/ssl/etcd/node1.pem", 1, "", "")
             .says("test -e /etc/ssl/etcd/ca.pem", "");
-        let cx = bench.step(&[]);
+        let cx = fixture.step(&[]);
         let host = Host::of(&cx).unwrap();
         let cluster = json!({ "etcd": { "external": { "caFile": "/etc/ssl/etcd/ca.pem", "certFile": "/etc/ssl/etcd/node1.pem", "keyFile": "" } } });
         assert_eq!(missing_files(&host, &cluster).await.unwrap(), ["/etc/ssl/etcd/node1.pem"]);
@@ -499,13 +499,13 @@ mod tests {
             (".old.yaml", &server),
             ("old/a.yaml", &server),
         ];
-        assert!(!allowed(Bench::default(), "", &others).await.unwrap().contains("warning"));
-        let failure = allowed(Bench::default(), "", &[("backup", &server)]).await.unwrap_err();
+        assert!(!allowed(Fixture::default(), "", &others).await.unwrap().contains("warning"));
+        let failure = allowed(Fixture::default(), "", &[("backup", &server)]).await.unwrap_err();
         assert!(
             failure.message.starts_with("n1: /etc/kubernetes/manifests/backup also runs as a pod"),
             "{failure:?}"
         );
-        let text = allowed(Bench::default(), "", &[("kms.yml", &kms), ("kms.old", &kms)]).await.unwrap();
+        let text = allowed(Fixture::default(), "", &[("kms.yml", &kms), ("kms.old", &kms)]).await.unwrap();
         assert!(text.contains("define the same pod"), "{text}");
     }
 
@@ -513,7 +513,7 @@ mod tests {
     async fn etcd_must_keep_its_data_folder() {
         let judged = |flag: &str, mount: [&str; 3], config: &'static str| {
             let etcd = manifest("etcd", &[flag], &[mount]);
-            async move { allowed(Bench::default(), config, &[("etcd.yaml", &etcd)]).await }
+            async move { allowed(Fixture::default(), config, &[("etcd.yaml", &etcd)]).await }
         };
         let old = "etcd: { local: { dataDir: /var/lib/etcd } }";
         let new = "etcd: { local: { dataDir: /restored/ } }";
@@ -563,7 +563,7 @@ mod tests {
         ] {
             let file = format!("{component}.yaml");
             let text = manifest(component, &[flag], &[]);
-            match allowed(Bench::default(), config, &[(&file, &text)]).await {
+            match allowed(Fixture::default(), config, &[(&file, &text)]).await {
                 Ok(_) => assert_eq!(effect, "", "{flag}"),
                 Err(failure) => {
                     assert!(!effect.is_empty() && failure.message.contains(effect), "{flag}: {failure:?}")
@@ -580,9 +580,9 @@ mod tests {
         let judged = |config: &'static str, mount: [&str; 3]| {
             let mounts = [["enc", "/enc", "/etc/enc"], mount];
             let pod = manifest(APISERVER, &["--encryption-provider-config=/enc/e.yaml"], &mounts);
-            let bench = Bench::default().file("/etc/enc/e.yaml", keys);
+            let fixture = Fixture::default().file("/etc/enc/e.yaml", keys);
             async move {
-                allowed(bench, config, &[("kube-apiserver.yaml", &pod)])
+                allowed(fixture, config, &[("kube-apiserver.yaml", &pod)])
                     .await
                     .map_err(|failure| failure.message)
             }

@@ -276,7 +276,7 @@ fn entries(text: &str) -> impl Iterator<Item = (&str, &str)> {
 mod tests {
     use super::*;
     use crate::packages::signing_key::tests::{OTHER, OVER};
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::with;
     use dsl::value::Value;
 
@@ -291,12 +291,12 @@ mod tests {
         KUBERNETES.iter().flat_map(|p| versions.map(|v| (*p, v))).map(stanza).collect()
     }
 
-    async fn check(bench: &Bench, packages: PackageManager, version: &str) -> String {
-        check_with(bench, packages, version, &[]).await
+    async fn check(fixture: &Fixture, packages: PackageManager, version: &str) -> String {
+        check_with(fixture, packages, version, &[]).await
     }
 
     async fn check_with(
-        bench: &Bench,
+        fixture: &Fixture,
         packages: PackageManager,
         version: &str,
         more: &[(&str, Value)],
@@ -313,15 +313,15 @@ mod tests {
         inventory.nodes.insert("n2".into(), node("n2", "v1.34.4"));
         let version = Value::Version(version.parse().unwrap());
         let args = [&[("version", version)][..], more].concat();
-        let cx = with(bench.ports(None), inventory, "", &args);
+        let cx = with(fixture.ports(None), inventory, "", &args);
         match super::check(&cx).await.map(|note| note.to_string()) {
             Ok(text) => text,
             Err(failure) => format!("no: {}; hint: {}", failure.message, failure.hint),
         }
     }
 
-    fn apt(madison: &str) -> Bench {
-        Bench::default()
+    fn apt(madison: &str) -> Fixture {
+        Fixture::default()
             .on("n1")
             .file("/etc/apt/sources.list.d/kubernetes.list", LIST)
             .file("/tmp/kup-packages-v1.34", &index())
@@ -332,29 +332,32 @@ mod tests {
 
     #[tokio::test]
     async fn reads_the_index_of_the_next_minor_without_changing_the_repository() {
-        let bench = apt("");
+        let fixture = apt("");
         assert_eq!(
-            check(&bench, PackageManager::Apt, "v1.34.4").await,
+            check(&fixture, PackageManager::Apt, "v1.34.4").await,
             "v1.34.4 is in the repository of 1 node"
         );
         let sent = ["ls -A /etc/apt/sources.list.d", HELPER, "rm -f /tmp/kup-packages-v1.34"];
-        assert_eq!(bench.sent().lines().take(3).collect::<Vec<_>>(), sent.map(|line| format!("n1: {line}")));
+        assert_eq!(
+            fixture.sent().lines().take(3).collect::<Vec<_>>(),
+            sent.map(|line| format!("n1: {line}"))
+        );
     }
 
     #[tokio::test]
     async fn reads_deb822_sources() {
         let stanza = "Types: deb\nURIs: http://pkgs.example/core:/stable:/v1.33/deb/\nSuites: /\n";
-        let bench = Bench::default().on("n1").file("/etc/apt/sources.list.d/company.sources", stanza);
-        let bench = bench.file("/tmp/kup-packages-v1.34", &index()).says(HELPER, "");
-        let bench = bench.says("rm -f /tmp/kup-packages-v1.34", "");
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = Fixture::default().on("n1").file("/etc/apt/sources.list.d/company.sources", stanza);
+        let fixture = fixture.file("/tmp/kup-packages-v1.34", &index()).says(HELPER, "");
+        let fixture = fixture.says("rm -f /tmp/kup-packages-v1.34", "");
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
     }
 
     #[tokio::test]
     async fn reports_a_missing_version_with_the_newest_one() {
-        let bench = apt("").on("n2").says(MADISON, " kubeadm | 1.34.4-1.1 | http://pkgs.example\n");
-        let text = check(&bench, PackageManager::Apt, "v1.34.9").await;
+        let fixture = apt("").on("n2").says(MADISON, " kubeadm | 1.34.4-1.1 | http://pkgs.example\n");
+        let text = check(&fixture, PackageManager::Apt, "v1.34.9").await;
         assert_eq!(
             text,
             "no: n1, n2: no packages of v1.34.9; the newest are of v1.34.4; \
@@ -369,8 +372,8 @@ mod tests {
         };
         let madison: String =
             KUBERNETES.iter().flat_map(|p| [(*p, "1.33.9"), (*p, "1.33.4")]).map(line).collect();
-        let bench = apt(&madison).on("n2").says(MADISON, &madison);
-        let text = check(&bench, PackageManager::Apt, "v1.33.9").await;
+        let fixture = apt(&madison).on("n2").says(MADISON, &madison);
+        let text = check(&fixture, PackageManager::Apt, "v1.33.9").await;
         assert_eq!(text, "v1.33.9 is in the repositories of 2 nodes");
     }
 
@@ -378,29 +381,29 @@ mod tests {
     async fn reads_the_index_of_a_mirror() {
         let base = ("base", Value::Text("http://10.0.0.5/core:/stable:/".into()));
         let helper = HELPER.replace("http://pkgs.example/", "http://10.0.0.5/");
-        let bench = apt("").says(&helper, "");
-        let text = check_with(&bench, PackageManager::Apt, "v1.34.4", std::slice::from_ref(&base)).await;
+        let fixture = apt("").says(&helper, "");
+        let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", std::slice::from_ref(&base)).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
-        assert_eq!(bench.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
+        assert_eq!(fixture.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
         let line = "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,http://10.0.0.5/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
         let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
-        let bench = Bench::default().on("n1").says(line, listed);
-        let text = check_with(&bench, PackageManager::Dnf, "v1.34.4", &[base]).await;
+        let fixture = Fixture::default().on("n1").says(line, listed);
+        let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
     }
 
     #[tokio::test]
     async fn refuses_an_expired_key_unless_it_is_downloaded() {
         let keyring = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";
-        let bench = apt("").file(keyring, OVER);
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = apt("").file(keyring, OVER);
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         let ended = format!("no: n1: the signing key in {keyring} ended on 2024-11-02");
         assert_eq!(text, format!("{ended}; hint: fetch the key anew: key=fetch"));
         let fetch = ("key", Value::Word("fetch".into()));
-        let text = check_with(&bench, PackageManager::Apt, "v1.34.4", &[fetch]).await;
+        let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", &[fetch]).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
-        let bench = apt("").file(keyring, OTHER);
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = apt("").file(keyring, OTHER);
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
     }
 
@@ -409,18 +412,18 @@ mod tests {
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
         let line = "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,https://pkgs.example/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
         let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
-        let bench =
-            Bench::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);
+        let fixture =
+            Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);
         assert_eq!(
-            check(&bench, PackageManager::Dnf, "v1.34.4").await,
+            check(&fixture, PackageManager::Dnf, "v1.34.4").await,
             "v1.34.4 is in the repository of 1 node"
         );
         // dnf sees this release only after it has read the index again.
         let fresh = format!("{listed}kubeadm.x86_64  1.34.5-150500.1.1  kup\n");
-        let bench = bench.says(&format!("{line} --refresh"), &fresh);
-        let text = check(&bench, PackageManager::Dnf, "v1.34.5").await;
+        let fixture = fixture.says(&format!("{line} --refresh"), &fresh);
+        let text = check(&fixture, PackageManager::Dnf, "v1.34.5").await;
         assert!(!text.contains("n1"), "{text}");
-        let text = check(&bench, PackageManager::Dnf, "v1.34.6").await;
+        let text = check(&fixture, PackageManager::Dnf, "v1.34.6").await;
         assert!(text.contains("n1: no packages of v1.34.6; the newest are of v1.34.5"), "{text}");
     }
 
@@ -435,19 +438,19 @@ mod tests {
         // As Kubespray sets nodes up. An old package beside the binary proves nothing.
         let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet";
         let there = "kubelet 1.33.4-1.1 installed\n";
-        let bench = apt("").says(UNIT, &exec("/usr/local/bin/kubelet")).says(query, there);
-        let bench = bench.ends("dpkg -S /usr/local/bin/kubelet", 1, "", "no path found matching pattern");
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = apt("").says(UNIT, &exec("/usr/local/bin/kubelet")).says(query, there);
+        let fixture = fixture.ends("dpkg -S /usr/local/bin/kubelet", 1, "", "no path found matching pattern");
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         let refused = "no: n1: the kubelet is /usr/local/bin/kubelet, which belongs to no package; hint: upgrade these \
                        nodes with the tool that set them up";
         assert!(text.starts_with(refused), "{text}");
         // A binary in the place of the package's, without the package.
         let none = "dpkg-query: no packages found matching kubelet";
-        let bench = apt("").says(UNIT, &exec("/usr/bin/kubelet")).ends(query, 1, "", none);
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = apt("").says(UNIT, &exec("/usr/bin/kubelet")).ends(query, 1, "", none);
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert!(text.starts_with("no: n1: the kubelet belongs to no package; hint: upgrade these"), "{text}");
-        let bench = apt("").says(UNIT, &exec("/usr/bin/kubelet")).says(query, there);
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let fixture = apt("").says(UNIT, &exec("/usr/bin/kubelet")).says(query, there);
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
     }
 
@@ -471,17 +474,17 @@ mod tests {
     #[tokio::test]
     async fn accepts_a_kubelet_from_another_package() {
         let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet";
-        let bench = apt("")
+        let fixture = apt("")
             .says(UNIT, &exec("/opt/bin/kubelet"))
             .says("dpkg -S /opt/bin/kubelet", "kubelet: /opt/bin/kubelet\n")
             .says(query, "kubelet 1.33.4-1.1 installed\n");
-        let text = check(&bench, PackageManager::Apt, "v1.34.4").await;
+        let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
     }
 
     #[tokio::test]
     async fn reports_a_node_that_does_not_answer() {
-        let text = check(&Bench::unreachable(), PackageManager::Apt, "v1.34.4").await;
+        let text = check(&Fixture::unreachable(), PackageManager::Apt, "v1.34.4").await;
         assert!(text.starts_with("no: n1: "), "{text}");
     }
 

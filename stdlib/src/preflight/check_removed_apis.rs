@@ -193,22 +193,22 @@ async fn stored(kube: &kube::Client, findings: &mut Findings) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use serde_json::json;
 
     const USED: &str = "apiserver_requested_deprecated_apis{group=\"resource.k8s.io\",removed_release=\"1.34\",resource=\"resourceclaims\",subresource=\"\",version=\"v1alpha3\"} 1\n";
     const STARTED: &str = "process_start_time_seconds 1.7e+09\n";
 
-    fn bench(metrics: &str) -> Bench {
+    fn fixture(metrics: &str) -> Fixture {
         let (name, line) = METRICS;
-        Bench::default()
+        Fixture::default()
             .says(&format!("sh -c echo '== {name}'; {line}; true"), &format!("== metrics\n{metrics}"))
     }
 
-    async fn check(bench: &Bench, to: &str, used: &str) -> Result<String, String> {
+    async fn check(fixture: &Fixture, to: &str, used: &str) -> Result<String, String> {
         let mut cx =
-            bench.step(&[("to", Value::Minor(to.parse().unwrap())), ("used", Value::Text(used.into()))]);
+            fixture.step(&[("to", Value::Minor(to.parse().unwrap())), ("used", Value::Text(used.into()))]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
         inventory.version = "v1.33.4".parse().ok();
@@ -218,7 +218,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_requests_for_removed_apis() {
-        let used = bench(&format!("{STARTED}{USED}"));
+        let used = fixture(&format!("{STARTED}{USED}"));
         let text = check(&used, "v1.34", "refuse").await.unwrap_err();
         assert_eq!(
             text,
@@ -231,47 +231,47 @@ mod tests {
 
     #[tokio::test]
     async fn reports_missing_or_young_metrics() {
-        let text = check(&bench(""), "v1.34", "refuse").await.unwrap_err();
+        let text = check(&fixture(""), "v1.34", "refuse").await.unwrap_err();
         assert!(text.starts_with("n1: the apiserver does not show its metrics"), "{text}");
         // The hint fits this finding, and not one about a client.
-        let text = check(&bench(""), "v1.34", "allow").await.unwrap();
+        let text = check(&fixture(""), "v1.34", "allow").await.unwrap();
         assert!(text.contains("To do: ask there") && !text.contains("change these clients"), "{text}");
         // The test clock is set to 1.7952624e9.
         let text =
-            check(&bench("process_start_time_seconds 1.7952514e+09\n"), "v1.34", "refuse").await.unwrap();
+            check(&fixture("process_start_time_seconds 1.7952514e+09\n"), "v1.34", "refuse").await.unwrap();
         assert!(text.contains("note: the apiserver of n1 has counted for 3 hours only"), "{text}");
     }
 
     #[tokio::test]
     async fn reports_objects_by_the_version_of_their_writers() {
-        let bench = bench(STARTED);
+        let fixture = fixture(STARTED);
         let mut metadata = named("", "deny");
         metadata["annotations"] = json!({ api::LAST_APPLIED: "{\"apiVersion\":\"admissionregistration.k8s.io/v1beta1\",\"kind\":\"ValidatingAdmissionPolicy\"}" });
         metadata["managedFields"] = json!([{ "manager": "argocd", "operation": "Apply", "apiVersion": "admissionregistration.k8s.io/v1beta1" }]);
         let object = json!({ "metadata": metadata });
-        bench.cluster.put("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/deny", object);
-        let text = check(&bench, "v1.34", "refuse").await.unwrap_err();
+        fixture.cluster.put("/apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies/deny", object);
+        let text = check(&fixture, "v1.34", "refuse").await.unwrap_err();
         assert_eq!(
             text,
             "ValidatingAdmissionPolicy deny was applied as admissionregistration.k8s.io/v1beta1, gone since v1.34, use \
              admissionregistration.k8s.io/v1"
         );
-        let text = check(&bench, "v1.34", "allow").await.unwrap();
+        let text = check(&fixture, "v1.34", "allow").await.unwrap();
         assert!(
             text.contains("deny was written as admissionregistration.k8s.io/v1beta1 by argocd"),
             "{text}"
         );
-        assert!(!check(&bench, "v1.33", "refuse").await.unwrap().contains("deny"));
+        assert!(!check(&fixture, "v1.33", "refuse").await.unwrap().contains("deny"));
     }
 
     #[tokio::test]
     async fn an_older_apiserver_need_not_serve_the_new_api() {
-        let bench = bench(STARTED);
+        let fixture = fixture(STARTED);
         let path = "GET /apis/admissionregistration.k8s.io/v1/validatingadmissionpolicies";
-        bench.cluster.answer(path, 200, json!({ "metadata": {}, "items": [] }));
+        fixture.cluster.answer(path, 200, json!({ "metadata": {}, "items": [] }));
         let missing = json!({ "kind": "Status", "code": 404, "message": "404 page not found" });
-        bench.cluster.answer(path, 404, missing);
-        let text = check(&bench, "v1.34", "refuse").await.unwrap();
+        fixture.cluster.answer(path, 404, missing);
+        let text = check(&fixture, "v1.34", "refuse").await.unwrap();
         let note = "note: cannot list the validatingadmissionpolicies: an older apiserver does not serve \
                     admissionregistration.k8s.io/v1";
         assert!(text.contains(note), "{text}");
@@ -279,10 +279,10 @@ mod tests {
 
     #[tokio::test]
     async fn reports_stored_versions_that_a_crd_no_longer_has() {
-        let bench = bench(STARTED);
+        let fixture = fixture(STARTED);
         let crd = json!({ "metadata": named("", "widgets.shop.io"), "spec": { "versions": [{ "name": "v1" }] }, "status": { "storedVersions": ["v1beta1", "v1"] } });
-        bench.cluster.put("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.shop.io", crd);
-        let text = check(&bench, "v1.34", "allow").await.unwrap_err();
+        fixture.cluster.put("/apis/apiextensions.k8s.io/v1/customresourcedefinitions/widgets.shop.io", crd);
+        let text = check(&fixture, "v1.34", "allow").await.unwrap_err();
         assert_eq!(text, "objects of CRD widgets.shop.io are stored as v1beta1, which it no longer has");
     }
 
@@ -304,10 +304,10 @@ mod tests {
             ("--bind-address=10.0.0.1", "10.0.0.1:6443"),
         ] {
             let manifest = format!("spec: {{ containers: [{{ args: [{flags}] }}] }}");
-            let bench = Bench::default().file("/etc/kubernetes/manifests/kube-apiserver.yaml", &manifest);
-            let cx = bench.step(&[]);
+            let fixture = Fixture::default().file("/etc/kubernetes/manifests/kube-apiserver.yaml", &manifest);
+            let cx = fixture.step(&[]);
             super::metrics(&cx, &cx.inventory.nodes[0]).await.unwrap();
-            assert!(bench.sent().contains(&format!("--server=https://{server} ")), "{flags}");
+            assert!(fixture.sent().contains(&format!("--server=https://{server} ")), "{flags}");
         }
     }
 }

@@ -18,12 +18,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 #[cfg(test)]
 mod tests {
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use serde_json::{Value as Json, json};
 
     async fn check(change: impl FnOnce(&mut Json), ready: Option<bool>) -> Result<String, String> {
-        let bench = Bench::default();
+        let fixture = Fixture::default();
         let mut webhook = json!({
             "name": "policy.shop.io", "admissionReviewVersions": ["v1"], "sideEffects": "None", "failurePolicy": "Fail",
             "clientConfig": { "service": { "namespace": "shop", "name": "policy" } },
@@ -32,14 +32,14 @@ mod tests {
         });
         change(&mut webhook);
         let path = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/policy";
-        bench.cluster.put(path, json!({ "metadata": named("", "policy"), "webhooks": [webhook] }));
+        fixture.cluster.put(path, json!({ "metadata": named("", "policy"), "webhooks": [webhook] }));
         if let Some(ready) = ready {
             let mut metadata = named("shop", "policy-1");
             metadata["labels"] = json!({ "kubernetes.io/service-name": "policy" });
             let slice = json!({ "metadata": metadata, "addressType": "IPv4", "endpoints": [{ "addresses": ["10.0.0.9"], "conditions": { "ready": ready } }] });
-            bench.cluster.put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/policy-1", slice);
+            fixture.cluster.put("/apis/discovery.k8s.io/v1/namespaces/shop/endpointslices/policy-1", slice);
         }
-        super::check(&bench.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
+        super::check(&fixture.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -72,7 +72,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     /// Lets a real shell look for the tools of a control plane node. Returns the refusals and the warnings.
     async fn judged(without: &[&str], runtime: &str, manifests: &str) -> [String; 2] {
@@ -89,7 +89,7 @@ mod tests {
             .env("PATH", folder.path())
             .output()
             .unwrap();
-        let cx = Bench::default().bytes(MISSING, &said.stdout).file(MANIFESTS, manifests).step(&[]);
+        let cx = Fixture::default().bytes(MISSING, &said.stdout).file(MANIFESTS, manifests).step(&[]);
         let facts =
             Facts::read(&cx, &node, vec![facts::file(MISSING), facts::file(MANIFESTS)]).await.unwrap();
         let mut findings = Findings::default();

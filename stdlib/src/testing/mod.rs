@@ -1,4 +1,4 @@
-//! Test doubles for the tests of verbs: `Cluster` is an API server that stores plain JSON, and `Bench` adds
+//! Test doubles for the tests of verbs: `Cluster` is an API server that stores plain JSON, and `Fixture` adds
 //! hosts and a clock. The crate `sim` has the complete simulated cluster.
 
 use std::sync::Arc;
@@ -12,12 +12,12 @@ use runtime::port::Ports;
 use runtime::session::Session;
 use sha2::{Digest, Sha256};
 
-pub(crate) mod bench;
 mod cluster;
+pub(crate) mod fixture;
 pub(crate) mod servers;
 
-use bench::Bench;
 pub(crate) use cluster::{Cluster, named};
+use fixture::Fixture;
 
 /// The Unix time at which every test starts: 2026-11-21 12:00 UTC.
 pub(crate) const NOW: u64 = 1_795_262_400;
@@ -31,7 +31,7 @@ pub(crate) fn snapshot() -> Vec<u8> {
 
 /// Creates the context of a step for a node of a cluster. No host is reachable.
 pub(crate) async fn context(cluster: &Cluster, node: &str, args: &[(&str, Value)]) -> Context {
-    let ports = Bench::unreachable().ports(Some(cluster));
+    let ports = Fixture::unreachable().ports(Some(cluster));
     let inventory = crate::inventory::cluster(ports.kube.as_ref().unwrap()).await.unwrap();
     with(ports, inventory, node, args)
 }

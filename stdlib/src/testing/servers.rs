@@ -1,8 +1,8 @@
-//! Control plane nodes on the bench, whose members of etcd and API servers answer when kup asks them.
+//! Control plane nodes in a fixture, whose members of etcd and API servers answer when kup asks them.
 
 use serde_json::json;
 
-use super::bench::Bench;
+use super::fixture::Fixture;
 
 /// The command that finds the member of a node.
 pub(crate) const FIND: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
@@ -30,12 +30,12 @@ pub(crate) enum State {
 }
 
 /// Returns healthy control plane nodes.
-pub(crate) fn healthy(names: &[&str]) -> Bench {
+pub(crate) fn healthy(names: &[&str]) -> Fixture {
     with(&Vec::from_iter(names.iter().map(|name| (*name, State::Healthy))))
 }
 
 /// Returns control plane nodes in these states. Each of them has a member of etcd.
-pub(crate) fn with(nodes: &[(&str, State)]) -> Bench {
+pub(crate) fn with(nodes: &[(&str, State)]) -> Fixture {
     let error = |state: State| match state {
         State::Healthy | State::FailingApiServer | State::NoSudo => "",
         State::Alarm => "Active Alarm(s): NOSPACE ",
@@ -48,32 +48,32 @@ pub(crate) fn with(nodes: &[(&str, State)]) -> Bench {
         |(name, _): &(&str, State)| json!({ "name": name, "clientURLs": [format!("https://{name}:2379")] });
     let members = json!({ "members": Vec::from_iter(nodes.iter().map(member)) }).to_string();
     let all = json!(Vec::from_iter(nodes.iter().map(health))).to_string();
-    let mut bench = Bench::unreachable();
+    let mut fixture = Fixture::unreachable();
     for node @ (name, state) in nodes.iter().filter(|(_, state)| *state != State::Unreachable) {
-        bench = match state {
-            State::NoSudo => bench.on(name).ends(FIND, 1, "", "sudo: a password is required\n"),
-            State::StoppedMember => bench.on(name).says(FIND, ""),
-            _ => bench.on(name).says(FIND, "abc1\n"),
+        fixture = match state {
+            State::NoSudo => fixture.on(name).ends(FIND, 1, "", "sudo: a password is required\n"),
+            State::StoppedMember => fixture.on(name).says(FIND, ""),
+            _ => fixture.on(name).says(FIND, "abc1\n"),
         };
         let code = i32::from(!error(*state).is_empty());
         let fails = matches!(state, State::FailingApiServer | State::NoQuorum);
-        bench = bench
+        fixture = fixture
             .ends(&format!("{ETCDCTL} endpoint health -w json"), code, &json!([health(node)]).to_string(), "")
             .says(&format!("{ETCDCTL} member list -w json"), &members)
             .says(&format!("{ETCDCTL} endpoint health --cluster -w json"), &all)
             .says(READYZ, if fails { "500" } else { "200" });
     }
-    bench
+    fixture
 }
 
 /// Returns healthy servers of k3s or RKE2, which run as this unit.
-pub(crate) fn rancher(unit: &str, names: &[&str]) -> Bench {
+pub(crate) fn rancher(unit: &str, names: &[&str]) -> Fixture {
     let program = unit.trim_end_matches("-server");
     let start =
         format!("ExecStart={{ path=/usr/local/bin/{program} ; argv[]=/usr/local/bin/{program} server ; }}");
     let rke2 = "/var/lib/rancher/rke2/bin/kubectl --kubeconfig /etc/rancher/rke2/rke2.yaml get --raw /readyz";
-    names.iter().fold(Bench::unreachable(), |bench, name| {
-        let bench = bench.on(name).says(&format!("systemctl show {unit} -p ExecStart"), &start);
-        bench.says("/usr/local/bin/k3s kubectl get --raw /readyz", "ok").says(rke2, "ok")
+    names.iter().fold(Fixture::unreachable(), |fixture, name| {
+        let fixture = fixture.on(name).says(&format!("systemctl show {unit} -p ExecStart"), &start);
+        fixture.says("/usr/local/bin/k3s kubectl get --raw /readyz", "ok").says(rke2, "ok")
     })
 }

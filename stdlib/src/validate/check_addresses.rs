@@ -39,12 +39,12 @@ impl Action for CheckAddresses {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn refuses_what_is_not_an_address_and_does_not_repeat_a_login() {
         let message = async |url: &str| {
-            let cx = Bench::default().step(&[("url", texts(&[url.to_string()]))]);
+            let cx = Fixture::default().step(&[("url", texts(&[url.to_string()]))]);
             CheckAddresses.check(&cx).await.err().map(|failure| failure.message)
         };
         assert_eq!(message("https://shop.example/healthz?a=b@c").await, None);

@@ -182,7 +182,7 @@ fn after_name(bytes: &[u8], mut at: usize) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use crate::testing::named;
     use serde_json::json;
 
@@ -207,26 +207,26 @@ mod tests {
     /// A CNAME record.
     const ALIAS: &[u8] = &[0, 5, 0, 1, 0, 0, 0, 30, 0, 2, 0xc0, 0x0c];
 
-    fn cluster(bench: Bench) -> Bench {
+    fn cluster(fixture: Fixture) -> Fixture {
         let mut metadata = named("kube-system", "kube-dns");
         metadata["labels"] = json!({ "k8s-app": "kube-dns" });
         let service = json!({ "metadata": metadata, "spec": { "clusterIP": "10.96.0.10" } });
-        bench.cluster.put("/api/v1/namespaces/kube-system/services/kube-dns", service);
-        bench
+        fixture.cluster.put("/api/v1/namespaces/kube-system/services/kube-dns", service);
+        fixture
     }
 
     async fn check(domain: &str, code: i32, stdout: &str, stderr: &str) -> Result<String, String> {
         let name = format!("kubernetes.default.svc.{domain}");
         let query = Query { name: &name, v6: false }.escaped();
-        let bench = cluster(Bench::default().ends(
+        let fixture = cluster(Fixture::default().ends(
             &format!("bash -c {ASK} kup-dns 10.96.0.10 {query}"),
             code,
             stdout,
             stderr,
         ));
         let map = json!({ "metadata": named("kube-system", "kubelet-config"), "data": { "kubelet": format!("cgroupDriver: systemd\nclusterDomain: {domain}\n") } });
-        bench.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
-        super::check(&bench.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
+        fixture.cluster.put("/api/v1/namespaces/kube-system/configmaps/kubelet-config", map);
+        super::check(&fixture.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]
@@ -258,7 +258,7 @@ mod tests {
         }
         let without = check("cluster.local", 127, "", "sh: bash: not found").await.unwrap();
         assert!(without.ends_with("on 0 nodes; note: n1 has no bash, which this test needs"), "{without}");
-        let none = super::check(&Bench::default().step(&[])).await.unwrap();
+        let none = super::check(&Fixture::default().step(&[])).await.unwrap();
         assert!(none.ends_with("so there is no DNS server to ask"), "{none}");
     }
 

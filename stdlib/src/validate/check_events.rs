@@ -92,16 +92,16 @@ mod tests {
     use serde_json::{Value as Json, json};
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     async fn checked(code: u16, answer: impl Fn(&dyn Fn(i64) -> String) -> Json) -> String {
-        let bench = Bench::default();
-        let cx = bench.step(&[("within", Value::Duration(600_000))]);
+        let fixture = Fixture::default();
+        let cx = fixture.step(&[("within", Value::Duration(600_000))]);
         let now = timestamp(cx.ports.clock.wall()).as_second();
         let ago = |seconds: i64| Timestamp::from_second(now - seconds).unwrap().to_string();
-        bench.cluster.answer("GET /api/v1/events", code, answer(&ago));
+        fixture.cluster.answer("GET /api/v1/events", code, answer(&ago));
         let note = check(&cx).await.unwrap().to_string();
-        assert!(bench.cluster.read().concat().contains("fieldSelector=type%3DWarning"));
+        assert!(fixture.cluster.read().concat().contains("fieldSelector=type%3DWarning"));
         note.split_once('Z').unwrap().1.to_string()
     }
 

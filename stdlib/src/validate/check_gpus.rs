@@ -59,23 +59,23 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
-    fn node(capacity: &str, allocatable: &str, present: bool) -> Bench {
-        let bench = Bench::default();
-        bench.cluster.node("n1", "v1.34.2", false);
-        let mut node = bench.cluster.get("/api/v1/nodes/n1");
+    fn node(capacity: &str, allocatable: &str, present: bool) -> Fixture {
+        let fixture = Fixture::default();
+        fixture.cluster.node("n1", "v1.34.2", false);
+        let mut node = fixture.cluster.get("/api/v1/nodes/n1");
         node["status"]["capacity"] = json!({ "cpu": "8", "nvidia.com/gpu": capacity });
         node["status"]["allocatable"] = json!({ "cpu": "8", "nvidia.com/gpu": allocatable });
         if present {
             node["metadata"]["labels"] = json!({ PRESENT: "true" });
         }
-        bench.cluster.put("/api/v1/nodes/n1", node);
-        bench
+        fixture.cluster.put("/api/v1/nodes/n1", node);
+        fixture
     }
 
-    async fn check(bench: &Bench, before: u64) -> String {
-        let mut cx = bench.step(&[]);
+    async fn check(fixture: &Fixture, before: u64) -> String {
+        let mut cx = fixture.step(&[]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].gpu = before;
         cx.inventory = Arc::new(inventory);
@@ -95,12 +95,12 @@ mod tests {
 
     #[tokio::test]
     async fn reports_unhealthy_pods_of_the_vendor() {
-        let bench = node("4", "4", true);
-        bench.cluster.pod("gpu-operator", "nvidia-driver-x", "n1", |pod| {
+        let fixture = node("4", "4", true);
+        fixture.cluster.pod("gpu-operator", "nvidia-driver-x", "n1", |pod| {
             pod["metadata"]["ownerReferences"][0]["kind"] = json!("DaemonSet");
             pod["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
         });
-        let said = check(&bench, 4).await;
+        let said = check(&fixture, 4).await;
         assert!(said.starts_with("no: pod gpu-operator/nvidia-driver-x on n1 is not Ready"), "{said}");
     }
 }

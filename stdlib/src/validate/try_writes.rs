@@ -79,53 +79,53 @@ async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use engine::event::Class;
     use serde_json::json;
 
     const MAPS: &str = "/api/v1/namespaces/default/configmaps";
 
-    fn step(bench: &Bench) -> (Context, String) {
-        let cx = bench.step(&[("namespace", Value::Text("default".into()))]);
+    fn step(fixture: &Fixture) -> (Context, String) {
+        let cx = fixture.step(&[("namespace", Value::Text("default".into()))]);
         let path = format!("{MAPS}/{}", config_map(&cx).unwrap().1);
         (cx, path)
     }
 
     #[tokio::test]
     async fn writes_reads_and_deletes_a_config_map() {
-        let bench = Bench::default();
-        let (cx, path) = step(&bench);
+        let fixture = Fixture::default();
+        let (cx, path) = step(&fixture);
         let said = perform(&TryWrites, &cx).await.unwrap();
         assert_eq!(said.as_text(), Some("a ConfigMap in default was written, read and deleted"));
-        assert_eq!(bench.cluster.sent(&format!("POST {MAPS}")).len(), 1);
-        assert!(bench.cluster.get(&path).is_null());
+        assert_eq!(fixture.cluster.sent(&format!("POST {MAPS}")).len(), 1);
+        assert!(fixture.cluster.get(&path).is_null());
     }
 
     #[tokio::test]
     async fn removes_the_config_map_of_an_interrupted_attempt() {
-        let bench = Bench::default();
-        let (cx, path) = step(&bench);
+        let fixture = Fixture::default();
+        let (cx, path) = step(&fixture);
         let left = json!({ "metadata": { "name": path.rsplit('/').next(), "namespace": "default" }, "data": { "run": "r1" } });
-        bench.cluster.put(&path, left.clone());
+        fixture.cluster.put(&path, left.clone());
         perform(&TryWrites, &cx).await.unwrap();
-        assert!(bench.cluster.get(&path).is_null());
-        bench.cluster.put(&path, left);
+        assert!(fixture.cluster.get(&path).is_null());
+        fixture.cluster.put(&path, left);
         TryWrites.undo(&cx, &Value::None).await.unwrap();
-        assert!(bench.cluster.get(&path).is_null());
+        assert!(fixture.cluster.get(&path).is_null());
     }
 
     #[tokio::test]
     async fn reports_a_refusal_and_leaves_nothing() {
-        let bench = Bench::default();
-        let (cx, path) = step(&bench);
+        let fixture = Fixture::default();
+        let (cx, path) = step(&fixture);
         let denied = json!({ "kind": "Status", "code": 403, "message": "admission webhook \"policy.shop.io\" denied the request: no owner" });
-        bench.cluster.answer(&format!("POST {MAPS}"), 403, denied);
+        fixture.cluster.answer(&format!("POST {MAPS}"), 403, denied);
         let failure = perform(&TryWrites, &cx).await.unwrap_err();
         assert!(failure.message.contains("policy.shop.io") && failure.class == Class::Final, "{failure:?}");
         // The stored data differs from the written data, for example because of a webhook.
-        bench.cluster.put(&path, json!({ "metadata": { "name": path.rsplit('/').next(), "namespace": "default" }, "data": { "run": "other" } }));
+        fixture.cluster.put(&path, json!({ "metadata": { "name": path.rsplit('/').next(), "namespace": "default" }, "data": { "run": "other" } }));
         let failure = perform(&TryWrites, &cx).await.unwrap_err();
         assert!(failure.message.ends_with("does not hold what was written into it"), "{failure:?}");
-        assert!(bench.cluster.get(&path).is_null());
+        assert!(fixture.cluster.get(&path).is_null());
     }
 }

@@ -282,7 +282,7 @@ fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Find
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use crate::testing::named;
     use serde_json::json;
     use std::sync::Arc;
@@ -290,86 +290,86 @@ mod tests {
     const FILE: &str = "/playbooks/c0ffee-r1-workloads.json";
 
     /// Adds the Deployment `web` with this number of pods.
-    fn web(bench: &Bench, wanted: i32, ready: i32) {
+    fn web(fixture: &Fixture, wanted: i32, ready: i32) {
         let web = json!({ "metadata": named("shop", "web"), "spec": { "replicas": wanted, "selector": {}, "template": {} },
             "status": { "readyReplicas": ready } });
-        bench.cluster.put("/apis/apps/v1/namespaces/shop/deployments/web", web);
+        fixture.cluster.put("/apis/apps/v1/namespaces/shop/deployments/web", web);
     }
 
-    fn daemon(bench: &Bench, wanted: i32, ready: i32) {
+    fn daemon(fixture: &Fixture, wanted: i32, ready: i32) {
         let status = json!({ "currentNumberScheduled": wanted, "desiredNumberScheduled": wanted, "numberMisscheduled": 0, "numberReady": ready });
         let set = json!({ "metadata": named("kube-system", "cni"), "spec": { "selector": {}, "template": {} }, "status": status });
-        bench.cluster.put("/apis/apps/v1/namespaces/kube-system/daemonsets/cni", set);
+        fixture.cluster.put("/apis/apps/v1/namespaces/kube-system/daemonsets/cni", set);
     }
 
-    fn step(bench: &Bench, arg: &str) -> Context {
-        bench.step(&[(arg, Value::Path(if arg == "before" { FILE } else { "." }.into()))])
+    fn step(fixture: &Fixture, arg: &str) -> Context {
+        fixture.step(&[(arg, Value::Path(if arg == "before" { FILE } else { "." }.into()))])
     }
 
-    async fn saved() -> Bench {
-        let bench = Bench::default();
-        web(&bench, 3, 2);
-        daemon(&bench, 5, 5);
-        let gave = perform(&SaveWorkloads, &step(&bench, "into")).await.unwrap();
+    async fn saved() -> Fixture {
+        let fixture = Fixture::default();
+        web(&fixture, 3, 2);
+        daemon(&fixture, 5, 5);
+        let gave = perform(&SaveWorkloads, &step(&fixture, "into")).await.unwrap();
         assert_eq!(gave.get("workloads"), Some(&Value::Number(2)));
         assert_eq!(gave.get("unready"), Some(&Value::Number(1)));
-        bench
+        fixture
     }
 
-    async fn check(bench: &Bench) -> String {
-        let cx = step(bench, "before");
+    async fn check(fixture: &Fixture) -> String {
+        let cx = step(fixture, "before");
         super::check(&cx).await.unwrap_or_else(|failure| format!("no: {}", failure.message))
     }
 
     #[tokio::test]
     async fn reports_only_workloads_that_are_worse_than_before() {
-        let bench = saved().await;
+        let fixture = saved().await;
         let note = "as many pods of 2 workloads are ready as before; note: Deployment shop/web: 2 of 3 pods are ready";
-        assert_eq!(check(&bench).await, note);
-        web(&bench, 3, 1);
-        assert_eq!(check(&bench).await, "no: Deployment shop/web: 1 of 3 pods are ready, 2 of 3 before");
+        assert_eq!(check(&fixture).await, note);
+        web(&fixture, 3, 1);
+        assert_eq!(check(&fixture).await, "no: Deployment shop/web: 1 of 3 pods are ready, 2 of 3 before");
         // It now wants fewer pods, or has more.
-        web(&bench, 1, 1);
-        assert_eq!(check(&bench).await, "as many pods of 2 workloads are ready as before");
-        daemon(&bench, 5, 4);
+        web(&fixture, 1, 1);
+        assert_eq!(check(&fixture).await, "as many pods of 2 workloads are ready as before");
+        daemon(&fixture, 5, 4);
         assert_eq!(
-            check(&bench).await,
+            check(&fixture).await,
             "no: DaemonSet kube-system/cni: 4 of 5 pods are ready, 5 of 5 before"
         );
-        bench.cluster.remove("/apis/apps/v1/namespaces/kube-system/daemonsets/cni");
-        assert!(check(&bench).await.ends_with("note: DaemonSet kube-system/cni is gone"));
+        fixture.cluster.remove("/apis/apps/v1/namespaces/kube-system/daemonsets/cni");
+        assert!(check(&fixture).await.ends_with("note: DaemonSet kube-system/cni is gone"));
     }
 
     #[tokio::test]
     async fn reports_without_a_file_and_rejects_a_wrong_one() {
-        let bench = Bench::default();
-        web(&bench, 3, 2);
-        let said = super::check(&bench.step(&[("before", Value::None)])).await.unwrap();
+        let fixture = Fixture::default();
+        web(&fixture, 3, 2);
+        let said = super::check(&fixture.step(&[("before", Value::None)])).await.unwrap();
         assert_eq!(
             said,
             "Deployment shop/web: 2 of 3 pods are ready; it is unknown whether this was so before"
         );
-        assert_eq!(check(&bench).await, format!("no: there is no {FILE}"));
-        let other = Bench::default().file(FILE, r#"{"cluster":"other","run":"r1","at":"","workloads":[]}"#);
+        assert_eq!(check(&fixture).await, format!("no: there is no {FILE}"));
+        let other = Fixture::default().file(FILE, r#"{"cluster":"other","run":"r1","at":"","workloads":[]}"#);
         assert_eq!(check(&other).await, format!("no: {FILE} is of another cluster"));
     }
 
     #[tokio::test]
     async fn reports_new_events_after_the_wait() {
-        let bench = saved().await;
-        let cx = step(&bench, "noted");
+        let fixture = saved().await;
+        let cx = step(&fixture, "noted");
         let event = json!({ "metadata": named("shop", "e"), "type": "Warning", "reason": "BackOff", "message": "it fails",
             "firstTimestamp": timestamp(cx.ports.clock.wall()).to_string(), "involvedObject": { "kind": "Pod", "name": "web-1" } });
-        bench.cluster.answer("GET /api/v1/events", 200, json!({ "metadata": {}, "items": [event] }));
+        fixture.cluster.answer("GET /api/v1/events", 200, json!({ "metadata": {}, "items": [event] }));
         let text = perform(&WaitWorkloads, &cx).await.unwrap().to_string();
         assert!(text.contains("; warning: new event BackOff of Pod web-1: it fails"), "{text}");
     }
 
     #[tokio::test]
     async fn waits_until_as_many_pods_are_ready_again() {
-        let bench = saved().await;
-        let cx = step(&bench, "noted");
-        daemon(&bench, 5, 3);
+        let fixture = saved().await;
+        let cx = step(&fixture, "noted");
+        daemon(&fixture, 5, 3);
         let Progress::Pending { handle, reason, .. } =
             WaitWorkloads.poll(&cx, &Value::Number(1)).await.unwrap()
         else {
@@ -377,7 +377,7 @@ mod tests {
         };
         assert_eq!(reason, "DaemonSet kube-system/cni: 3 of 5 pods are ready, 5 of 5 before");
         assert_eq!(handle, Value::Number(0));
-        let mut with_cordon = step(&bench, "noted");
+        let mut with_cordon = step(&fixture, "noted");
         let mut inventory = Inventory::clone(&cx.inventory);
         inventory.nodes["n1"].unschedulable = true;
         with_cordon.inventory = Arc::new(inventory);
@@ -386,7 +386,7 @@ mod tests {
             panic!("it does not wait")
         };
         assert!(reason.ends_with(", 5 of 5 before; cordoned before the run: n1"), "{reason}");
-        daemon(&bench, 5, 5);
+        daemon(&fixture, 5, 5);
         assert!(
             perform(&WaitWorkloads, &cx)
                 .await
@@ -398,11 +398,11 @@ mod tests {
 
     #[tokio::test]
     async fn names_a_pod_that_is_not_ready() {
-        let bench = saved().await;
-        let cx = step(&bench, "noted");
-        daemon(&bench, 5, 4);
-        bench.cluster.pod("kube-system", "cni-1", "w1", |_| {});
-        bench.cluster.pod("kube-system", "cni-2", "w2", |pod| {
+        let fixture = saved().await;
+        let cx = step(&fixture, "noted");
+        daemon(&fixture, 5, 4);
+        fixture.cluster.pod("kube-system", "cni-1", "w1", |_| {});
+        fixture.cluster.pod("kube-system", "cni-2", "w2", |pod| {
             pod["status"]["conditions"] = json!([{ "type": "Ready", "status": "False" }]);
             pod["status"]["containerStatuses"] = json!([{ "name": "main", "image": "cni:2", "imageID": "", "ready": false,
                 "restartCount": 0, "state": { "waiting": { "reason": "ContainerCreating" } } }]);
@@ -417,26 +417,26 @@ mod tests {
         assert_eq!(*reason().await, format!("{text} <- {pod}"));
         // Without the right to list pods, the reason is shorter.
         let status = json!({ "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "pods is forbidden" });
-        bench.cluster.answer("GET /api/v1/namespaces/kube-system/pods", 403, status);
+        fixture.cluster.answer("GET /api/v1/namespaces/kube-system/pods", 403, status);
         assert_eq!(reason().await, text);
     }
 
     #[tokio::test]
     async fn fails_without_the_right_to_list_workloads() {
-        let bench = saved().await;
+        let fixture = saved().await;
         let status = json!({ "kind": "Status", "status": "Failure", "code": 403, "reason": "Forbidden", "message": "daemonsets.apps is forbidden" });
-        bench.cluster.answer("GET /apis/apps/v1/daemonsets", 403, status);
-        let failure = WaitWorkloads.poll(&step(&bench, "noted"), &Value::Number(0)).await.unwrap_err();
+        fixture.cluster.answer("GET /apis/apps/v1/daemonsets", 403, status);
+        let failure = WaitWorkloads.poll(&step(&fixture, "noted"), &Value::Number(0)).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
         assert!(failure.message.contains("is forbidden"), "{}", failure.message);
     }
 
     #[tokio::test]
     async fn writes_the_file_of_a_run_only_once() {
-        let bench = saved().await;
-        let cx = step(&bench, "into");
-        web(&bench, 3, 0);
+        let fixture = saved().await;
+        let cx = step(&fixture, "into");
+        web(&fixture, 3, 0);
         assert!(matches!(SaveWorkloads.check(&cx).await, Ok(Check::Done(_))));
-        assert!(bench.content(FILE).unwrap().contains("\"ready\": 2"));
+        assert!(fixture.content(FILE).unwrap().contains("\"ready\": 2"));
     }
 }

@@ -164,7 +164,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const AGENT: &str = "systemctl show rancher-system-agent -p ActiveState,UnitFileState";
 
@@ -176,14 +176,15 @@ mod tests {
     ) -> Result<Option<String>, String> {
         let folder = format!("/var/lib/rancher/{}/agent/images", distribution.name);
         let names: Vec<&str> = files.iter().map(|(name, _)| *name).collect();
-        let mut bench = Bench::default().says(&format!("ls -A {folder}"), &names.join("\n")).says(
+        let mut fixture = Fixture::default().says(&format!("ls -A {folder}"), &names.join("\n")).says(
             "curl -fsSL --retry 3 file:///srv/sums",
             "aaaa  k3s\naaaa *k3s-airgap-images-amd64.tar.zst\naaaa  rke2-images.linux-amd64.tar.zst\n",
         );
         for (name, hash) in files {
-            bench = bench.says(&format!("sha256sum {folder}/{name}"), &format!("{hash}  {folder}/{name}\n"));
+            fixture =
+                fixture.says(&format!("sha256sum {folder}/{name}"), &format!("{hash}  {folder}/{name}\n"));
         }
-        let host = Host::of(&bench.step(&[])).unwrap();
+        let host = Host::of(&fixture.step(&[])).unwrap();
         let release =
             Release { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
         let version = version.parse().unwrap();
@@ -215,8 +216,8 @@ mod tests {
     #[tokio::test]
     async fn refuses_nodes_that_rancher_manages() {
         let judge = async |said: &str| {
-            let bench = Bench::default().says(AGENT, said);
-            agent(&Host::of(&bench.step(&[])).unwrap()).await.map_err(|failure| failure.message)
+            let fixture = Fixture::default().says(AGENT, said);
+            agent(&Host::of(&fixture.step(&[])).unwrap()).await.map_err(|failure| failure.message)
         };
         assert_eq!(judge("ActiveState=inactive\nUnitFileState=\n").await, Ok(()), "there is no such unit");
         assert_eq!(judge("ActiveState=inactive\nUnitFileState=disabled\n").await, Ok(()));
@@ -232,13 +233,13 @@ mod tests {
     async fn refuses_nodes_that_the_system_upgrade_controller_upgrades() {
         const PLANS: &str = "GET /apis/upgrade.cattle.io/v1/plans";
         let judge = async |image: &str, selector: serde_json::Value| {
-            let bench = Bench::default();
+            let fixture = Fixture::default();
             let spec = json!({ "upgrade": { "image": image }, "nodeSelector": selector });
             let plan = json!({ "apiVersion": "upgrade.cattle.io/v1", "kind": "Plan", "spec": spec,
                 "metadata": { "name": "server", "namespace": "system-upgrade" } });
             let list = json!({ "apiVersion": "upgrade.cattle.io/v1", "kind": "PlanList", "metadata": {}, "items": [plan] });
-            bench.cluster.answer(PLANS, 200, list);
-            plans(&bench.step(&[]), &K3S).await.map_err(|failure| failure.message)
+            fixture.cluster.answer(PLANS, 200, list);
+            plans(&fixture.step(&[]), &K3S).await.map_err(|failure| failure.message)
         };
         let refused = judge("rancher/k3s-upgrade", json!({})).await.unwrap_err();
         assert_eq!(
@@ -247,7 +248,7 @@ mod tests {
         );
         assert_eq!(judge("rancher/k3s-upgrade", json!({ "matchLabels": { "pool": "b" } })).await, Ok(()));
         assert_eq!(judge("example/patch-os", json!({})).await, Ok(()), "it upgrades something else");
-        let none = Bench::default();
+        let none = Fixture::default();
         none.cluster.answer(PLANS, 404, json!({ "kind": "Status", "code": 404, "message": "no such kind" }));
         assert!(plans(&none.step(&[]), &K3S).await.is_ok(), "there is no such controller");
     }
@@ -255,16 +256,16 @@ mod tests {
     #[tokio::test]
     async fn finds_a_second_unit_of_either_distribution() {
         let judge = async |distribution: &Distribution, second: &str, state: &str| {
-            let mut bench = Bench::default();
+            let mut fixture = Fixture::default();
             for unit in ["k3s", "k3s-agent", "rke2-server", "rke2-agent"] {
                 let said = match unit {
                     unit if unit == distribution.agent => "ActiveState=active\nUnitFileState=enabled\n",
                     unit if unit == second => state,
                     _ => "ActiveState=inactive\nUnitFileState=\n",
                 };
-                bench = bench.says(&AGENT.replace("rancher-system-agent", unit), said);
+                fixture = fixture.says(&AGENT.replace("rancher-system-agent", unit), said);
             }
-            let found = other_units(&Host::of(&bench.step(&[])).unwrap(), distribution).await.unwrap();
+            let found = other_units(&Host::of(&fixture.step(&[])).unwrap(), distribution).await.unwrap();
             found.iter().map(|unit| format!("{}; {}", unit.text, unit.hint)).collect::<String>()
         };
         assert_eq!(

@@ -95,18 +95,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const NGINX: &str = "rke2-ingress-nginx-controller";
 
     /// Checks a server with these DaemonSets and files, and returns the reason for a refusal.
     async fn refusal(from: &str, to: &str, sets: &[&str], files: &[(&str, &str)]) -> String {
-        let bench = files.iter().fold(Bench::default(), |bench, (path, text)| bench.file(path, text));
+        let fixture = files.iter().fold(Fixture::default(), |fixture, (path, text)| fixture.file(path, text));
         let set = |name: &&str| json!({ "metadata": { "name": name, "namespace": "kube-system" } });
         let items: Vec<Json> = sets.iter().map(set).collect();
-        bench.cluster.answer("GET /apis/apps/v1/daemonsets", 200, json!({ "metadata": {}, "items": items }));
+        fixture.cluster.answer(
+            "GET /apis/apps/v1/daemonsets",
+            200,
+            json!({ "metadata": {}, "items": items }),
+        );
         let version = |text: &str| format!("{text}+rke2r1").parse::<Version>().unwrap();
-        let mut cx = bench.step(&[]);
+        let mut cx = fixture.step(&[]);
         let inventory = Arc::make_mut(&mut Arc::get_mut(&mut cx.session).unwrap().inventory);
         let node = &mut inventory.nodes["n1"];
         node.control_plane = true;

@@ -69,7 +69,7 @@ mod tests {
     use engine::event::Class;
 
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use stdlib::host::rancher::K3S;
 
     const INSTALL: Install = Install(&K3S);
@@ -78,20 +78,20 @@ mod tests {
 
     #[tokio::test]
     async fn a_server_does_not_go_back_without_its_datastore() {
-        let bench = agent(HASH).says(
+        let fixture = agent(HASH).says(
             "systemctl show k3s -p ExecStart",
             &format!("ExecStart={{ path={BIN} ; argv[]={BIN} server ; }}\n"),
         );
         let older = [("version", Value::Version("v1.32.4+k3s1".parse().unwrap()))];
-        let mut cx = bench.step(&older);
+        let mut cx = fixture.step(&older);
         assert!(INSTALL.check(&cx).await.is_ok(), "an agent can go back");
         Arc::make_mut(cx.node.as_mut().unwrap()).control_plane = true;
         let refused = INSTALL.check(&cx).await.unwrap_err();
         assert!(refused.certain && refused.message.contains("cannot go back to v1.32.4+k3s1"), "{refused:?}");
     }
 
-    fn agent(listed: &str) -> Bench {
-        Bench::default()
+    fn agent(listed: &str) -> Fixture {
+        Fixture::default()
             .says(
                 "systemctl show k3s-agent -p ExecStart",
                 &format!("ExecStart={{ path={BIN} ; argv[]={BIN} agent ; }}\n"),
@@ -118,8 +118,8 @@ mod tests {
 
     #[tokio::test]
     async fn installs_a_binary_with_the_right_hash_and_version() {
-        let bench = agent(HASH);
-        let done = perform(&INSTALL, &bench.step(&args())).await.unwrap();
+        let fixture = agent(HASH);
+        let done = perform(&INSTALL, &fixture.step(&args())).await.unwrap();
         assert_eq!(done.to_string(), "v1.34.2+k3s1");
         expect_test::expect![[r#"
             systemctl show k3s-agent -p ExecStart
@@ -134,36 +134,36 @@ mod tests {
             ln -f /usr/local/bin/k3s /usr/local/bin/k3s.previous
             mv -f /usr/local/bin/k3s.kup /usr/local/bin/k3s
         "#]]
-        .assert_eq(&bench.sent());
+        .assert_eq(&fixture.sent());
     }
 
     #[tokio::test]
     async fn rejects_a_download_with_another_hash() {
-        let bench = agent("0000");
-        let failure = perform(&INSTALL, &bench.step(&args())).await.unwrap_err();
+        let fixture = agent("0000");
+        let failure = perform(&INSTALL, &fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
         assert!(failure.message.contains("the release lists 0000"), "{}", failure.message);
-        assert!(!bench.sent().contains("mv -f"));
+        assert!(!fixture.sent().contains("mv -f"));
     }
 
     #[tokio::test]
     async fn undo_restores_the_old_binary_and_restarts_the_unit() {
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(&format!("{BIN} --version"), "k3s version v1.34.2+k3s1 (2)\n")
             .beside(agent(HASH));
         let before = Value::Record(
             [("version".to_string(), Value::Version("v1.33.4+k3s1".parse().unwrap()))].into_iter().collect(),
         );
-        INSTALL.undo(&bench.step(&args()), &before).await.unwrap();
-        let sent = bench.sent();
+        INSTALL.undo(&fixture.step(&args()), &before).await.unwrap();
+        let sent = fixture.sent();
         let end = "ln -f /usr/local/bin/k3s.previous /usr/local/bin/k3s.kup\nmv -f /usr/local/bin/k3s.kup /usr/local/bin/k3s\nsystemctl restart --no-block k3s-agent\n";
         assert!(sent.ends_with(end), "{sent}");
     }
 
     #[tokio::test]
     async fn reports_a_node_without_the_unit() {
-        let bench = Bench::default().says("systemctl show k3s-agent -p ExecStart", "ExecStart=\n");
-        let failure = INSTALL.check(&bench.step(&args())).await.unwrap_err();
+        let fixture = Fixture::default().says("systemctl show k3s-agent -p ExecStart", "ExecStart=\n");
+        let failure = INSTALL.check(&fixture.step(&args())).await.unwrap_err();
         assert_eq!(failure.message, "n1 has no unit k3s-agent that runs k3s");
     }
 }

@@ -55,7 +55,7 @@ async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::{Bench, perform};
+    use crate::testing::fixture::{Fixture, perform};
     use stdlib::host::rancher::RKE2;
 
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
@@ -65,7 +65,7 @@ mod tests {
     async fn copies_the_newest_snapshot_and_the_token() {
         let file = format!("{FOLDER}/kup-r1-n1-1800000009");
         let copy = "/playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.db";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says(
                 "systemctl show rke2-agent -p ExecStart",
                 "ExecStart={ path=/usr/bin/rke2 ; argv[]=/usr/bin/rke2 server ; }\n",
@@ -79,15 +79,15 @@ mod tests {
             .says(&format!("sha256sum {copy}"), &format!("{HASH}  x\n"))
             .file(&file, "snapshot")
             .file("/var/lib/rancher/rke2/server/token", "K10::server:x\n");
-        let cx = bench.step(&[("into", Value::Path("./snapshots".into()))]);
+        let cx = fixture.step(&[("into", Value::Path("./snapshots".into()))]);
         let snapshot = Snapshot(&RKE2);
         let said = perform(&snapshot, &cx).await.unwrap();
         assert_eq!(said.get("sha256").and_then(Value::as_text), Some(HASH));
         assert_eq!(
-            bench.content("/playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.token").unwrap(),
+            fixture.content("/playbooks/snapshots/c0ffee-r1-n1-workers-n1-step.token").unwrap(),
             "K10::server:x\n"
         );
-        assert!(bench.sent().contains(&format!("rm -f {file}\n")));
+        assert!(fixture.sent().contains(&format!("rm -f {file}\n")));
         assert!(matches!(snapshot.check(&cx).await, Ok(Check::Done(_))));
     }
 }

@@ -56,7 +56,7 @@ mod tests {
     use dsl::value::Value;
 
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn reports_missing_programs() {
@@ -64,9 +64,9 @@ mod tests {
             ("version", Value::Version("v1.34.2".parse().unwrap())),
             ("from", Value::Text("https://x".into())),
         ];
-        let bench =
-            Bench::default().ends("where.exe $PATH:kubeadm.exe", 1, "", "INFO: Could not find files\n");
-        let mut cx = bench.step(&args);
+        let fixture =
+            Fixture::default().ends("where.exe $PATH:kubeadm.exe", 1, "", "INFO: Could not find files\n");
+        let mut cx = fixture.step(&args);
         assert_eq!(check(&cx).await.unwrap(), "no Windows node is older than v1.34.2");
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].windows = true;
@@ -79,7 +79,7 @@ mod tests {
     #[tokio::test]
     async fn reports_removed_flags_with_their_file() {
         let look = "curl.exe -fsSL --retry 3 --head https://x/v1.35.0/bin/windows/amd64/";
-        let bench = Bench::default()
+        let fixture = Fixture::default()
             .says("where.exe $PATH:kubeadm.exe", "C:\\k\\kubeadm.exe\r\n")
             .says("where.exe $PATH:kubelet.exe", "C:\\k\\kubelet.exe\r\n")
             .says("C:\\k\\kubeadm.exe version -o short", "v1.34.2\n")
@@ -99,7 +99,7 @@ mod tests {
             ("version", Value::Version("v1.35.0".parse().unwrap())),
             ("from", Value::Text("https://x".into())),
         ];
-        let mut cx = bench.step(&args);
+        let mut cx = fixture.step(&args);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].windows = true;
         cx.inventory = inventory.into();

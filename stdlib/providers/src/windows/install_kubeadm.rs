@@ -49,12 +49,12 @@ mod tests {
     use engine::event::Class;
 
     use super::*;
-    use crate::testing::bench::{self, Bench, perform};
+    use crate::testing::fixture::{self, Fixture, perform};
 
     const URL: &str = "https://x/v1.34.2/bin/windows/amd64/kubeadm.exe";
 
-    fn bench(hash: &str) -> (Bench, Context) {
-        let bench = Bench::default()
+    fn fixture(hash: &str) -> (Fixture, Context) {
+        let fixture = Fixture::default()
             .says("where.exe $PATH:kubeadm.exe", "C:\\k\\kubeadm.exe\n")
             .says("C:\\k\\kubeadm.exe version -o short", "v1.33.4\n")
             .says(&format!("curl.exe -fsSL --retry 3 --output C:\\k\\kubeadm.kup.exe {URL}"), "")
@@ -73,17 +73,17 @@ mod tests {
             ("version", Value::Version("v1.34.2".parse().unwrap())),
             ("from", Value::Text("https://x/".into())),
         ];
-        let mut cx = bench.step(&args);
-        bench::node(&mut cx).windows = true;
-        (bench, cx)
+        let mut cx = fixture.step(&args);
+        fixture::node(&mut cx).windows = true;
+        (fixture, cx)
     }
 
     #[tokio::test]
     async fn installs_a_program_with_the_right_hash() {
-        let (good, cx) = bench("AB12");
+        let (good, cx) = fixture("AB12");
         assert_eq!(perform(&InstallKubeadm, &cx).await.unwrap().to_string(), "v1.34.2");
         assert!(good.sent().contains("[IO.File]::Replace"));
-        let (other, cx) = bench("AB13");
+        let (other, cx) = fixture("AB13");
         let failure = perform(&InstallKubeadm, &cx).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
         assert!(!other.sent().contains("Replace"));
@@ -91,28 +91,28 @@ mod tests {
 
     #[tokio::test]
     async fn rejects_an_invalid_address() {
-        let (bench, mut cx) = bench("AB12");
+        let (fixture, mut cx) = fixture("AB12");
         for from in ["-K", "--config=/x", "mirror", "-o://x"] {
             Arc::make_mut(&mut cx.args).insert("from".into(), Value::Text(from.into()));
             let failure = perform(&InstallKubeadm, &cx).await.unwrap_err();
             assert_eq!(failure.message, format!("`{from}` is no address"));
         }
-        assert_eq!(bench.sent(), "");
+        assert_eq!(fixture.sent(), "");
     }
 
     #[tokio::test]
     async fn undo_fails_without_the_old_file() {
-        let (bench, cx) = bench("AB12");
+        let (fixture, cx) = fixture("AB12");
         InstallKubeadm.undo(&cx, &Value::Version("v1.33.4".parse().unwrap())).await.unwrap();
         let failure =
             InstallKubeadm.undo(&cx, &Value::Version("v1.31.0".parse().unwrap())).await.unwrap_err();
         assert!(failure.message.contains("kubeadm.previous.exe is not v1.31.0"), "{failure:?}");
-        assert!(!bench.sent().contains("Replace"));
+        assert!(!fixture.sent().contains("Replace"));
     }
 
     #[tokio::test]
     async fn linux_verbs_fail_on_windows() {
-        let (_, cx) = bench("AB12");
+        let (_, cx) = fixture("AB12");
         let failure = Host::of(&cx).err().unwrap();
         assert!(failure.message.contains("n1 runs Windows"), "{failure:?}");
         assert!(failure.certain, "the plan must be blocked");

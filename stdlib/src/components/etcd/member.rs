@@ -235,7 +235,7 @@ impl Member {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const PS: &str = "crictl ps --name ^etcd$ --label io.kubernetes.pod.namespace=kube-system -q";
     const PID: &str = "systemctl show etcd.service -p MainPID";
@@ -245,15 +245,15 @@ mod tests {
     }
 
     /// Returns a host whose etcd service was started with this command and environment.
-    fn host(command: &str, environment: &str) -> Bench {
-        Bench::default()
+    fn host(command: &str, environment: &str) -> Fixture {
+        Fixture::default()
             .on("e1")
             .says(PID, "MainPID=731\n")
             .file("/proc/731/cmdline", &command.replace(' ', "\0"))
             .file("/proc/731/environ", &environment.replace(' ', "\0"))
     }
 
-    async fn command(host: &Bench, node: &Node) -> String {
+    async fn command(host: &Fixture, node: &Node) -> String {
         match find(&*host.ports(None).shells.on("e1"), Some(node)).await.unwrap() {
             MemberSearch::Member(member) => member.tool("etcdctl", &["member", "list"]).join(" "),
             other => format!("{other:?}"),
@@ -281,7 +281,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_external_member_may_be_a_container() {
-        let pod = Bench::default().on("e1").says(PID, "MainPID=0\n").says(PS, "abc123\n");
+        let pod = Fixture::default().on("e1").says(PID, "MainPID=0\n").says(PS, "abc123\n");
         let said = command(&pod, &beside()).await;
         assert!(said.starts_with("crictl exec abc123 etcdctl --endpoints=https://127.0.0.1:2379 "), "{said}");
         // A host from a plain hosts file, without a cluster or a container runtime.

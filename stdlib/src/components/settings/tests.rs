@@ -1,7 +1,7 @@
 //! Tests of the search for the settings of components, and a unit of the kubelet that other tests use too.
 
 use super::*;
-use crate::testing::bench::Bench;
+use crate::testing::fixture::Fixture;
 
 /// The command that shows the unit of the kubelet.
 pub(crate) const SHOW: &str =
@@ -18,20 +18,20 @@ pub(crate) fn unit(extra: &str) -> String {
     )
 }
 
-async fn read(bench: &Bench) -> Kubelet {
-    let cx = bench.step(&[]);
+async fn read(fixture: &Fixture) -> Kubelet {
+    let cx = fixture.step(&[]);
     Kubelet::read(&cx, &cx.inventory.nodes[0], Vec::new()).await.unwrap()
 }
 
 #[tokio::test]
 async fn an_environment_file_replaces_a_variable_of_the_unit() {
-    let bench = Bench::default().says(SHOW, &unit("--root-dir /data/kubelet/ --max-pods=9"));
-    let kubelet = read(&bench).await;
+    let fixture = Fixture::default().says(SHOW, &unit("--root-dir /data/kubelet/ --max-pods=9"));
+    let kubelet = read(&fixture).await;
     assert_eq!((kubelet.path(Holds::Data).as_str(), kubelet.flag("max-pods")), ("/data/kubelet", Some("9")));
     assert_eq!(kubelet.flag("v"), None, "the command does not use this variable");
-    assert_eq!(bench.sent().lines().count(), 1);
+    assert_eq!(fixture.sent().lines().count(), 1);
     // The file has no line break at its end.
-    let kubelet = read(&bench.file("/etc/default/kubelet", "KUBELET_EXTRA_ARGS=--max-pods=5")).await;
+    let kubelet = read(&fixture.file("/etc/default/kubelet", "KUBELET_EXTRA_ARGS=--max-pods=5")).await;
     assert_eq!(
         (kubelet.path(Holds::Data).as_str(), kubelet.flag("max-pods")),
         ("/var/lib/kubelet", Some("5"))
@@ -42,7 +42,7 @@ async fn an_environment_file_replaces_a_variable_of_the_unit() {
 async fn follows_the_unit_to_other_files_and_drop_ins() {
     let unit = "ExecStart={ path=/opt/kubelet ; argv[]=/opt/kubelet --config-dir=${BASE}/d $ARGS ; pid=0 }\n\
                 Environment=BASE=/k\nEnvironmentFiles=/k/my env (ignore_errors=no)\n";
-    let bench = Bench::default()
+    let fixture = Fixture::default()
         .says(SHOW, unit)
         .file("/k/my env", "# ARGS=--v=1\nARGS=\"--config=/k/c.yaml \\\n  --fail-swap-on=false\"\n")
         .file("/etc/default/kubelet", "ARGS=--v=2\n")
@@ -50,7 +50,7 @@ async fn follows_the_unit_to_other_files_and_drop_ins() {
         .file("/k/d/20.conf", "maxPods: 3\n")
         .file("/k/d/10.conf", "maxPods: 2\nfeatureGates:\n  B: false\n")
         .file("/k/d/30.conf.bak", "maxPods: 4\n");
-    let kubelet = read(&bench).await;
+    let kubelet = read(&fixture).await;
     let merged =
         serde_json::json!({ "maxPods": 3, "failSwapOn": true, "featureGates": { "A": true, "B": false } });
     assert_eq!(kubelet.configuration, merged);
@@ -59,11 +59,11 @@ async fn follows_the_unit_to_other_files_and_drop_ins() {
 
 #[tokio::test]
 async fn asks_the_process_if_a_script_starts_the_kubelet() {
-    let bench = Bench::default()
+    let fixture = Fixture::default()
         .says(SHOW, "MainPID=42\nExecStart={ path=/opt/start.sh ; argv[]=/opt/start.sh ; pid=42 }\n")
         .file("/var/lib/kubelet/kubeadm-flags.env", "KUBELET_KUBEADM_ARGS=\"--node-ip=10.0.0.1\"\n")
         .file("/proc/42/cmdline", "kubelet\0--node-ip=10.0.0.1\0--root-dir\0/data\0");
-    let kubelet = read(&bench).await;
+    let kubelet = read(&fixture).await;
     assert_eq!(kubelet.path(Holds::Data), "/data");
     let with_ip = kubelet.sources.iter().filter(|source| source.flags.contains_key("node-ip"));
     assert_eq!(with_ip.map(|source| source.is_kubeadms).collect::<Vec<_>>(), [true]);

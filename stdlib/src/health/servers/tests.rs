@@ -1,7 +1,7 @@
 //! Tests what kup concludes from the answers of the servers.
 
 use super::*;
-use crate::testing::bench::Bench;
+use crate::testing::fixture::Fixture;
 use crate::testing::servers::{self, READYZ, State};
 
 const KUBECTL: &str = "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
@@ -21,17 +21,17 @@ fn inventory(names: &[&str], etcd: bool) -> Inventory {
 }
 
 /// Returns the problems of all servers. `down` is the node that the API shows as not ready.
-async fn found(bench: &Bench, inventory: &Inventory, down: &str) -> Vec<(Severity, String)> {
+async fn found(fixture: &Fixture, inventory: &Inventory, down: &str) -> Vec<(Severity, String)> {
     let nodes: Vec<&Node> = inventory.nodes.values().collect();
     let view = ApiView { answers: true, is_down: &|node| node.name == down };
-    let problems = ask(&bench.ports(None), inventory, &nodes, &view).await;
+    let problems = ask(&fixture.ports(None), inventory, &nodes, &view).await;
     problems.into_values().map(|problem| (problem.severity, problem.reason.to_string())).collect()
 }
 
 async fn of_three(states: [State; 3], down: &str) -> Vec<(Severity, String)> {
     let names = ["cp1", "cp2", "cp3"];
-    let bench = servers::with(&Vec::from_iter(names.into_iter().zip(states)));
-    found(&bench, &inventory(&names, true), down).await
+    let fixture = servers::with(&Vec::from_iter(names.into_iter().zip(states)));
+    found(&fixture, &inventory(&names, true), down).await
 }
 
 async fn severities(states: [State; 3]) -> Vec<Severity> {
@@ -69,7 +69,7 @@ async fn a_member_is_not_broken_because_etcd_as_a_whole_fails() {
 async fn answers_that_contradict_a_working_api_prove_nothing() {
     assert_eq!(severities([State::StoppedMember; 3]).await, [Severity::Unknown; 3]);
     assert_eq!(severities([State::FailingMember; 3]).await, [Severity::Unknown; 3]);
-    let silent = Bench::default().on("cp1").says(READYZ, "000").on("cp2").says(READYZ, "000");
+    let silent = Fixture::default().on("cp1").says(READYZ, "000").on("cp2").says(READYZ, "000");
     let found = found(&silent, &inventory(&["cp1", "cp2"], false), "").await;
     assert!(
         found.len() == 2 && found.iter().all(|(severity, _)| *severity == Severity::Unknown),
@@ -90,17 +90,17 @@ async fn a_member_on_an_unknown_host_counts() {
 async fn an_api_server_is_asked_at_the_address_in_its_manifest() {
     let manifest =
         "spec:\n  containers:\n  - command: [kube-apiserver, --bind-address=10.0.0.1, --secure-port=8443]\n";
-    let bench = Bench::default()
+    let fixture = Fixture::default()
         .on("cp1")
         .file("/etc/kubernetes/manifests/kube-apiserver.yaml", manifest)
         .says(&READYZ.replace("127.0.0.1:6443", "10.0.0.1:8443"), "200");
-    assert_eq!(found(&bench, &inventory(&["cp1"], false), "").await, []);
+    assert_eq!(found(&fixture, &inventory(&["cp1"], false), "").await, []);
 }
 
 #[tokio::test]
 async fn kubectl_asks_if_curl_is_missing_or_refused() {
     let inventory = inventory(&["cp1"], false);
-    let without_curl = || Bench::default().on("cp1");
+    let without_curl = || Fixture::default().on("cp1");
     let refused = || without_curl().says(READYZ, "401");
     let error = "Error from server (InternalError): [-]etcd failed\n";
     assert_eq!(found(&without_curl().says(KUBECTL, "ok"), &inventory, "").await, []);

@@ -120,11 +120,11 @@ impl Distribution {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
     use dsl::value::Value;
 
     fn version(distribution: &Distribution, text: &str) -> Result<Version, String> {
-        let cx = Bench::default().step(&[("version", Value::Version(text.parse().unwrap()))]);
+        let cx = Fixture::default().step(&[("version", Value::Version(text.parse().unwrap()))]);
         distribution
             .version(&cx, "version")
             .map_err(|failure| format!("{}; {}", failure.message, failure.hint))
@@ -144,7 +144,7 @@ mod tests {
     async fn a_server_runs_the_control_plane_or_etcd_or_both() {
         let unit = |control_plane, etcd| {
             let node = Node { control_plane, etcd, ..Node::default() };
-            let mut host = Host::of(&Bench::default().step(&[])).unwrap();
+            let mut host = Host::of(&Fixture::default().step(&[])).unwrap();
             host.node = Some(node.into());
             RKE2.unit(&host)
         };
@@ -154,15 +154,16 @@ mod tests {
 
     #[tokio::test]
     async fn names_why_a_server_is_not_ready() {
-        let bench = Bench::default().ends("k3s kubectl get --raw /readyz", 1, "", "error: no kubeconfig\n");
-        let reason = K3S.unready(&Host::of(&bench.step(&[])).unwrap(), "k3s").await;
+        let fixture =
+            Fixture::default().ends("k3s kubectl get --raw /readyz", 1, "", "error: no kubeconfig\n");
+        let reason = K3S.unready(&Host::of(&fixture.step(&[])).unwrap(), "k3s").await;
         assert_eq!(reason.unwrap().parts(), ["the apiserver of n1 is not ready", "error: no kubeconfig"]);
     }
 
     #[tokio::test]
     async fn finds_the_files_for_each_architecture() {
-        let bench = Bench::default();
-        let mut arm = Host::of(&bench.step(&[])).unwrap();
+        let fixture = Fixture::default();
+        let mut arm = Host::of(&fixture.step(&[])).unwrap();
         let amd = arm.clone();
         arm.node = Some(Node { arch: "arm64".into(), ..Node::default() }.into());
         let version = "v1.34.2+k3s1".parse().unwrap();

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::components::settings::tests::{SHOW, unit};
-use crate::testing::bench::Bench;
+use crate::testing::fixture::Fixture;
 
 /// Certificates that openssl made. The clock of the tests shows 2026-11-21.
 pub(crate) const EXPIRED: &str = include_str!("../tests/n1-until-2020.pem");
@@ -15,8 +15,8 @@ pub(crate) fn kubeconfig(pem: &str) -> String {
     format!("users:\n- user:\n    client-certificate-data: {data}\n    client-key-data: c2VjcmV0\n")
 }
 
-async fn judged(bench: Bench, left: Duration) -> Result<String, Failure> {
-    let cx = bench.step(&[]);
+async fn judged(fixture: Fixture, left: Duration) -> Result<String, Failure> {
+    let cx = fixture.step(&[]);
     let mut kubelet = Kubelet::read(&cx, &cx.inventory.nodes[0], vec![query()]).await?;
     let findings = check(&cx, &mut kubelet, left, true).await?;
     assert!(
@@ -26,8 +26,8 @@ async fn judged(bench: Bench, left: Duration) -> Result<String, Failure> {
     findings.conclude("well".into(), "").map(|note| note.to_string())
 }
 
-fn with(pem: &str) -> Bench {
-    Bench::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(pem))
+fn with(pem: &str) -> Fixture {
+    Fixture::default().file("/etc/kubernetes/kubelet.conf", &kubeconfig(pem))
 }
 
 #[tokio::test]
@@ -55,14 +55,14 @@ async fn refuses_the_certificate_of_another_user() {
 
 #[tokio::test]
 async fn follows_the_flag_and_the_kubeconfig_to_other_files() {
-    let bench = |file: &str| {
+    let fixture = |file: &str| {
         with(EXPIRED)
             .says(SHOW, &unit("--kubeconfig=/k/conf"))
             .file("/k/conf", &format!("users: [{{ user: {{ client-certificate: {file} }} }}]\n"))
             .file("/k/first.crt", EXPIRED)
     };
-    assert!(judged(bench("/k/first.crt"), SOON).await.unwrap_err().message.contains("in /k/conf expired"));
-    assert_eq!(judged(bench("/k/kubelet-client-current.pem"), SOON).await.unwrap(), "well");
+    assert!(judged(fixture("/k/first.crt"), SOON).await.unwrap_err().message.contains("in /k/conf expired"));
+    assert_eq!(judged(fixture("/k/kubelet-client-current.pem"), SOON).await.unwrap(), "well");
 }
 
 #[test]

@@ -50,12 +50,12 @@ impl DrainCheck for RemainingPods {
 mod tests {
     use super::*;
     use crate::testing::Cluster;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     #[tokio::test]
     async fn counts_only_the_pods_that_a_drain_would_remove() {
         let cluster = Cluster::new();
-        let ports = Bench::unreachable().ports(Some(&cluster));
+        let ports = Fixture::unreachable().ports(Some(&cluster));
         cluster.pod("shop", "elsewhere", "w2", |_| {});
         cluster.pod("shop", "done", "w1", |pod| pod["status"]["phase"] = json!("Succeeded"));
         cluster.pod("shop", "anywhere", "w1", |pod| {

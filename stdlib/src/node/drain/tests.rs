@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::*;
-use crate::testing::bench::Bench;
+use crate::testing::fixture::Fixture;
 use crate::testing::{Cluster, context, named};
 use serde_json::{Value as Json, json};
 
@@ -530,16 +530,16 @@ async fn waits_two_minutes_for_a_silent_kubelet() {
 
 #[tokio::test]
 async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
-    let answers = Bench::default().on("w1").says("systemctl is-active kubelet", "inactive\n");
+    let answers = Fixture::default().on("w1").says("systemctl is-active kubelet", "inactive\n");
     let repair =
         "on w1, `journalctl -u kubelet` shows the cause, and `systemctl restart kubelet` often repairs it";
-    for (bench, cause, hint) in [
+    for (fixture, cause, hint) in [
         (answers, "its service kubelet is inactive", repair),
-        (Bench::unreachable(), "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
+        (Fixture::unreachable(), "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
     ] {
         let cluster = cluster();
         let mut cx = context(&cluster, "w1", &[]).await;
-        cx.ports = bench.ports(Some(&cluster));
+        cx.ports = fixture.ports(Some(&cluster));
         Arc::make_mut(&mut cx.inventory).nodes["w1"].cgroup = "v2".to_string();
         let handle = begin(&cx).await;
         set_ready(&cluster, "Unknown", "NodeStatusUnknown");

@@ -66,19 +66,19 @@ pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::bench::Bench;
+    use crate::testing::fixture::Fixture;
 
     const PS: &str = "crictl ps --name ^kube-apiserver$ --label io.kubernetes.pod.namespace=kube-system -q";
     const CURL: &str = "curl -sk -o /dev/null -w %{http_code} --max-time 5 https://127.0.0.1:6443/readyz";
 
     /// Returns whether kup has killed a container, and whether it still watches the old one.
     async fn after(curl_code: i32, running: &str) -> (bool, bool) {
-        let bench = Bench::default().ends(CURL, curl_code, "000", "").says(PS, running);
-        let bench = bench.says("crictl stop -t 0 old1", "old1\n");
-        let cx = bench.step(&[]);
+        let fixture = Fixture::default().ends(CURL, curl_code, "000", "").says(PS, running);
+        let fixture = fixture.says("crictl stop -t 0 old1", "old1\n");
+        let cx = fixture.step(&[]);
         let old = OldServer { container: "old1".into(), url: "https://127.0.0.1:6443/readyz".into() };
         let handle = end_if_closed(&cx, &Host::of(&cx).unwrap(), &old.add_to(&Value::None)).await;
-        (bench.sent().contains("crictl stop"), handle.get(CONTAINER) != Some(&Value::None))
+        (fixture.sent().contains("crictl stop"), handle.get(CONTAINER) != Some(&Value::None))
     }
 
     #[tokio::test]

@@ -1,4 +1,4 @@
-//! The bench for the tests of verbs: hosts with prepared responses, the fake API server, and a clock that
+//! The fixture for the tests of verbs: hosts with prepared responses, the fake API server, and a clock that
 //! only moves during a sleep. Tests compare the commands that a verb sent, line by line.
 
 use std::collections::{HashMap, VecDeque};
@@ -22,13 +22,13 @@ const HERE: &str = "here";
 
 /// The environment of a verb in a test. Clones share their responses, files and clock.
 ///
-/// In `Bench::default().says(..)`, every ssh name leads to the same host. Routine commands such as `mkdir`
+/// In `Fixture::default().says(..)`, every ssh name leads to the same host. Routine commands such as `mkdir`
 /// succeed there without a prepared response.
 ///
-/// In `Bench::default().on("w1").says(..)`, only the named hosts are reachable. They are strict: every
+/// In `Fixture::default().on("w1").says(..)`, only the named hosts are reachable. They are strict: every
 /// command except `ls` needs a prepared response, and a verb cannot write or fetch their files.
 #[derive(Clone, Default)]
-pub(crate) struct Bench {
+pub(crate) struct Fixture {
     world: Arc<Mutex<World>>,
     /// The ssh name from the last call of `on`.
     selected: String,
@@ -38,7 +38,7 @@ pub(crate) struct Bench {
 
 #[derive(Default)]
 struct World {
-    /// The only host of a bench without named hosts.
+    /// The only host of a fixture without named hosts.
     any: Host,
     named: Option<HashMap<String, Host>>,
     sent: Vec<String>,
@@ -107,17 +107,17 @@ impl Host {
     }
 }
 
-impl Bench {
-    /// Creates a bench in which no host is reachable.
-    pub(crate) fn unreachable() -> Bench {
+impl Fixture {
+    /// Creates a fixture in which no host is reachable.
+    pub(crate) fn unreachable() -> Fixture {
         let world = World { named: Some(HashMap::new()), ..World::default() };
-        Bench { world: Arc::new(Mutex::new(world)), ..Bench::default() }
+        Fixture { world: Arc::new(Mutex::new(world)), ..Fixture::default() }
     }
 
     /// Names a host. The responses and files that follow are only for this host.
-    pub(crate) fn on(self, ssh: &str) -> Bench {
+    pub(crate) fn on(self, ssh: &str) -> Fixture {
         self.world.lock().unwrap().named.get_or_insert_default().entry(ssh.to_string()).or_default();
-        Bench { selected: ssh.to_string(), ..self }
+        Fixture { selected: ssh.to_string(), ..self }
     }
 
     fn with_host<T>(&self, act: impl FnOnce(&mut Host) -> T) -> T {
@@ -125,23 +125,23 @@ impl Bench {
     }
 
     /// Adds the response of a successful command. Several responses to one command are returned in order.
-    pub(crate) fn says(self, command: &str, stdout: &str) -> Bench {
+    pub(crate) fn says(self, command: &str, stdout: &str) -> Fixture {
         self.ends(command, 0, stdout, "")
     }
 
     /// Adds the response of a command with its exit code, standard output and standard error.
-    pub(crate) fn ends(self, command: &str, code: i32, stdout: &str, stderr: &str) -> Bench {
+    pub(crate) fn ends(self, command: &str, code: i32, stdout: &str, stderr: &str) -> Fixture {
         let output = Output { code, stdout: stdout.to_string(), stderr: stderr.to_string() };
         self.answer(command, Ok(output))
     }
 
     /// Adds a command during which the connection is lost.
-    pub(crate) fn loses(self, command: &str) -> Bench {
+    pub(crate) fn loses(self, command: &str) -> Fixture {
         self.answer(command, Err(ShellError::Lost { host: "n1".into(), reason: "broken pipe".into() }))
     }
 
     /// Adds a command that fails because the node is unreachable.
-    pub(crate) fn misses(self, command: &str) -> Bench {
+    pub(crate) fn misses(self, command: &str) -> Fixture {
         self.answer(
             command,
             Err(ShellError::Unreachable {
@@ -153,13 +153,13 @@ impl Bench {
         )
     }
 
-    fn answer(self, command: &str, answer: Result<Output, ShellError>) -> Bench {
+    fn answer(self, command: &str, answer: Result<Output, ShellError>) -> Fixture {
         self.with_host(|host| host.answers.entry(command.to_string()).or_default().push_back(answer));
         self
     }
 
-    /// Adds the responses of another bench for commands that this one does not have.
-    pub(crate) fn beside(self, other: Bench) -> Bench {
+    /// Adds the responses of another fixture for commands that this one does not have.
+    pub(crate) fn beside(self, other: Fixture) -> Fixture {
         let mut answers = other.with_host(|host| std::mem::take(&mut host.answers));
         self.with_host(|host| {
             answers.extend(host.answers.drain());
@@ -169,12 +169,12 @@ impl Bench {
     }
 
     /// Adds a file.
-    pub(crate) fn file(self, path: &str, content: &str) -> Bench {
+    pub(crate) fn file(self, path: &str, content: &str) -> Fixture {
         self.bytes(path, content.as_bytes())
     }
 
     /// Adds a file that is not text.
-    pub(crate) fn bytes(self, path: &str, content: &[u8]) -> Bench {
+    pub(crate) fn bytes(self, path: &str, content: &[u8]) -> Fixture {
         self.with_host(|host| host.files.insert(path.to_string(), content.to_vec()));
         self
     }
@@ -191,7 +191,7 @@ impl Bench {
         lines.iter().map(|line| format!("{line}\n")).collect()
     }
 
-    /// Returns ports with the hosts and the clock of this bench, and with the API of a cluster.
+    /// Returns ports with the hosts and the clock of this fixture, and with the API of a cluster.
     pub(crate) fn ports(&self, cluster: Option<&Cluster>) -> Ports {
         let shells = Arc::new(self.clone());
         let clock = Arc::new(self.clone());
@@ -245,9 +245,9 @@ pub(crate) async fn perform(action: &dyn Action, cx: &Context) -> Result<Value, 
     Ok(finish(action, cx, &before, |_| polls.next().is_some()).await?.expect("it never ends"))
 }
 
-impl Shells for Bench {
+impl Shells for Fixture {
     fn on(&self, ssh: &str) -> Arc<dyn Shell> {
-        Arc::new(Machine { bench: self.clone(), ssh: ssh.to_string() })
+        Arc::new(Machine { fixture: self.clone(), ssh: ssh.to_string() })
     }
 
     fn here(&self) -> Arc<dyn Shell> {
@@ -256,7 +256,7 @@ impl Shells for Bench {
 }
 
 #[async_trait]
-impl Clock for Bench {
+impl Clock for Fixture {
     fn now(&self) -> Duration {
         self.world.lock().unwrap().now
     }
@@ -272,14 +272,14 @@ impl Clock for Bench {
 
 /// The shell for one ssh name.
 struct Machine {
-    bench: Bench,
+    fixture: Fixture,
     ssh: String,
 }
 
 impl Machine {
     /// Records what a verb sent, and returns the world.
     fn record(&self, sent: &str) -> MutexGuard<'_, World> {
-        let mut world = self.bench.world.lock().unwrap();
+        let mut world = self.fixture.world.lock().unwrap();
         let has_name = world.named.is_some() || self.ssh == HERE;
         world.sent.push(if has_name { format!("{}: {sent}", self.ssh) } else { sent.to_string() });
         world
@@ -327,7 +327,7 @@ impl Shell for Machine {
     }
 
     async fn read(&self, path: &str) -> Result<Option<Vec<u8>>, ShellError> {
-        Ok(self.bench.world.lock().unwrap().host(&self.ssh).and_then(|host| host.files.get(path).cloned()))
+        Ok(self.fixture.world.lock().unwrap().host(&self.ssh).and_then(|host| host.files.get(path).cloned()))
     }
 
     async fn write(&self, path: &str, content: &[u8], mode: u32) -> Result<(), ShellError> {
