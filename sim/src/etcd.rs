@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::cli::{error, exit, json_line, object, success};
+use crate::cli::{error, exit, json_line, success};
 use crate::node::Files;
 use crate::pod::without_nulls;
 use crate::random::Random;
@@ -296,7 +296,19 @@ impl Etcd {
         let index = revision + 200;
         let term = self.term + 1;
         let in_use = IN_USE.min(*size);
-        object!("etcd.status", endpoint, header, version, size, leader, index, term, in_use)
+        json!({
+            "Endpoint": endpoint,
+            "Status": {
+                "header": header,
+                "version": version,
+                "dbSize": size,
+                "leader": leader,
+                "raftIndex": index,
+                "raftTerm": term,
+                "raftAppliedIndex": index,
+                "dbSizeInUse": in_use,
+            },
+        })
     }
 
     /// Answers `member list -w json`.
@@ -308,7 +320,13 @@ impl Etcd {
             let peer = format!("https://{}:2380", m.address);
             let client = m.endpoint();
             let learner = m.learner.then_some(true);
-            without_nulls(object!("etcd.member", id = m.id, name, peer, client, learner))
+            without_nulls(json!({
+                "ID": m.id,
+                "name": name,
+                "peerURLs": [peer],
+                "clientURLs": [client],
+                "isLearner": learner,
+            }))
         };
         let members: Vec<Value> = self.members.iter().map(member).collect();
         let first = self.members.values().next().map_or(0, |m| m.id);
@@ -353,7 +371,12 @@ impl Member {
 fn health(endpoints: impl IntoIterator<Item = (String, Option<&'static str>)>, took: &str) -> Output {
     let show = |(endpoint, error)| match error {
         None => json!({"endpoint": endpoint, "health": true, "took": took}),
-        Some(DEADLINE) => object!("etcd.unhealthy", endpoint),
+        Some(DEADLINE) => json!({
+            "endpoint": endpoint,
+            "health": false,
+            "took": "5.001292715s",
+            "error": "context deadline exceeded",
+        }),
         Some(error) => json!({"endpoint": endpoint, "health": false, "took": took, "error": error}),
     };
     let all: Vec<Value> = endpoints.into_iter().map(show).collect();

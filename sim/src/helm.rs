@@ -7,11 +7,14 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cli::{Args, ToolResult, error, json_line, lines, object, success, text, unsupported};
+use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::template_hash;
 use crate::shape::Release as Shipped;
 use crate::world::{Shared, World, lock};
 use crate::{api, pod};
+
+const UNREACHABLE: &str = "Kubernetes cluster unreachable: Get \"https://api.sim:6443/version\": dial tcp \
+    10.77.0.10:6443: connect: connection refused";
 
 /// The namespace and the name of a release.
 type Key = (String, String);
@@ -64,7 +67,7 @@ pub(crate) async fn helm(
     let all: Vec<&str> = argv.iter().map(String::as_str).collect();
     let args = Args::parse(&all, &["--namespace", "--version", "--values", "--max", "--output"]);
     if !lock(&world).api_up() {
-        return Err(error(text!("helm.unreachable")));
+        return Err(error(UNREACHABLE));
     }
     let key = |name: &str| (args.value(&["--namespace"]).unwrap_or("default").to_string(), name.to_string());
     let history = |name: &str| lock(&world).releases.get(&key(name)).cloned().ok_or_else(|| error(NOT_FOUND));
@@ -115,7 +118,10 @@ async fn uninstall(world: &Shared, key: &Key) -> ToolResult {
 
 async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: Value) -> ToolResult {
     if lock(world).store.get("namespaces", "", &key.0).is_none() {
-        return Err(error(text!("helm.no_namespace", namespace = key.0)));
+        return Err(error(format!(
+            "INSTALLATION FAILED: create: failed to create: namespaces \"{namespace}\" not found",
+            namespace = key.0
+        )));
     }
     let last = lock(world).releases.get(key).and_then(|all| all.last().cloned());
     if last.as_ref().is_some_and(|last| last.status.starts_with("pending-")) {
@@ -177,7 +183,25 @@ fn render((namespace, release): &Key, revision: &Revision) -> [(&'static str, Va
     let image = format!("charts/{chart}:v{}", version.trim_start_matches('v'));
     let workload = |kind: &str, name: &str| {
         let labels = json!({"app.kubernetes.io/instance": release, "app.kubernetes.io/name": name});
-        object!("helm.workload", kind, name, namespace, labels, image, checksum = template_hash(values))
+        json!({
+            "apiVersion": "apps/v1",
+            "kind": kind,
+            "metadata": {"name": name, "namespace": namespace, "labels": labels},
+            "spec": {
+                "selector": {"matchLabels": labels},
+                "template": {
+                    "metadata": {
+                        "labels": labels,
+                        "annotations": {"checksum/config": template_hash(values)},
+                    },
+                    "spec": {
+                        "containers": [{"name": name, "image": image}],
+                        "tolerations": [{"operator": "Exists"}],
+                    },
+                },
+            },
+            "status": {},
+        })
     };
     let mut operator = workload("Deployment", &format!("{release}-operator"));
     operator["spec"]["replicas"] = json!(1);
@@ -188,7 +212,14 @@ impl Revision {
     fn show(&self, number: usize) -> Value {
         let Revision { updated, status, chart, version, description, .. } = self;
         let chart = format!("{chart}-{version}");
-        object!("helm.revision", number, updated, status, chart, version, description)
+        json!({
+            "revision": number,
+            "updated": updated,
+            "status": status,
+            "chart": chart,
+            "app_version": version,
+            "description": description,
+        })
     }
 }
 

@@ -1,24 +1,18 @@
 //! The initial objects of a cluster: its nodes, the objects of kubeadm and the CNI, and a shop as the workload.
 
 use std::collections::BTreeSet;
-use std::sync::LazyLock;
 
+use indoc::formatdoc;
 use serde_json::{Value, json};
 
 use crate::api::{self, ChangeKind, Key};
-use crate::cli::texts::fill_value;
-use crate::cli::{lines, object, text};
+use crate::cli::lines;
 use crate::clock::micro_stamp;
 use crate::controllers::Controllers;
 use crate::node::{Node, Release, image, kubespray};
 use crate::shape::{Components, Distribution, Pool, Provider, Shape, System};
 use crate::world::World;
-use crate::{helm, kubelet_sync, managed, pod};
-
-/// The groups of objects that are the same in all clusters.
-static FIXED: LazyLock<Value> = LazyLock::new(|| {
-    serde_saphyr::from_str(include_str!("initial_objects.yaml")).expect("initial_objects.yaml is well formed")
-});
+use crate::{fixed_objects, helm, kubelet_sync, managed, pod};
 
 /// The label and the taint of control plane nodes.
 const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
@@ -27,7 +21,7 @@ const CONTROL_PLANE: &str = "node-role.kubernetes.io/control-plane";
 pub(crate) fn create(world: &mut World) -> Controllers {
     let mut controllers = Controllers::new(world);
     for name in ["default", "kube-flannel", "kube-node-lease", "kube-public", "kube-system", "shop"] {
-        world.store.create(object!("cluster.namespace", name));
+        world.store.create(namespace(name));
     }
     add_nodes(world);
     add_mirror_pods(world);
@@ -77,19 +71,6 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
             world.store.update("pods", &namespace, &name, |p| set_ready(p, &now));
         }
     }
-}
-
-/// Returns a group of fixed objects, in which each `$NAME` is replaced by a value.
-fn fixed(group: &str, values: &[(&str, Value)]) -> Vec<Value> {
-    let object = |entry: &Value| {
-        let entry = fill_value(entry, values);
-        let Some(image) = entry["image"].as_str() else { return entry };
-        let text = |field: &str| pod::text(&entry, field);
-        let mut object = workload(text("kind"), text("namespace"), text("name"), text("label"), image);
-        json_patch::merge(&mut object["spec"], &entry["spec"]);
-        object
-    };
-    pod::items(&FIXED[group]).map(object).collect()
 }
 
 /// Registers the nodes, and creates the leases. Hosts of an external etcd and the control plane of a provider are not registered.
@@ -174,7 +155,58 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
     let Node { name, address, machine_id, boot_id, kubelet_running: kubelet, .. } = host;
     let cidr = format!("10.244.{}.0/24", index % 256);
     let kernel = host.kernel();
-    object!("cluster.node", name, system, cidr, address, machine_id, boot_id, kernel, os, kubelet, now)
+    json!({
+        "apiVersion": "v1",
+        "kind": "Node",
+        "metadata": {
+            "name": name,
+            "labels": {
+                "beta.kubernetes.io/arch": "amd64",
+                "kubernetes.io/arch": "amd64",
+                "kubernetes.io/hostname": name,
+                "beta.kubernetes.io/os": system,
+                "kubernetes.io/os": system,
+            },
+            "annotations": {
+                "node.alpha.kubernetes.io/ttl": "0",
+                "volumes.kubernetes.io/controller-managed-attach-detach": "true",
+            },
+        },
+        "spec": {"podCIDR": cidr},
+        "status": {
+            "capacity": {
+                "cpu": "4",
+                "memory": "16384000Ki",
+                "ephemeral-storage": "103079200Ki",
+                "pods": "110",
+            },
+            "allocatable": {},
+            "addresses": [
+                {"type": "InternalIP", "address": address},
+                {"type": "Hostname", "address": name},
+            ],
+            "daemonEndpoints": {"kubeletEndpoint": {"Port": 10250}},
+            "nodeInfo": {
+                "machineID": machine_id,
+                "systemUUID": machine_id,
+                "bootID": boot_id,
+                "kernelVersion": kernel,
+                "osImage": os,
+                "containerRuntimeVersion": "containerd://1.7.27",
+                "kubeletVersion": kubelet,
+                "kubeProxyVersion": "",
+                "operatingSystem": system,
+                "architecture": "amd64",
+            },
+            "conditions": [{
+                "type": "NetworkUnavailable",
+                "status": "False",
+                "lastTransitionTime": now,
+                "reason": "FlannelIsUp",
+                "message": "Flannel is running on this node",
+            }],
+        },
+    })
 }
 
 /// Adds the labels, taints and capacity of its pool to a worker. `index` is its position in the pool.
@@ -214,7 +246,12 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
 /// Creates a lease, unless it exists.
 fn add_lease(world: &mut World, namespace: &str, name: &str, holder: &str, seconds: u64) {
     let now = micro_stamp(world.now());
-    world.store.create(object!("cluster.lease", name, namespace, holder, seconds, now));
+    world.store.create(json!({
+        "apiVersion": "coordination.k8s.io/v1",
+        "kind": "Lease",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {"holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": now},
+    }));
 }
 
 fn add_mirror_pods(world: &mut World) {
@@ -230,16 +267,16 @@ fn add_mirror_pods(world: &mut World) {
 
 fn config_maps(world: &World) -> Vec<Value> {
     if world.shape.managed.is_some() {
-        return fixed("managed", &[("CA", json!(managed::CA_CERTIFICATE))]);
+        return fixed_objects::managed_config_maps(managed::CA_CERTIFICATE);
     }
     if world.shape.distribution() != Distribution::Kubeadm {
         return Vec::new();
     }
     let endpoints = lines(world.etcd.members.values().map(|member| format!("    - {}", member.endpoint())));
-    let external = text!("kubeadm.external_etcd", endpoints);
+    let external = external_etcd(&endpoints);
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
-    let mut maps = fixed("kubeadm", &[("ETCD", json!(etcd)), ("VERSION", json!(world.shape.version))]);
+    let mut maps = fixed_objects::kubeadm_config_maps(etcd, &world.shape.version);
     if world.shape.components == Components::Kubespray {
         kubespray::change_maps(&mut maps);
     }
@@ -254,12 +291,42 @@ fn apiserver_endpoints(world: &World) -> Value {
         Some(_) => vec![endpoint("172.16.0.2")],
         None => world.control_plane().map(|name| endpoint(&world.nodes[name].address)).collect(),
     };
-    object!("cluster.apiserver_endpoints", endpoints)
+    json!({
+        "apiVersion": "discovery.k8s.io/v1",
+        "kind": "EndpointSlice",
+        "addressType": "IPv4",
+        "metadata": {
+            "name": "kubernetes",
+            "namespace": "default",
+            "labels": {"kubernetes.io/service-name": "kubernetes"},
+        },
+        "endpoints": endpoints,
+        "ports": [{"name": "https", "port": 6443, "protocol": "TCP"}],
+    })
 }
 
 fn add_api_services(world: &mut World) {
     for group in ["", "apps", "batch", "coordination.k8s.io", "policy", "storage.k8s.io"] {
-        world.store.create(object!("cluster.api_service", group, now = world.clock.stamp()));
+        world.store.create(json!({
+            "apiVersion": "apiregistration.k8s.io/v1",
+            "kind": "APIService",
+            "metadata": {"name": format!("v1.{group}")},
+            "spec": {
+                "group": group,
+                "version": "v1",
+                "groupPriorityMinimum": 17000,
+                "versionPriority": 15,
+            },
+            "status": {
+                "conditions": [{
+                    "type": "Available",
+                    "status": "True",
+                    "lastTransitionTime": world.clock.stamp(),
+                    "reason": "Local",
+                    "message": "Local APIServices are always available",
+                }],
+            },
+        }));
     }
 }
 
@@ -271,7 +338,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
         Distribution::Kubeadm | Distribution::SelfBuilt => ("10.96", "kube-dns"),
     };
     let mut all = system_workloads(shape);
-    all.extend(fixed("services", &[("NET", json!(net)), ("DNS", json!(dns))]));
+    all.extend(fixed_objects::services(net, dns));
     all.extend(
         shape.workloads.as_ref().map_or_else(|| shop(shape), |own| crate::workload::objects(shape, own)),
     );
@@ -280,7 +347,7 @@ fn workloads(shape: &Shape) -> Vec<Value> {
         for spec in specs.filter(|spec| spec.get("nodeSelector").is_none()) {
             spec["nodeSelector"] = json!({"kubernetes.io/os": "linux"});
         }
-        all.extend(fixed("windows", &[("VERSION", json!(shape.version))]));
+        all.extend(fixed_objects::windows(&shape.version));
     }
     all
 }
@@ -288,17 +355,18 @@ fn workloads(shape: &Shape) -> Vec<Value> {
 /// Returns the system components that run as pods.
 pub(crate) fn system_workloads(shape: &Shape) -> Vec<Value> {
     let coredns = image("coredns", Release::parse_or_default(&shape.version));
-    let groups: &[&str] = match shape.distribution() {
-        Distribution::K3s => &["k3s"],
-        Distribution::Rke2 => &["rke2"],
+    let mut all = match shape.distribution() {
+        Distribution::K3s => return fixed_objects::k3s(&coredns),
+        Distribution::Rke2 => return fixed_objects::rke2(&coredns),
         // The kube-proxy of a self-built cluster is a systemd unit.
-        Distribution::SelfBuilt => &["flannel-and-coredns", "gpu"],
-        Distribution::Kubeadm => &["kube-proxy", "flannel-and-coredns", "gpu"],
+        Distribution::SelfBuilt => Vec::new(),
+        Distribution::Kubeadm => fixed_objects::kube_proxy(&shape.version),
     };
-    let groups =
-        groups.iter().filter(|group| **group != "gpu" || shape.pools.iter().any(|pool| pool.gpu > 0));
-    let values = [("COREDNS", json!(coredns)), ("VERSION", json!(shape.version))];
-    groups.flat_map(|group| fixed(group, &values)).collect()
+    all.extend(fixed_objects::flannel_and_coredns(&coredns));
+    if shape.pools.iter().any(|pool| pool.gpu > 0) {
+        all.extend(fixed_objects::gpu_plugin());
+    }
+    all
 }
 
 /// Returns the workloads of the shop, about two pods per worker. A budget is added where it still allows
@@ -308,14 +376,61 @@ fn shop(shape: &Shape) -> Vec<Value> {
     let web = workers.max(4);
     let api = (workers / 2).max(2);
     let worker = (workers / 2).max(1);
-    let mut all = fixed("shop", &[("WEB", json!(web)), ("API", json!(api)), ("WORKER", json!(worker))]);
+    let mut all = fixed_objects::shop(web, api, worker);
     if workers > 1 {
-        all.extend(fixed("shop-budgets", &[]));
+        all.extend(fixed_objects::shop_budgets());
     }
     all
 }
 
 /// Returns a workload whose pods have one container, and a label with its name.
 pub(crate) fn workload(kind: &str, namespace: &str, name: &str, label: &str, image: &str) -> Value {
-    object!("cluster.workload", kind, name, namespace, labels = json!({label: name}), image)
+    let labels = json!({label: name});
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": kind,
+        "metadata": {"name": name, "namespace": namespace, "labels": labels},
+        "spec": {
+            "selector": {"matchLabels": labels},
+            "template": {
+                "metadata": {"labels": labels},
+                "spec": {
+                    "containers": [{"name": name, "image": image}],
+                    "terminationGracePeriodSeconds": 30,
+                },
+            },
+        },
+        "status": {},
+    })
+}
+
+/// Returns an active Namespace.
+pub(crate) fn namespace(name: &str) -> Value {
+    json!({
+        "apiVersion": "v1",
+        "kind": "Namespace",
+        "metadata": {"name": name, "labels": {"kubernetes.io/metadata.name": name}},
+        "spec": {"finalizers": ["kubernetes"]},
+        "status": {"phase": "Active"},
+    })
+}
+
+fn external_etcd(endpoints: &str) -> String {
+    formatdoc! {"
+          external:
+            caFile: /etc/kubernetes/pki/etcd/ca.crt
+            certFile: /etc/kubernetes/pki/apiserver-etcd-client.crt
+            endpoints:
+        {endpoints}    keyFile: /etc/kubernetes/pki/apiserver-etcd-client.key"}
+}
+
+/// Returns a PodDisruptionBudget that its controller has not seen yet.
+pub(crate) fn budget(namespace: &str, name: &str, spec: Value) -> Value {
+    json!({
+        "apiVersion": "policy/v1",
+        "kind": "PodDisruptionBudget",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": spec,
+        "status": {"currentHealthy": 0, "desiredHealthy": 0, "disruptionsAllowed": 0, "expectedPods": 0},
+    })
 }

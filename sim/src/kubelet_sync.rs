@@ -11,7 +11,6 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::api::{ChangeKind, remove_stopped_pod};
-use crate::cli::object;
 use crate::clock::{micro_stamp, stamp};
 use crate::etcd::Member;
 use crate::faults::{FaultKind, connection, hidden_pod, pod_start, stale_reports};
@@ -334,7 +333,37 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
     let StaticPod { hash, image, since, .. } = process;
     let name = format!("{component}-{node}");
     let seen = stamp(*since);
-    object!("kubelet.mirror_pod", name, component, node, uid, hash, seen, image, command)
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name,
+            "namespace": "kube-system",
+            "labels": {"component": component, "tier": "control-plane"},
+            "annotations": {
+                "kubernetes.io/config.hash": hash,
+                "kubernetes.io/config.mirror": hash,
+                "kubernetes.io/config.seen": seen,
+                "kubernetes.io/config.source": "file",
+            },
+            "ownerReferences": [{
+                "apiVersion": "v1",
+                "kind": "Node",
+                "name": node,
+                "uid": uid,
+                "controller": true,
+            }],
+        },
+        "spec": {
+            "nodeName": node,
+            "hostNetwork": true,
+            "priorityClassName": "system-node-critical",
+            "containers": [{"name": component, "image": image, "command": command}],
+            "tolerations": [{"operator": "Exists", "effect": "NoExecute"}],
+            "terminationGracePeriodSeconds": 30,
+        },
+        "status": {"phase": "Pending", "qosClass": "Burstable"},
+    })
 }
 
 /// Lets the mirror pods show the flags that faults have added to the manifests before the start.

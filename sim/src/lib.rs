@@ -13,6 +13,7 @@ mod cli;
 mod cluster;
 mod controllers;
 mod emulation;
+mod fixed_objects;
 mod helm;
 mod initial_objects;
 mod kubelet_sync;

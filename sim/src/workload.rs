@@ -7,9 +7,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::cli::object;
 use crate::faults::operator_budget::MANAGED;
-use crate::initial_objects::{system_workloads, workload};
+use crate::initial_objects::{self, system_workloads, workload};
 use crate::pod;
 use crate::quantity::thousandths;
 use crate::shape::{Provider, Shape, ShapeError, System, invalid, require};
@@ -138,7 +137,7 @@ impl Budget {
         // The merge leaves out the limit that the budget does not have.
         let limits = json!({"minAvailable": self.min_available, "maxUnavailable": self.max_unavailable});
         json_patch::merge(&mut spec, &limits);
-        let mut object = object!("cluster.budget", namespace = self.namespace, name = self.name, spec);
+        let mut object = initial_objects::budget(&self.namespace, &self.name, spec);
         if let Some(domain) = &self.operator {
             object["metadata"]["labels"][format!("{domain}{MANAGED}")] = json!("true");
         }
@@ -226,7 +225,7 @@ impl Shape {
 /// Returns the objects of some workloads and of the budgets of a shape, with their namespaces.
 pub(crate) fn objects(shape: &Shape, workloads: &[Workload]) -> Vec<Value> {
     let namespaces: BTreeSet<&str> = workloads.iter().map(|workload| workload.namespace.as_str()).collect();
-    let objects = namespaces.into_iter().map(|name| object!("cluster.namespace", name));
+    let objects = namespaces.into_iter().map(initial_objects::namespace);
     let objects = objects.chain(workloads.iter().map(|workload| workload.object(shape)));
     objects.chain(shape.budgets.iter().map(Budget::object)).collect()
 }

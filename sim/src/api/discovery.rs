@@ -7,7 +7,6 @@ use serde_json::{Value, json};
 use super::Server;
 use super::error::ApiError;
 use super::kind::{KINDS, Kind, custom, not_served};
-use crate::cli::object;
 use crate::world::lock;
 
 /// Answers a request with these parts of a path. Returns `None` if it is not a path of the discovery.
@@ -61,7 +60,11 @@ fn document(server: &Server, path: &[&str]) -> Result<Value, ApiError> {
     let mut paths = Value::Null;
     for kind in kinds(server).filter(|kind| kind.group == group && kind.version == version) {
         let path = format!("/{}/{}/{{name}}", path.join("/"), kind.plural());
-        paths[path]["patch"] = object!("api.patch_operation", group, version, kind = kind.name);
+        paths[path]["patch"] = json!({
+            "parameters": [{"name": "fieldValidation", "in": "query", "schema": {"type": "string"}}],
+            "responses": {},
+            "x-kubernetes-group-version-kind": {"group": group, "version": version, "kind": kind.name},
+        });
     }
     if paths.is_null() {
         return Err(ApiError::no_such_path());
@@ -75,11 +78,34 @@ fn resources(server: &Server, group: &str, version: &str) -> Result<Value, ApiEr
     let resource = |kind: &Arc<Kind>| {
         let name = kind.plural();
         let singular = kind.name.to_lowercase();
-        object!("api.resource", name, singular, namespaced = kind.namespaced, kind = kind.name)
+        json!({
+            "name": name,
+            "singularName": singular,
+            "namespaced": kind.namespaced,
+            "kind": kind.name,
+            "verbs": ["create", "delete", "get", "list", "patch", "update", "watch"],
+        })
     };
     let mut resources: Vec<Value> = kinds.iter().map(resource).collect();
     if group.is_empty() {
-        resources.push(object!("api.eviction_resource"));
+        resources.push(eviction_resource());
     }
-    Ok(object!("api.resource_list", version = first.api_version(), resources))
+    Ok(json!({
+        "kind": "APIResourceList",
+        "apiVersion": "v1",
+        "groupVersion": first.api_version(),
+        "resources": resources,
+    }))
+}
+
+fn eviction_resource() -> Value {
+    json!({
+        "name": "pods/eviction",
+        "singularName": "",
+        "namespaced": true,
+        "group": "policy",
+        "version": "v1",
+        "kind": "Eviction",
+        "verbs": ["create"],
+    })
 }

@@ -6,8 +6,10 @@ use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
 use super::kind::Kind;
-use crate::cli::text;
 use crate::pod::without_nulls;
+
+const MODIFIED: &str =
+    "the object has been modified; please apply your changes to the latest version and try again";
 
 /// A failed request. It is sent as a `Status` object.
 #[derive(Clone, Debug, PartialEq)]
@@ -67,12 +69,18 @@ impl ApiError {
 
     /// Returns the error for an update that is based on an old version.
     pub(super) fn modified(kind: &Kind, name: &str) -> ApiError {
-        ApiError::conflict(kind, name, &text!("api.modified"))
+        ApiError::conflict(kind, name, MODIFIED)
     }
 
     /// Returns the error for an object whose UID differs from the precondition.
     pub(super) fn other_uid(kind: &Kind, name: &str, wanted: &str, found: &str) -> ApiError {
-        about(409, "Conflict", kind, name, text!("api.other_uid", kind = kind.name, name, found, wanted))
+        let message = format!(
+            "Operation cannot be fulfilled on {kind} \"{name}\": the UID in the precondition \
+             ({wanted}) does not match the UID in record ({found}). The object might have been \
+             deleted and then recreated",
+            kind = kind.name
+        );
+        about(409, "Conflict", kind, name, message)
     }
 
     /// Returns the error for a request that cannot be parsed.

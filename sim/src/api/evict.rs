@@ -11,7 +11,6 @@ use super::kind::{Kind, Target};
 use super::selector::selects;
 use super::verbs::{asks_for_dry_run, find, has_finalizers, mark_deleted, preconditions};
 use super::{Answer, respond};
-use crate::cli::text;
 use crate::faults::{FaultKind, operator_budget};
 use crate::pod;
 use crate::world::World;
@@ -22,12 +21,21 @@ const MAX_DISRUPTED: usize = 2000;
 /// The answer if a pod is evicted.
 const SUCCESS: &str = r#"{"kind":"Status","apiVersion":"v1","metadata":{},"status":"Success","code":201}"#;
 
+const OTHER_NAME: &str =
+    "name in URL does not match name in Eviction object: metadata.name should match the name of the pod";
+
+const DENIED_BY_WEBHOOK: &str = "admission webhook \"strimzi-drain-cleaner.strimzi.io\" denied the \
+    request: The pod will be rolled by the Strimzi Cluster Operator";
+
+const SEVERAL_BUDGETS: &str =
+    "This pod has more than one PodDisruptionBudget, which the eviction subresource does not support.";
+
 /// Evicts a pod, or returns the reason for the refusal.
 pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry: bool) -> Answer {
     let object = find(world, target)?;
     let named = eviction.metadata.name.unwrap_or_default();
     if !named.is_empty() && named != target.name {
-        return Err(ApiError::bad_request(text!("api.other_eviction_name")));
+        return Err(ApiError::bad_request(OTHER_NAME));
     }
     let options = eviction.delete_options.unwrap_or_default();
     let dry = dry || asks_for_dry_run(&options);
@@ -64,7 +72,7 @@ fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
     let node = pod::node(object);
     let is_kafka = pod::name(object) == format!("kafka-{node}-0");
     let denies = is_kafka && world.fault_occurs(node, FaultKind::DeniedEviction);
-    if denies { Err(ApiError::new(500, "", text!("api.eviction_denied"))) } else { Ok(()) }
+    if denies { Err(ApiError::new(500, "", DENIED_BY_WEBHOOK)) } else { Ok(()) }
 }
 
 /// Returns the PodDisruptionBudget of a pod. More than one is an error.
@@ -75,7 +83,7 @@ fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiErr
     let first = budgets.next().cloned();
     if budgets.next().is_some() {
         // The real server sends neither a reason nor details here.
-        return Err(ApiError::new(500, "", text!("api.several_budgets")));
+        return Err(ApiError::new(500, "", SEVERAL_BUDGETS));
     }
     Ok(first)
 }

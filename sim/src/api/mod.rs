@@ -34,7 +34,8 @@ use axum::extract::Request;
 use axum::http::{HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::{Json, Router};
-use serde_json::Value;
+use indoc::formatdoc;
+use serde_json::{Value, json};
 use tower::{BoxError, service_fn};
 
 pub use changes::{Before, Change, ChangeKind};
@@ -44,7 +45,6 @@ pub(crate) use server_side_apply::{applied_by_kubectl, set_manager};
 pub use store::{Key, Snapshot, Store};
 
 use self::error::ApiError;
-use crate::cli::{object, text};
 use crate::clock::{Clock, epoch};
 use crate::emulation;
 use crate::faults::FaultKind;
@@ -58,6 +58,9 @@ const MAX_BODY: usize = 3 * 1024 * 1024;
 
 /// How long an apiserver waits for an etcd without quorum before it returns an error.
 const ETCD_TIMEOUT: Duration = Duration::from_secs(7);
+
+const TIMED_OUT: &str =
+    "Timeout: request did not complete within requested timeout - context deadline exceeded";
 
 /// The answer to a request.
 type Answer = Result<Response, ApiError>;
@@ -130,7 +133,11 @@ fn certificate_error(world: &World, node: &str) -> Option<io::Error> {
     }
     let now = epoch(now);
     let end = epoch(end);
-    let text = text!("api.expired_certificate", now, end, seconds = now - end);
+    let text = format!(
+        "invalid peer certificate: certificate expired: verification time {now} (UNIX), but \
+         certificate is not valid after {end} ({seconds} seconds ago)",
+        seconds = now - end
+    );
     Some(io::Error::new(io::ErrorKind::InvalidData, text))
 }
 
@@ -178,7 +185,21 @@ fn version(server: &Server) -> Value {
     let emulated = image.and_then(|pod| pod.emulates).unwrap_or(minor);
     let compatible = emulation::min_compatibility(minor, emulated);
     let [minor, emulated, compatible] = [minor, emulated, compatible].map(|number| number.to_string());
-    object!("api.version", minor, version, emulated, compatible)
+    json!({
+        "major": "1",
+        "minor": minor,
+        "gitVersion": version,
+        "gitCommit": "0000000000000000000000000000000000000000",
+        "gitTreeState": "clean",
+        "buildDate": "2025-08-13T14:15:20Z",
+        "goVersion": "go1.24.5",
+        "compiler": "gc",
+        "platform": "linux/amd64",
+        "emulationMajor": "1",
+        "emulationMinor": emulated,
+        "minCompatibilityMajor": "1",
+        "minCompatibilityMinor": compatible,
+    })
 }
 
 /// The checks are listed for `?verbose`, and whenever one fails.
@@ -191,7 +212,7 @@ fn health(server: &Server, path: &str, query: &str) -> Response {
     let (code, end) =
         if etcd { (StatusCode::OK, "passed") } else { (StatusCode::INTERNAL_SERVER_ERROR, "failed") };
     let (sign, result) = if etcd { ('+', "ok") } else { ('-', "failed: reason withheld") };
-    (code, text!("api.health", sign, result, path, end)).into_response()
+    (code, health_report(sign, result, path, end)).into_response()
 }
 
 /// Waits for the etcd member on the node of an apiserver if fault F20 is set. Returns whether the request times out.
@@ -212,7 +233,7 @@ async fn hangs(server: &Server) -> bool {
 
 async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answer {
     if hangs(server).await {
-        return Err(ApiError::new(504, "Timeout", text!("api.timeout")));
+        return Err(ApiError::new(504, "Timeout", TIMED_OUT));
     }
     if !lock(&server.world).etcd.quorum() {
         tokio::time::sleep(ETCD_TIMEOUT).await;
@@ -229,6 +250,18 @@ async fn objects(server: &Server, request: Request<kube::client::Body>) -> Answe
 fn respond(code: StatusCode, json: impl Into<Body>) -> Answer {
     let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     Ok((code, content_type, json.into()).into_response())
+}
+
+fn health_report(sign: char, result: &str, path: &str, end: &str) -> String {
+    formatdoc! {"
+        [+]ping ok
+        [+]log ok
+        [{sign}]etcd {result}
+        [{sign}]etcd-readiness {result}
+        [+]informer-sync ok
+        [+]shutdown ok
+        {path} check {end}
+    "}
 }
 
 #[cfg(test)]

@@ -4,7 +4,6 @@ use runtime::merge_patch::strategic;
 use serde_json::{Value, from_slice};
 
 use super::error::ApiError;
-use crate::cli::text;
 
 /// Applies a patch in the format that the content type names.
 pub(super) fn apply(object: &mut Value, content_type: &str, body: &[u8]) -> Result<(), ApiError> {
@@ -20,11 +19,19 @@ pub(super) fn apply(object: &mut Value, content_type: &str, body: &[u8]) -> Resu
             strategic(object, &from_slice(body).map_err(undecodable)?)
         }
         format => {
-            let message = text!("api.unknown_patch_format", format);
+            let message = unknown_format(format);
             return Err(ApiError::new(415, "UnsupportedMediaType", message));
         }
     }
     Ok(())
+}
+
+fn unknown_format(format: &str) -> String {
+    format!(
+        "the body of the request was in an unknown format - accepted media types include: \
+         application/json-patch+json, application/merge-patch+json, \
+         application/strategic-merge-patch+json; got {format}"
+    )
 }
 
 #[cfg(test)]

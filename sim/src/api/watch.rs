@@ -8,7 +8,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::StatusCode;
 use futures::stream;
-use serde_json::Value;
+use serde_json::{Value, json};
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
@@ -18,7 +18,6 @@ use super::kind::Target;
 use super::params::Params;
 use super::selector::Selector;
 use super::{Answer, Server, respond, text};
-use crate::cli::object;
 use crate::pod;
 use crate::world::{World, lock};
 
@@ -66,7 +65,7 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
     if params.send_initial_events {
         let kind = &watch.target.kind;
         let revision = watch.revision.to_string();
-        let bookmark = object!("api.bookmark", kind = kind.name, version = kind.api_version(), revision);
+        let bookmark = bookmark(&kind.name, &kind.api_version(), &revision);
         watch.ready.push_back(event("BOOKMARK", bookmark));
     }
     respond(StatusCode::OK, Body::from_stream(stream::unfold(watch, Watch::next)))
@@ -138,4 +137,16 @@ impl Watch {
 
 fn event(name: &str, object: impl Display) -> io::Result<String> {
     Ok(format!("{{\"type\":\"{name}\",\"object\":{object}}}\n"))
+}
+
+fn bookmark(kind: &str, version: &str, revision: &str) -> Value {
+    json!({
+        "kind": kind,
+        "apiVersion": version,
+        "metadata": {
+            "resourceVersion": revision,
+            "creationTimestamp": null,
+            "annotations": {"k8s.io/initial-events-end": "true"},
+        },
+    })
 }

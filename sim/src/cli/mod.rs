@@ -1,7 +1,6 @@
-//! Arguments, results, fixed texts and checksums, which all simulated command line tools share.
+//! Arguments, results and checksums, which all simulated command line tools share.
 
 mod args;
-pub(crate) mod texts;
 
 use std::fmt::Display;
 
@@ -10,7 +9,6 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 
 pub(crate) use args::{Args, option};
-pub(crate) use texts::{object, output, text};
 
 /// The result of a tool. Both variants are its output. `Err` lets `?` end the tool early, as `exit` does.
 pub(crate) type ToolResult = Result<Output, Output>;

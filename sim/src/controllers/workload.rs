@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 use super::cache::{Cache, Pod};
 use super::{NewPod, Round, Workload, daemon_set};
 use crate::api::{Key, delete_pod};
-use crate::cli::{hex, object};
+use crate::cli::hex;
 use crate::pod::{self, count};
 use crate::world::World;
 
@@ -214,7 +214,13 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
     let namespace = pod::namespace(owner);
     let labels = pod::labels(&template);
     let owner = pod::owner_reference(owner);
-    object!("cluster.replica_set", name, namespace, labels, owner, replicas, selector, template)
+    json!({
+        "apiVersion": "apps/v1",
+        "kind": "ReplicaSet",
+        "metadata": {"name": name, "namespace": namespace, "labels": labels, "ownerReferences": [owner]},
+        "spec": {"replicas": replicas, "selector": selector, "template": template},
+        "status": {"replicas": 0},
+    })
 }
 
 /// Creates missing pods, deletes those that are not needed, and updates the status. Returns whether the status is late.

@@ -1,7 +1,6 @@
 //! F10 and F59: images that a node cannot pull.
 
 use super::FaultKind;
-use crate::cli::text;
 use crate::node::{Node, Release};
 
 /// Returns the error of the container runtime for an image that it cannot pull. No registry has the images of
@@ -11,7 +10,22 @@ pub(crate) fn error(node: &mut Node, image: &str) -> Option<String> {
         && let Some(running) = Release::parse(&node.kubelet_running)
         && (!release.exists() || (release > running && node.fault_occurs(FaultKind::MissingImage)))
     {
-        return Some(text!("image.not_found", image));
+        return Some(not_found(image));
     }
-    node.fault_occurs(FaultKind::ImagePull).then(|| text!("image.too_many_requests", image))
+    node.fault_occurs(FaultKind::ImagePull).then(|| too_many_requests(image))
+}
+
+fn not_found(image: &str) -> String {
+    format!(
+        "rpc error: code = NotFound desc = failed to pull and unpack image \"{image}\": failed \
+         to resolve reference \"{image}\": {image}: not found"
+    )
+}
+
+fn too_many_requests(image: &str) -> String {
+    format!(
+        "failed to pull image {image}: failed to pull image {image}: rpc error: code = Unknown \
+         desc = failed to pull and unpack image \"{image}\": failed to resolve image: \
+         unexpected status from HEAD request: 429 Too Many Requests"
+    )
 }

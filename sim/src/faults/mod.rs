@@ -9,6 +9,7 @@ pub(crate) mod hidden_pod;
 pub(crate) mod image_pull;
 pub(crate) mod mirror;
 pub(crate) mod missed;
+mod objects;
 pub(crate) mod operator_budget;
 pub(crate) mod pod_start;
 pub(crate) mod removed;
@@ -46,7 +47,7 @@ pub struct ActiveFault {
 
 /// The machines that can have a fault.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Place {
+pub(crate) enum Place {
     /// Each machine, also a host without a cluster.
     Host,
     /// Each machine of a cluster.
@@ -55,7 +56,7 @@ enum Place {
     ControlPlane,
 }
 
-/// Defines `FaultKind` and its table. A row has a name, the code in the fault catalogue, how often the fault
+/// Defines `FaultKind` and its properties. A row has a name, the code in the fault catalogue, how often the fault
 /// occurs, its [`Place`], and a description in one line.
 macro_rules! catalogue {
     ($($kind:ident, $code:literal, $times:expr, $place:ident, $meaning:literal;)*) => {
@@ -65,8 +66,32 @@ macro_rules! catalogue {
             $(#[doc = $meaning] $kind),*
         }
 
-        const CATALOGUE: &[(FaultKind, &str, u32, &str, Place)] =
-            &[$((FaultKind::$kind, $code, $times, $meaning, Place::$place)),*];
+        impl FaultKind {
+            /// Returns all kinds of faults.
+            pub fn all() -> impl Iterator<Item = FaultKind> {
+                [$(FaultKind::$kind),*].into_iter()
+            }
+
+            /// Returns the code, such as `F26`.
+            pub(crate) fn code(self) -> &'static str {
+                match self { $(FaultKind::$kind => $code),* }
+            }
+
+            /// Returns how often the fault can occur.
+            fn times(self) -> u32 {
+                match self { $(FaultKind::$kind => $times),* }
+            }
+
+            /// Returns which machines can have the fault.
+            pub(crate) fn place(self) -> Place {
+                match self { $(FaultKind::$kind => Place::$place),* }
+            }
+
+            /// Returns what happens, in one line.
+            pub fn meaning(self) -> &'static str {
+                match self { $(FaultKind::$kind => $meaning),* }
+            }
+        }
     };
 }
 
@@ -154,36 +179,21 @@ catalogue! {
 }
 
 impl FaultKind {
-    /// Returns all kinds of faults.
-    pub fn all() -> impl Iterator<Item = FaultKind> {
-        CATALOGUE.iter().map(|(kind, ..)| *kind)
-    }
-
     /// Returns whether the API shows an old report during this fault.
     pub fn leaves_stale_report(self) -> bool {
         matches!(self, FaultKind::SilentMember | FaultKind::SilentNode)
-    }
-
-    /// Returns what happens, in one line.
-    pub fn meaning(self) -> &'static str {
-        CATALOGUE[self as usize].3
-    }
-
-    fn place(self) -> Place {
-        CATALOGUE[self as usize].4
     }
 }
 
 impl Fault {
     /// Returns an error if this fault does not occur on a host without a cluster.
     pub fn check_host(&self) -> Result<(), String> {
-        let code = |kind: FaultKind| CATALOGUE[kind as usize].1;
         if self.kind.place() == Place::Host {
             return Ok(());
         }
         let of_hosts = FaultKind::all().filter(|kind| kind.place() == Place::Host);
-        let others = of_hosts.map(code).collect::<Vec<_>>().join(", ");
-        Err(format!("{} needs a cluster; hosts without one can have {others}", code(self.kind)))
+        let others = of_hosts.map(FaultKind::code).collect::<Vec<_>>().join(", ");
+        Err(format!("{} needs a cluster; hosts without one can have {others}", self.kind.code()))
     }
 
     /// Parses a fault such as `F26@w1`. The code can be in lower case.
@@ -191,18 +201,17 @@ impl Fault {
         let Some((wanted, node)) = text.split_once('@').filter(|(_, node)| !node.is_empty()) else {
             return Err(format!("`{text}` is not a fault: write it like `F26@w1`"));
         };
-        let Some((kind, ..)) = CATALOGUE.iter().find(|(_, code, ..)| code.eq_ignore_ascii_case(wanted))
-        else {
-            let rows = CATALOGUE.iter().map(|(_, code, _, meaning, _)| format!("\n  {code}  {meaning}"));
+        let Some(kind) = FaultKind::all().find(|kind| kind.code().eq_ignore_ascii_case(wanted)) else {
+            let rows = FaultKind::all().map(|kind| format!("\n  {}  {}", kind.code(), kind.meaning()));
             return Err(format!("no fault `{wanted}`; there are{}", rows.collect::<String>()));
         };
-        Ok(Fault { kind: *kind, node: node.to_string() })
+        Ok(Fault { kind, node: node.to_string() })
     }
 }
 
 impl fmt::Display for Fault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}@{}", CATALOGUE[self.kind as usize].1, self.node)
+        write!(f, "{}@{}", self.kind.code(), self.node)
     }
 }
 
@@ -214,8 +223,7 @@ impl Node {
 
     /// Returns whether a fault occurs now, and counts it.
     pub(crate) fn fault_occurs(&mut self, kind: FaultKind) -> bool {
-        let (_, _, times, ..) = CATALOGUE[kind as usize];
-        let fault = self.fault(kind).filter(|fault| fault.occurrences < times);
+        let fault = self.fault(kind).filter(|fault| fault.occurrences < kind.times());
         fault.map(|fault| fault.occurrences += 1).is_some()
     }
 

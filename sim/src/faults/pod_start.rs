@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::FaultKind;
-use crate::cli::text;
 use crate::node::Release;
 use crate::world::{Shared, World, lock};
 use crate::{emulation, pod};
@@ -44,7 +43,7 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
     }
     if node.fault_occurs(FaultKind::PodImage) {
         // kubernetes:pkg/kubelet/images/image_manager.go, 1.33
-        return waiting("ImagePullBackOff", text!("image.back_off", image));
+        return waiting("ImagePullBackOff", pull_back_off(image));
     }
     let (path, tag) = image.rsplit_once(':')?;
     let is_newer = Release::parse(tag).is_some_and(|release| release.minor > initial.minor);
@@ -62,7 +61,8 @@ pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
     let name = pod::name(object);
     let namespace = pod::namespace(object);
     let uid = pod::uid(object);
-    let message = text!("kubelet.crash_loop", container, name, namespace, uid);
+    let message =
+        format!("back-off 5m0s restarting failed container={container} pod={name}_{namespace}({uid})");
     Some(Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) })
 }
 
@@ -104,4 +104,11 @@ fn lacks_plugin(world: &mut World, object: &Value) -> bool {
         pod::namespace(other) == "kube-flannel" && start > lost.as_str()
     };
     object["spec"]["hostNetwork"] != true && !world.store.pods_on(name).any(|other| installs(other))
+}
+
+fn pull_back_off(image: &str) -> String {
+    format!(
+        "Back-off pulling image \"{image}\": ErrImagePull: failed to pull and unpack image \
+         \"{image}\": unexpected status from HEAD request: 403 Forbidden"
+    )
 }

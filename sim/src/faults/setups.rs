@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{FaultKind, dpkg_lock, operator_budget, removed, swap};
+use super::{FaultKind, dpkg_lock, objects, operator_budget, removed, swap};
 use crate::node::keyring;
 use crate::node::{
     COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, UNKNOWN_PLUGIN, first_static_pods, manifest,
@@ -17,128 +17,91 @@ use crate::{kubelet_sync, pod};
 /// Changes a node of the simulated world.
 type Setup = fn(&mut World, &str);
 
-/// The changes for each fault.
-const SETUPS: [(FaultKind, Setup); 31] = [
-    (FaultKind::DpkgLock, |world, node| {
-        let path = format!("/proc/{}/comm", dpkg_lock::PID);
-        world.nodes[node].files.write(&path, "unattended-upgr\n", 0o444);
-    }),
-    (FaultKind::NewKubelet, install_newer_kubelet),
-    (FaultKind::OtherKubeadm, |world, node| {
-        let node = &mut world.nodes[node];
-        if let Some(release) = node.packages.version("kubeadm") {
-            node.files.write(OTHER_KUBEADM, format!("v{release}\n"), 0o755);
+/// Returns the change that a fault makes when it is set.
+fn setup_of(kind: FaultKind) -> Option<Setup> {
+    let setup: Setup = match kind {
+        FaultKind::DpkgLock => start_unattended_upgrade,
+        FaultKind::NewKubelet => install_newer_kubelet,
+        FaultKind::OtherKubeadm => copy_kubeadm,
+        FaultKind::OldNode => install_previous_minor,
+        FaultKind::Corefile => add_unknown_plugin,
+        FaultKind::StaticPodFile => copy_manifest,
+        FaultKind::FullEtcd => fill_etcd,
+        FaultKind::Learner => make_learner,
+        FaultKind::CopiedKubelet => copy_kubelet,
+        FaultKind::Budget => add_pod_with_budget,
+        FaultKind::TwoBudgets => add_pod_with_two_budgets,
+        FaultKind::LonePod => add_lone_pod,
+        FaultKind::StuckPod => add_stuck_pod,
+        FaultKind::AttachedVolume => add_pod_with_volume,
+        FaultKind::FullCluster => fill_other_nodes,
+        FaultKind::Webhook => |world, node| drop(world.store.create(objects::webhook(node))),
+        FaultKind::ShortCertificates => {
+            |world, node| world.nodes[node].certificates = Duration::from_hours(1)
         }
-    }),
-    (FaultKind::OldNode, install_previous_minor),
-    (FaultKind::Corefile, |world, _| {
-        let plugin = format!("    ready\n    {UNKNOWN_PLUGIN} cluster.local\n");
-        replace_in_map(world, "coredns", "Corefile", "    ready\n", &plugin);
-    }),
-    (FaultKind::StaticPodFile, |world, node| {
-        let files = &mut world.nodes[node].files;
-        let path = manifest_path("kube-apiserver");
-        if let Some(text) = files.text(&path) {
-            files.write(&format!("{path}.bak"), text, 0o600);
+        FaultKind::CertificateRequest => {
+            |world, node| drop(world.store.create(objects::certificate_request(node)))
         }
-    }),
-    (FaultKind::FullEtcd, |world, node| {
-        if let Some(member) = world.etcd.members.get_mut(node) {
-            member.full = true;
+        FaultKind::PinnedEtcd => pin_etcd,
+        FaultKind::ApiService => {
+            |world, _| drop(world.store.create(objects::api_service(&world.clock.stamp())))
         }
-    }),
-    (FaultKind::Learner, |world, node| {
-        // The only member always votes.
-        let has_others = world.etcd.members.len() > 1;
-        if let Some(member) = world.etcd.members.get_mut(node).filter(|_| has_others) {
-            member.learner = true;
-            show_learner(world, node);
-        }
-        // A learner cannot lead, so this elects another leader.
-        world.etcd.set_up(node, true);
-    }),
-    (FaultKind::CopiedKubelet, |world, node| {
-        let node = &mut world.nodes[node];
-        node.files.write(COPIED_KUBELET, format!("{}\n", node.kubelet_running), 0o755);
-    }),
-    (FaultKind::Budget, |world, node| {
-        create_pod(world, node, "stubborn", "");
-        create(world, node, &include_str!("budget.yaml").replace("APP", "stubborn"));
-    }),
-    (FaultKind::TwoBudgets, |world, node| {
-        create_pod(world, node, "guarded", "");
-        create(world, node, &include_str!("budget.yaml").replace("APP", "guarded"));
-        let second = include_str!("budget.yaml").replace("name: APP-NODE", "name: APP-NODE-again");
-        create(world, node, &second.replace("APP", "guarded"));
-    }),
-    (FaultKind::LonePod, |world, node| {
-        create_pod(world, node, "lone", "{ name: data, emptyDir: {} }");
-        world.store.remove("statefulsets", "default", &format!("lone-{node}"));
-        world.store.update("pods", "default", &format!("lone-{node}-0"), |pod| {
-            pod["metadata"].as_object_mut().map(|meta| meta.shift_remove("ownerReferences"));
-        });
-    }),
-    (FaultKind::StuckPod, |world, node| {
-        create_pod(world, node, "stuck", "");
-        world.store.update("pods", "default", &format!("stuck-{node}-0"), |pod| {
-            pod["metadata"]["finalizers"] = json!(["example.com/backup"]);
-        });
-    }),
-    (FaultKind::AttachedVolume, |world, node| {
-        let volume = "{ name: data, persistentVolumeClaim: { claimName: attached-NODE } }";
-        create_pod(world, node, "attached", volume);
-        create(world, node, include_str!("volume.yaml"));
-    }),
-    (FaultKind::FullCluster, fill_other_nodes),
-    (FaultKind::Webhook, |world, node| create(world, node, include_str!("webhook.yaml"))),
-    (FaultKind::ShortCertificates, |world, node| world.nodes[node].certificates = Duration::from_hours(1)),
-    (FaultKind::CertificateRequest, |world, node| {
-        create(world, node, include_str!("certificate_request.yaml"));
-    }),
-    (FaultKind::PinnedEtcd, |world, _| {
-        let tag = Release::parse_or_default(&world.shape.version).etcd();
-        let pinned = format!("  local:\n    imageTag: {tag}\n");
-        replace_in_map(world, "kubeadm-config", "ClusterConfiguration", "  local:\n", &pinned);
-    }),
-    (FaultKind::ApiService, |world, node| create(world, node, include_str!("api_service.yaml"))),
-    (FaultKind::OtherMachine, |world, node| {
-        let node = &mut world.nodes[node];
-        let other: String = node.machine_id.chars().rev().collect();
-        node.files.write("/etc/machine-id", format!("{other}\n"), 0o444);
-    }),
-    (FaultKind::DeniedEviction, |world, node| create_pod(world, node, "kafka", "")),
-    (FaultKind::Swap, |world, node| swap::turn_on(&mut world.nodes[node])),
-    (FaultKind::RemovedGate, |world, node| removed::add_gate(&mut world.nodes[node])),
-    (FaultKind::OldAddon, |world, node| create(world, node, include_str!("old_addon.yaml"))),
-    (FaultKind::OldKey, |world, node| keyring::trust(&mut world.nodes[node], &keyring::expired_key())),
-    (FaultKind::PatchedFlag, |world, node| {
-        const FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
-        let patch = format!("- op: add\n  path: /spec/containers/0/command/-\n  value: {FLAG}\n");
-        let node = &mut world.nodes[node];
-        node.files.write("/etc/kubernetes/patches/kube-apiserver+json.yaml", patch, 0o600);
-        add_flag(node, FLAG);
-    }),
-    (FaultKind::Cordoned, |world, node| world.cordon(node, true)),
-    (FaultKind::OperatorBudget, |world, node| {
-        create_pod(world, node, operator_budget::APP, "");
-        create(world, node, &include_str!("operator_budget.yaml").replace("APP", operator_budget::APP));
-    }),
-    (FaultKind::NoCrictl, |world, node| world.nodes[node].files.remove_files(&[CRICTL])),
-    (FaultKind::Renamed, |world, node| {
-        let Some(mut old) = world.store.get("nodes", "", node).map(|node| (**node).clone()) else { return };
-        old["metadata"]["name"] = json!(format!("old-{node}"));
-        old["metadata"]["uid"] = Value::Null;
-        let message = "Kubelet stopped posting node status.";
-        let now = world.clock.stamp();
-        pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
-        kubelet_sync::taint(&mut old, "node.kubernetes.io/unreachable", true);
-        world.store.insert("nodes", old);
-    }),
-];
+        FaultKind::OtherMachine => change_machine_id,
+        FaultKind::DeniedEviction => |world, node| create_pod(world, node, "kafka", &[]),
+        FaultKind::Swap => |world, node| swap::turn_on(&mut world.nodes[node]),
+        FaultKind::RemovedGate => |world, node| removed::add_gate(&mut world.nodes[node]),
+        FaultKind::OldAddon => |world, _| drop(world.store.create(objects::old_addon())),
+        FaultKind::OldKey => |world, node| keyring::trust(&mut world.nodes[node], &keyring::expired_key()),
+        FaultKind::PatchedFlag => patch_apiserver,
+        FaultKind::Cordoned => |world, node| world.cordon(node, true),
+        FaultKind::OperatorBudget => add_pod_with_operator,
+        FaultKind::NoCrictl => |world, node| world.nodes[node].files.remove_files(&[CRICTL]),
+        FaultKind::Renamed => add_node_with_old_name,
+        // These occur later, when a tool or a kubelet meets them.
+        FaultKind::HeldPackage
+        | FaultKind::OldMirror
+        | FaultKind::MovedMirror
+        | FaultKind::HealthJob
+        | FaultKind::ImagePull
+        | FaultKind::PodHash
+        | FaultKind::ComponentFlag
+        | FaultKind::DiskFull
+        | FaultKind::SlowMember
+        | FaultKind::SecondControlPlane
+        | FaultKind::OldStore
+        | FaultKind::SlowApi
+        | FaultKind::OldConnection
+        | FaultKind::OldApi
+        | FaultKind::KubeletFlag
+        | FaultKind::LostPlugin
+        | FaultKind::RemovedApi
+        | FaultKind::ProxyGate
+        | FaultKind::DnsMemory
+        | FaultKind::AdminRights
+        | FaultKind::KubeletConfig
+        | FaultKind::ClockSkew
+        | FaultKind::LostConnection
+        | FaultKind::Reboot
+        | FaultKind::Crash
+        | FaultKind::GpuDriver
+        | FaultKind::MirrorPod
+        | FaultKind::NewInstance
+        | FaultKind::LostAnswer
+        | FaultKind::PodImage
+        | FaultKind::LostHost
+        | FaultKind::RemovedNode
+        | FaultKind::MissingImage
+        | FaultKind::SlowMirror
+        | FaultKind::BusyMirror
+        | FaultKind::SilentMember
+        | FaultKind::SilentNode => return None,
+    };
+    Some(setup)
+}
 
 /// Makes the changes for a fault at a node.
 pub(super) fn set_up(world: &mut World, kind: FaultKind, node: &str) {
-    if let Some((_, set_up)) = SETUPS.iter().find(|(known, _)| *known == kind) {
+    if let Some(set_up) = setup_of(kind) {
         set_up(world, node);
     }
 }
@@ -146,7 +109,126 @@ pub(super) fn set_up(world: &mut World, kind: FaultKind, node: &str) {
 /// Returns whether a fault exists from the start, and not only when a tool meets it.
 pub(super) fn exists_from_start(kind: FaultKind) -> bool {
     // The unattended upgrade of F02 has a file from the start, but takes its locks later.
-    kind != FaultKind::DpkgLock && SETUPS.iter().any(|(known, _)| *known == kind)
+    kind != FaultKind::DpkgLock && setup_of(kind).is_some()
+}
+
+fn start_unattended_upgrade(world: &mut World, node: &str) {
+    let path = format!("/proc/{}/comm", dpkg_lock::PID);
+    world.nodes[node].files.write(&path, "unattended-upgr\n", 0o444);
+}
+
+fn copy_kubeadm(world: &mut World, node: &str) {
+    let node = &mut world.nodes[node];
+    if let Some(release) = node.packages.version("kubeadm") {
+        node.files.write(OTHER_KUBEADM, format!("v{release}\n"), 0o755);
+    }
+}
+
+fn add_unknown_plugin(world: &mut World, _node: &str) {
+    let plugin = format!("    ready\n    {UNKNOWN_PLUGIN} cluster.local\n");
+    replace_in_map(world, "coredns", "Corefile", "    ready\n", &plugin);
+}
+
+fn copy_manifest(world: &mut World, node: &str) {
+    let files = &mut world.nodes[node].files;
+    let path = manifest_path("kube-apiserver");
+    if let Some(text) = files.text(&path) {
+        files.write(&format!("{path}.bak"), text, 0o600);
+    }
+}
+
+fn fill_etcd(world: &mut World, node: &str) {
+    if let Some(member) = world.etcd.members.get_mut(node) {
+        member.full = true;
+    }
+}
+
+fn make_learner(world: &mut World, node: &str) {
+    // The only member always votes.
+    let has_others = world.etcd.members.len() > 1;
+    if let Some(member) = world.etcd.members.get_mut(node).filter(|_| has_others) {
+        member.learner = true;
+        show_learner(world, node);
+    }
+    // A learner cannot lead, so this elects another leader.
+    world.etcd.set_up(node, true);
+}
+
+fn copy_kubelet(world: &mut World, node: &str) {
+    let node = &mut world.nodes[node];
+    node.files.write(COPIED_KUBELET, format!("{}\n", node.kubelet_running), 0o755);
+}
+
+fn add_pod_with_budget(world: &mut World, node: &str) {
+    create_pod(world, node, "stubborn", &[]);
+    let name = format!("stubborn-{node}");
+    world.store.create(objects::budget(&name, &name));
+}
+
+fn add_pod_with_two_budgets(world: &mut World, node: &str) {
+    create_pod(world, node, "guarded", &[]);
+    let name = format!("guarded-{node}");
+    world.store.create(objects::budget(&name, &name));
+    world.store.create(objects::budget(&format!("{name}-again"), &name));
+}
+
+fn add_lone_pod(world: &mut World, node: &str) {
+    create_pod(world, node, "lone", &[json!({"name": "data", "emptyDir": {}})]);
+    world.store.remove("statefulsets", "default", &format!("lone-{node}"));
+    world.store.update("pods", "default", &format!("lone-{node}-0"), |pod| {
+        pod["metadata"].as_object_mut().map(|meta| meta.shift_remove("ownerReferences"));
+    });
+}
+
+fn add_stuck_pod(world: &mut World, node: &str) {
+    create_pod(world, node, "stuck", &[]);
+    world.store.update("pods", "default", &format!("stuck-{node}-0"), |pod| {
+        pod["metadata"]["finalizers"] = json!(["example.com/backup"]);
+    });
+}
+
+fn add_pod_with_volume(world: &mut World, node: &str) {
+    let volume = json!({"name": "data", "persistentVolumeClaim": {"claimName": format!("attached-{node}")}});
+    create_pod(world, node, "attached", &[volume]);
+    world.store.create(objects::volume_claim(node));
+    world.store.create(objects::volume(node));
+    world.store.create(objects::volume_attachment(node));
+}
+
+fn pin_etcd(world: &mut World, _node: &str) {
+    let tag = Release::parse_or_default(&world.shape.version).etcd();
+    let pinned = format!("  local:\n    imageTag: {tag}\n");
+    replace_in_map(world, "kubeadm-config", "ClusterConfiguration", "  local:\n", &pinned);
+}
+
+fn change_machine_id(world: &mut World, node: &str) {
+    let node = &mut world.nodes[node];
+    let other: String = node.machine_id.chars().rev().collect();
+    node.files.write("/etc/machine-id", format!("{other}\n"), 0o444);
+}
+
+fn patch_apiserver(world: &mut World, node: &str) {
+    const FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
+    let patch = format!("- op: add\n  path: /spec/containers/0/command/-\n  value: {FLAG}\n");
+    let node = &mut world.nodes[node];
+    node.files.write("/etc/kubernetes/patches/kube-apiserver+json.yaml", patch, 0o600);
+    add_flag(node, FLAG);
+}
+
+fn add_pod_with_operator(world: &mut World, node: &str) {
+    create_pod(world, node, operator_budget::APP, &[]);
+    world.store.create(objects::operator_budget(&format!("{}-{node}", operator_budget::APP)));
+}
+
+fn add_node_with_old_name(world: &mut World, node: &str) {
+    let Some(mut old) = world.store.get("nodes", "", node).map(|node| (**node).clone()) else { return };
+    old["metadata"]["name"] = json!(format!("old-{node}"));
+    old["metadata"]["uid"] = Value::Null;
+    let message = "Kubelet stopped posting node status.";
+    let now = world.clock.stamp();
+    pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
+    kubelet_sync::taint(&mut old, "node.kubernetes.io/unreachable", true);
+    world.store.insert("nodes", old);
 }
 
 /// Shows a learner in the condition that k3s and RKE2 set on its node (k3s: pkg/etcd/etcd.go).
@@ -160,22 +242,12 @@ fn show_learner(world: &mut World, name: &str) {
     });
 }
 
-/// Creates the pod `APP-NODE-0` on a node, with its controller. The volume can be empty.
-fn create_pod(world: &mut World, node: &str, app: &str, volume: &str) {
-    create(world, node, &include_str!("pod.yaml").replace("APP", app).replace("VOLUME", volume));
-}
-
-/// Creates the objects of a manifest. `NODE` is replaced by the name of the node, `NOW` by the current time,
-/// and `OWNER` by the UID of the previous object.
-fn create(world: &mut World, node: &str, manifest: &str) {
-    let now = world.clock.stamp();
-    let mut owner = String::new();
-    for document in manifest.split("\n---\n") {
-        let text = document.replace("NODE", node).replace("NOW", &now).replace("OWNER", &owner);
-        // The manifests are compiled in, and a test creates all of them.
-        let object: Value = serde_saphyr::from_str(&text).expect("the manifest of a fault is valid YAML");
-        owner = world.store.create(object).map(|object| pod::uid(&object).to_string()).unwrap_or_default();
-    }
+/// Creates the pod `APP-NODE-0` on a node, with its controller.
+fn create_pod(world: &mut World, node: &str, app: &str, volumes: &[Value]) {
+    let name = format!("{app}-{node}");
+    let controller = world.store.create(objects::stateful_set(app, &name, volumes));
+    let owner = controller.as_deref().map_or("", pod::uid);
+    world.store.create(objects::running_pod(app, &name, volumes, node, owner, &world.clock.stamp()));
 }
 
 /// Replaces a text in a ConfigMap of kube-system, but only once.

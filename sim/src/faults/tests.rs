@@ -12,7 +12,7 @@ use kube::api::{ListParams, PostParams};
 use runtime::port::{Command, ShellError};
 use serde_json::json;
 
-use super::{CATALOGUE, Fault, FaultKind};
+use super::{Fault, FaultKind};
 use crate::cluster::Cluster;
 use crate::node::Repository;
 use crate::node::keyring::{self, KEYRING};
@@ -43,20 +43,21 @@ fn some_faults_need_a_cluster() {
 #[test]
 fn an_unknown_fault_lists_all_faults() {
     let error = Fault::parse("F99@w1").unwrap_err();
-    for (_, code, _, meaning, _) in CATALOGUE {
-        assert!(error.contains(&format!("\n  {code}  {meaning}")), "{error}");
+    for kind in FaultKind::all() {
+        assert!(error.contains(&format!("\n  {}  {}", kind.code(), kind.meaning())), "{error}");
     }
-    assert!(CATALOGUE.is_sorted_by_key(|(_, code, ..)| code));
+    assert!(FaultKind::all().is_sorted_by(|one, next| one.code() < next.code()));
 }
 
 #[test]
 fn all_faults_can_be_set_together() {
-    let faults =
-        CATALOGUE.iter().flat_map(|(_, code, ..)| ["cp1", "w1"].map(|node| format!("{code}@{node}")));
+    let faults = FaultKind::all()
+        .map(FaultKind::code)
+        .flat_map(|code| ["cp1", "w1"].map(|node| format!("{code}@{node}")));
     let faults: Vec<String> = faults.collect();
     on_cluster(&faults.iter().map(String::as_str).collect::<Vec<_>>(), |s| async move {
         tokio::time::sleep(Duration::from_secs(600)).await;
-        assert_eq!(s.node("w1", |n| n.faults.len()), CATALOGUE.len());
+        assert_eq!(s.node("w1", |n| n.faults.len()), FaultKind::all().count());
     });
 }
 

@@ -10,12 +10,15 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{CLUSTER, Managed, PartKind, RESOURCE_GROUP, State, minor, start_operation};
-use crate::cli::{Args, ToolResult, failure, object, pretty_json, success, text, unsupported};
+use crate::cli::{Args, ToolResult, failure, pretty_json, success, unsupported};
 use crate::node::Release;
 use crate::world::World;
 
 const WITH_VALUE: [&str; 7] =
     ["--name", "-n", "--resource-group", "-g", "--kubernetes-version", "-k", "--cluster-name"];
+
+const BUSY: &str = "(OperationNotAllowed) Operation is not allowed because there's an in progress upgrade \
+    managed cluster operation on the managed cluster.";
 
 /// Runs `az`. `managed` is the state before the command.
 pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResult {
@@ -25,14 +28,10 @@ pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResu
     let to = of(&["--kubernetes-version", "-k"]);
     let cluster = if matches!(all, ["aks", "nodepool", ..]) { of(&["--cluster-name"]) } else { name };
     match all {
-        _ if cluster != CLUSTER => {
-            Err(failed(text!("aks.no_cluster", cluster, group = of(&["--resource-group", "-g"]))))
-        }
+        _ if cluster != CLUSTER => Err(failed(no_cluster(cluster, of(&["--resource-group", "-g"])))),
         ["aks", "show", ..] => {
             let (version, state) = progress(managed, "", managed.version());
-            let group = RESOURCE_GROUP;
-            let pools = pools(managed);
-            Ok(pretty_json(object!("aks.cluster", version, state, group, pools)))
+            Ok(pretty_json(cluster_object(version, state, &pools(managed))))
         }
         ["aks", "get-upgrades", ..] => Ok(pretty_json(upgrades(managed))),
         ["aks", "nodepool", "show", ..] => {
@@ -53,13 +52,19 @@ fn failed(text: String) -> Output {
 fn upgrade(world: &mut World, managed: &Managed, pool: &str, to: &str) -> ToolResult {
     let now = managed.version();
     if managed.is_busy() {
-        return Err(failed(text!("aks.busy")));
+        return Err(failed(BUSY.to_string()));
     }
     if pool.is_empty() && minor(to) > minor(now) + 1 {
-        return Err(failed(text!("aks.skips_minor", now, to)));
+        return Err(failed(format!(
+            "(OperationNotAllowed) Upgrading Kubernetes version {now} to {to} is not allowed: it \
+             skips a minor version."
+        )));
     }
     if !pool.is_empty() && minor(to) > minor(now) {
-        return Err(failed(text!("aks.pool_too_new", now, to)));
+        return Err(failed(format!(
+            "(NodePoolMcVersionIncompatible) Node pool version {to} and control plane version {now} \
+             are incompatible."
+        )));
     }
     start_operation(world, pool, to, "");
     Ok(success(""))
@@ -81,7 +86,15 @@ fn progress<'m>(managed: &'m Managed, part: &str, version: &'m str) -> (&'m str,
 fn pools(managed: &Managed) -> Vec<Value> {
     let pool = |(index, (name, version))| {
         let (version, state) = progress(managed, name, version);
-        object!("aks.pool", name, version, state, mode = if index == 0 { "System" } else { "User" })
+        json!({
+            "name": name,
+            "orchestratorVersion": version,
+            "currentOrchestratorVersion": version,
+            "provisioningState": state,
+            "powerState": {"code": "Running"},
+            "mode": if index == 0 { "System" } else { "User" },
+            "upgradeSettings": {"maxSurge": "10%"},
+        })
     };
     managed.of_kind(PartKind::Pool).into_iter().enumerate().map(pool).collect()
 }
@@ -94,4 +107,27 @@ fn upgrades(managed: &Managed) -> Value {
     let newer = all.filter(|release| Some(*release) > now);
     let upgrades: Value = newer.map(|release| json!({ "kubernetesVersion": release.to_string() })).collect();
     json!({ "controlPlaneProfile": { "kubernetesVersion": managed.version(), "upgrades": upgrades } })
+}
+
+fn no_cluster(cluster: &str, group: &str) -> String {
+    format!(
+        "(ResourceNotFound) The Resource 'Microsoft.ContainerService/managedClusters/{cluster}' \
+         under resource group '{group}' was not found."
+    )
+}
+
+fn cluster_object(version: &str, state: &str, pools: &[Value]) -> Value {
+    json!({
+        "name": "sim",
+        "location": "germanywestcentral",
+        "kubernetesVersion": version,
+        "currentKubernetesVersion": version,
+        "nodeResourceGroup": RESOURCE_GROUP,
+        "fqdn": "sim-1.hcp.germanywestcentral.azmk8s.io",
+        "autoUpgradeProfile": {"upgradeChannel": null, "nodeOsUpgradeChannel": "NodeImage"},
+        "supportPlan": "KubernetesOfficial",
+        "provisioningState": state,
+        "powerState": {"code": "Running"},
+        "agentPoolProfiles": pools,
+    })
 }

@@ -8,11 +8,12 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::http::{Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
+use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor};
 use super::{start_operation, update_operations};
-use crate::cli::{Args, ToolResult, object, output, pretty_json, text, unsupported};
+use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
 use crate::faults::removed;
 use crate::node::Release;
 use crate::world::{Shared, World, lock};
@@ -22,6 +23,9 @@ const ARN: &str = "arn:aws:eks:eu-central-1:111122223333";
 
 /// The default add-ons of a cluster.
 pub(crate) const ADDONS: [&str; 3] = ["vpc-cni", "coredns", "kube-proxy"];
+
+const GROUP_TOO_NEW: &str =
+    "Nodegroup Kubernetes version should be equal to or minor version(s) behind cluster Kubernetes version";
 
 /// An error of the service: the HTTP status code, the error type and the message.
 type Refusal = (u16, String, String);
@@ -84,7 +88,7 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
         ("GET", ["clusters", _]) => {
             let version = short(managed.version());
             let status = status(managed, "");
-            Ok(object!("eks.cluster", version, status, authority = encoded_authority()))
+            Ok(cluster(&version, status))
         }
         ("POST", ["clusters", _, "updates"]) => update_control_plane(world, managed, body),
         ("GET", ["clusters", _, "updates"]) => {
@@ -104,7 +108,7 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
         ("GET", ["clusters", _, "addons"]) => Ok(json!({ "addons": Vec::from_iter(addons.keys()) })),
         ("GET", ["clusters", _, "addons", name]) => {
             let arn = format!("{ARN}:addon/{CLUSTER}/{name}/1");
-            Ok(object!("eks.addon", name, arn, status = status(managed, name), version = addons[name]))
+            Ok(addon(name, &arn, status(managed, name), addons[name]))
         }
         ("POST", ["clusters", _, "addons", name, "update"]) => {
             update(world, managed, name, body["addonVersion"].as_str().unwrap_or(""), body)
@@ -113,7 +117,7 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
             let name = asked("addonName");
             let cluster = asked("kubernetesVersion");
             let [default, next] = [0, 1].map(|later| addon_version(name, minor(cluster) + later));
-            Ok(object!("eks.addon_versions", name, cluster, default, next))
+            Ok(addon_versions(name, cluster, &default, &next))
         }
         ("POST", ["clusters", _, "insights"]) => Ok(insights(world)),
         _ => Err(not_found(format!("{method} {path:?}"))),
@@ -143,7 +147,7 @@ fn update_group(world: &mut World, managed: &Managed, name: &str, body: &Value) 
         return invalid("You cannot specify the field kubernetesVersion when using custom AMIs.");
     }
     match minor(body["version"].as_str().unwrap_or(managed.version())) {
-        to if to > minor(managed.version()) => invalid(&text!("eks.group_too_new")),
+        to if to > minor(managed.version()) => invalid(GROUP_TOO_NEW),
         to => update(world, managed, name, &newest(to), body),
     }
 }
@@ -202,7 +206,25 @@ fn group(world: &World, managed: &Managed, name: &str, version: &str) -> Value {
     let status = status(managed, name);
     let arn = format!("{ARN}:nodegroup/{CLUSTER}/{name}/1");
     let release = format!("{version}-20260101");
-    object!("eks.group", name, version = short(version), status, arn, release, image, count, most = count + 1)
+    json!({
+        "nodegroup": {
+            "nodegroupName": name,
+            "clusterName": "sim",
+            "version": short(version),
+            "status": status,
+            "nodegroupArn": arn,
+            "releaseVersion": release,
+            "createdAt": 1700000000,
+            "modifiedAt": 1700000000,
+            "capacityType": "ON_DEMAND",
+            "amiType": image,
+            "scalingConfig": {"minSize": count, "maxSize": count + 1, "desiredSize": count},
+            "updateConfig": {"maxUnavailable": 1},
+            "health": {"issues": []},
+            "labels": {},
+            "tags": {},
+        },
+    })
 }
 
 fn show(managed: &Managed, operation: &Operation) -> Value {
@@ -219,7 +241,16 @@ fn show(managed: &Managed, operation: &Operation) -> Value {
         false if minor(to) < minor(from) => ("VersionRollback", "Version", short(to)),
         false => ("VersionUpdate", "Version", short(to)),
     };
-    object!("eks.update", id, status, kind, parameter, to, errors, began = crate::clock::epoch(*began))
+    json!({
+        "update": {
+            "id": id,
+            "status": status,
+            "type": kind,
+            "params": [{"type": parameter, "value": to}],
+            "createdAt": crate::clock::epoch(*began),
+            "errors": errors,
+        },
+    })
 }
 
 /// Returns the upgrade insights. The real service searches its audit logs for clients of deprecated APIs. The
@@ -233,7 +264,18 @@ fn insights(world: &mut World) -> Value {
         }
         None => ("PASSING", "No deprecated API usage detected within the last 30 days.".to_string()),
     };
-    object!("eks.insights", version = format!("1.{}", minor + 1), status, reason)
+    json!({
+        "insights": [{
+            "id": "9cd91472-f99c-45a9-b7d7-54d4900dee85",
+            "name": "Deprecated APIs removed in the next Kubernetes version",
+            "category": "UPGRADE_READINESS",
+            "kubernetesVersion": format!("1.{}", minor + 1),
+            "lastRefreshTime": 1700000000,
+            "lastTransitionTime": 1700000000,
+            "description": "Checks for usage of deprecated APIs.",
+            "insightStatus": {"status": status, "reason": reason},
+        }],
+    })
 }
 
 /// Runs `aws eks VERB --flags`. The AWS CLI names the version flag `--kubernetes-version`
@@ -270,5 +312,81 @@ pub(super) fn aws(world: &mut World, managed: &Managed, args: &[&str]) -> ToolRe
     let answer = answer(world, managed, method, &url, &body).map(pretty_json);
     // After an error, version 2 exits with 254:
     // https://docs.aws.amazon.com/cli/latest/userguide/cli-usage-returncodes.html
-    answer.map_err(|(_, kind, message)| output!("eks.failed", kind, operation, message))
+    answer.map_err(|(_, kind, message)| failed(&kind, &operation, &message))
+}
+
+fn cluster(version: &str, status: &str) -> Value {
+    json!({
+        "cluster": {
+            "name": "sim",
+            "arn": "arn:aws:eks:eu-central-1:111122223333:cluster/sim",
+            "createdAt": 1700000000,
+            "version": version,
+            "endpoint": "https://EXAMPLE.gr7.eu-central-1.eks.amazonaws.com",
+            "certificateAuthority": {"data": encoded_authority()},
+            "roleArn": "arn:aws:iam::111122223333:role/eks",
+            "status": status,
+            "platformVersion": "eks.12",
+            "health": {"issues": []},
+            "upgradePolicy": {"supportType": "STANDARD"},
+            "tags": {},
+        },
+    })
+}
+
+fn addon(name: &str, arn: &str, status: &str, version: &str) -> Value {
+    json!({
+        "addon": {
+            "addonName": name,
+            "clusterName": "sim",
+            "status": status,
+            "addonVersion": version,
+            "addonArn": arn,
+            "createdAt": 1700000000,
+            "modifiedAt": 1700000000,
+            "health": {"issues": []},
+            "tags": {},
+        },
+    })
+}
+
+fn addon_versions(name: &str, cluster: &str, default: &str, next: &str) -> Value {
+    json!({
+        "addons": [{
+            "addonName": name,
+            "type": "networking",
+            "owner": "aws",
+            "publisher": "eks",
+            "addonVersions": [
+                {
+                    "addonVersion": next,
+                    "architecture": ["amd64", "arm64"],
+                    "compatibilities": [{
+                        "clusterVersion": cluster,
+                        "platformVersions": ["*"],
+                        "defaultVersion": false,
+                    }],
+                },
+                {
+                    "addonVersion": default,
+                    "architecture": ["amd64", "arm64"],
+                    "compatibilities": [{
+                        "clusterVersion": cluster,
+                        "platformVersions": ["*"],
+                        "defaultVersion": true,
+                    }],
+                },
+            ],
+        }],
+    })
+}
+
+fn failed(kind: &str, operation: &str, message: &str) -> Output {
+    failure(255, format!("\nAn error occurred ({kind}) when calling the {operation} operation: {message}\n"))
+}
+
+pub(super) fn lost_answer() -> Output {
+    let stderr = "\nConnection was closed before we received a valid response from endpoint URL: \
+        \"https://eks.eu-central-1.amazonaws.com/clusters/sim\".\n";
+    failure(255, stderr)
 }

@@ -12,7 +12,7 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor, start_operation};
-use crate::cli::{Args, ToolResult, exit, failure, object, pretty_json, text, unsupported};
+use crate::cli::{Args, ToolResult, exit, failure, pretty_json, unsupported};
 use crate::world::World;
 
 /// The command for the second step of an upgrade in two steps.
@@ -25,7 +25,7 @@ const CLUSTER_URL: &str =
 pub(super) fn gcloud(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
     match args {
         ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if *name != CLUSTER => {
-            Err(failed("clusters.describe", &text!("gke.no_cluster", name)))
+            Err(failed("clusters.describe", &no_cluster(name)))
         }
         ["container", "clusters", "describe", ..] => Ok(pretty_json(cluster(managed, world.shape.autopilot))),
         ["container", "clusters", "upgrade", ..] => upgrade(world, managed, args),
@@ -76,7 +76,10 @@ fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
         return refuse(&format!("Master cannot be upgraded to \"{to}\": cannot skip a minor version."));
     }
     if pool.is_empty() && minor(to) < now && old != Some(to) {
-        return refuse(&text!("gke.not_newer", to));
+        return refuse(&format!(
+            "Master cannot be upgraded to \"{to}\": specified version is not newer than the current \
+             version."
+        ));
     }
     if !pool.is_empty() && minor(to) > old.map_or(now, minor) {
         return refuse("Node version must not be greater than the master version.");
@@ -95,13 +98,33 @@ fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
 fn cluster(managed: &Managed, autopilot: bool) -> Value {
     let full = |version: &str| managed.provider.version(version).trim_start_matches('v').to_string();
     let status = |part: &str| if managed.running(part).is_some() { "RECONCILING" } else { "RUNNING" };
-    let pool = |(name, version)| object!("gke.pool", name, version = full(version), status = status(name));
+    let pool = |(name, version)| {
+        json!({
+            "name": name,
+            "version": full(version),
+            "status": status(name),
+            "upgradeSettings": {"maxSurge": 1, "strategy": "SURGE"},
+            "management": {"autoRepair": true, "autoUpgrade": true},
+        })
+    };
     let pools: Value = managed.of_kind(PartKind::Pool).into_iter().map(pool).collect();
     let emulated = managed.emulated.as_ref().map(|(old, _)| format!("1.{}", minor(old))).unwrap_or_default();
     let version = full(managed.version());
     let status = status("");
     let authority = encoded_authority();
-    object!("gke.cluster", emulated, autopilot, link = CLUSTER_URL, status, version, pools, authority)
+    json!({
+        "currentEmulatedVersion": emulated,
+        "autopilot": {"enabled": autopilot},
+        "name": "sim",
+        "location": "europe-west3",
+        "selfLink": CLUSTER_URL,
+        "status": status,
+        "currentMasterVersion": version,
+        "nodePools": pools,
+        "releaseChannel": {"channel": "REGULAR"},
+        "endpoint": "203.0.113.10",
+        "masterAuth": {"clusterCaCertificate": authority},
+    })
 }
 
 fn show(managed: &Managed, operation: &Operation) -> Value {
@@ -111,9 +134,29 @@ fn show(managed: &Managed, operation: &Operation) -> Value {
         false => ("UPGRADE_MASTER", CLUSTER_URL.to_string()),
     };
     let status = if *state == State::Running { "RUNNING" } else { "DONE" };
-    let mut shown = object!("gke.operation", id, kind, status, link, began = crate::clock::stamp(*began));
+    let mut shown = json!({
+        "name": id,
+        "operationType": kind,
+        "status": status,
+        "targetLink": link,
+        "startTime": crate::clock::stamp(*began),
+        "zone": "europe-west3",
+    });
     if let State::Failed(_, text, _) = state {
         shown["error"] = json!({ "code": 13, "message": text });
     }
     shown
+}
+
+fn no_cluster(name: &str) -> String {
+    format!(
+        "ResponseError: code=404, message=Not found: \
+         projects/p/locations/europe-west3/clusters/{name}."
+    )
+}
+
+pub(super) fn lost_answer() -> Output {
+    let stderr = "ERROR: HTTPSConnectionPool(host='provider.example', port=443): Max retries exceeded \
+        with url: /sim (Caused by ReadTimeoutError)\n";
+    failure(1, stderr)
 }

@@ -19,7 +19,6 @@ use indexmap::IndexMap;
 use runtime::port::Output;
 
 use crate::api::selects;
-use crate::cli::{output, text};
 use crate::faults::FaultKind;
 use crate::node::{Release, image};
 use crate::shape::Provider;
@@ -169,7 +168,7 @@ pub(crate) fn run(world: &mut World, argv: &[&str]) -> Option<Output> {
     // With fault F49, the connection breaks before the answer. `gcloud` and `az` use the same library.
     let has_begun = world.managed.as_ref()?.operations.len() > before.operations.len();
     if has_begun && world.nodes.values_mut().any(|node| node.fault_occurs(FaultKind::LostAnswer)) {
-        return Some(if argv[0] == "aws" { output!("eks.lost_answer") } else { output!("gke.lost_answer") });
+        return Some(if argv[0] == "aws" { eks::lost_answer() } else { gcloud::lost_answer() });
     }
     Some(output)
 }
@@ -245,12 +244,15 @@ fn upgrade_pool(
         let begins = NODE_MINUTES * index;
         let fail_later = |failure| if has_taken(begins + FAILURE_MINUTES) { failure } else { State::Running };
         if let Some(pod) = undrainable_pod(world, &name).filter(|_| !op.force) {
-            let text = text!("eks.eviction_failed", pool);
+            let text =
+                format!("Reached max retries while trying to evict pods from nodes in node group {pool}");
             return fail_later(State::Failed("PodEvictionFailure", text, vec![name, pod]));
         }
         let Some(node) = world.nodes.get_mut(&name) else { continue };
         if provider == Provider::Eks && node.fault_occurs(FaultKind::NewInstance) {
-            let text = text!("eks.not_joining", pool);
+            let text = format!(
+                "Couldn't proceed with upgrade process as new nodes are not joining node group {pool}"
+            );
             return fail_later(State::Failed("NodeCreationFailure", text, vec![name]));
         }
         if !has_taken(begins + NODE_MINUTES) {

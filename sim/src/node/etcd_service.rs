@@ -1,8 +1,9 @@
 //! The systemd service `etcd`, on a host of an external etcd or on a self-built control plane. Its settings
 //! are environment variables, as packages and installers configure it.
 
+use indoc::formatdoc;
+
 use super::{ETCD_DATA_DIR, unit};
-use crate::cli::text;
 use crate::etcd::Data;
 use crate::world::World;
 
@@ -16,7 +17,7 @@ pub fn set_up(world: &mut World) {
         members.iter().map(|(name, m)| format!("{name}=https://{}:2380", m.address)).collect();
     for (name, member) in members {
         let Some(node) = world.nodes.get_mut(name).filter(|node| node.serves_etcd()) else { continue };
-        let settings = text!("etcd.settings", name, address = member.address, peers = peers.join(","));
+        let settings = settings(name, &member.address, &peers.join(","));
         let environment = format!("PATH=/usr/local/bin:/usr/bin:/bin\n{settings}").replace('\n', "\0");
         node.files.write("/etc/etcd.env", settings, 0o640);
         node.files.write(&format!("/proc/{PID}/environ"), environment, 0o400);
@@ -44,5 +45,25 @@ pub(crate) fn properties(world: &World, name: &str) -> String {
         (true, false) => (unit::INACTIVE, 0),
         (true, true) => (unit::RUNNING, PID),
     };
-    text!("systemctl.etcd", state, pid)
+    formatdoc! {"
+        MainPID={pid}
+        {state}
+        ExecStart={{ path=/usr/bin/etcd ; argv[]=/usr/bin/etcd ; ignore_errors=no ; pid=0 ; code=(null) ; status=0/0 }}
+        EnvironmentFiles=/etc/etcd.env (ignore_errors=yes)
+    "}
+}
+
+fn settings(name: &str, address: &str, peers: &str) -> String {
+    formatdoc! {"
+        ETCD_NAME={name}
+        ETCD_DATA_DIR=/var/lib/etcd
+        ETCD_LISTEN_CLIENT_URLS=https://{address}:2379,https://127.0.0.1:2379
+        ETCD_ADVERTISE_CLIENT_URLS=https://{address}:2379
+        ETCD_INITIAL_ADVERTISE_PEER_URLS=https://{address}:2380
+        ETCD_INITIAL_CLUSTER={peers}
+        ETCD_TRUSTED_CA_FILE=/etc/etcd/pki/ca.crt
+        ETCD_CERT_FILE=/etc/etcd/pki/{name}.crt
+        ETCD_KEY_FILE=/etc/etcd/pki/{name}.key
+        ETCD_CLIENT_CERT_AUTH=true
+    "}
 }

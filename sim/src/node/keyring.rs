@@ -3,10 +3,11 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
+use indoc::formatdoc;
 
 use super::Node;
 use super::files::{Files, lossy};
-use crate::cli::{lines, text};
+use crate::cli::lines;
 use crate::shape::PackageManager;
 
 /// The keyring file that apt uses.
@@ -27,6 +28,12 @@ const EXPIRES: u32 = 2_051_136_000;
 /// The expiry date of the old key: 2024-11-02.
 const EXPIRED: u32 = 1_730_505_600;
 
+const EXPIRED_KEY_ERROR: &str = "The following signatures were invalid: EXPKEYSIG 234654DA9A296436 \
+    isv:kubernetes OBS Project <isv:kubernetes@build.opensuse.org>";
+
+const MISSING_KEY_ERROR: &str = "The following signatures couldn't be verified because the public key is \
+    not available: NO_PUBKEY 234654DA9A296436";
+
 /// Returns the current key of the repositories.
 pub(crate) fn current_key() -> Vec<u8> {
     key(EXPIRES)
@@ -38,10 +45,10 @@ pub(crate) fn expired_key() -> Vec<u8> {
 }
 
 /// Returns the reason why apt rejects the signature of the repository, or `None` if apt accepts it.
-pub(crate) fn signature_error(files: &Files) -> Option<String> {
+pub(crate) fn signature_error(files: &Files) -> Option<&'static str> {
     let keyring = files.read(KEYRING).unwrap_or_default();
     let has = |key: &[u8]| keyring.windows(key.len()).any(|part| part == key);
-    let error = if has(&expired_key()) { text!("apt.expired_key") } else { text!("apt.missing_key") };
+    let error = if has(&expired_key()) { EXPIRED_KEY_ERROR } else { MISSING_KEY_ERROR };
     (!has(&current_key())).then_some(error)
 }
 
@@ -64,7 +71,13 @@ pub(crate) fn has_imported_expired_key(files: &Files) -> bool {
 }
 
 fn armored(key: &[u8]) -> String {
-    text!("apt.release_key", key = lines(STANDARD.encode(key).as_bytes().chunks(64).map(lossy)))
+    let key = lines(STANDARD.encode(key).as_bytes().chunks(64).map(lossy));
+    formatdoc! {"
+        -----BEGIN PGP PUBLIC KEY BLOCK-----
+        Version: GnuPG v2.0.15 (GNU/Linux)
+
+        {key}-----END PGP PUBLIC KEY BLOCK-----
+    "}
 }
 
 /// Creates an RSA key with its self-signature (RFC 4880, 5.5.2 and 5.2.3).

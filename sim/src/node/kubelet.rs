@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use indoc::formatdoc;
 use sha2::{Digest, Sha256};
 
 use super::process::Process;
 use super::release::Release;
 use super::{COMPONENTS, COPIED_KUBELET, ETCD_DATA_DIR, Node, image, manifest, manifest_path};
 use super::{rancher, removed, self_built, windows};
-use crate::cli::{hex, text};
+use crate::cli::hex;
 use crate::etcd::Data;
 use crate::faults::{FaultKind, hidden_pod, stale_reports, swap};
 use crate::world::{StaticPod, StaticPodKey, World};
@@ -36,7 +37,14 @@ pub(super) fn unknown_flag(name: &str) -> String {
 
 /// Returns the kubelet configuration that kubeadm of a release writes.
 pub(crate) fn config(release: Release) -> String {
-    text!("kubelet.config", minor = release.minor)
+    let minor = release.minor;
+    formatdoc! {"
+        apiVersion: kubelet.config.k8s.io/v1beta1
+        kind: KubeletConfiguration
+        cgroupDriver: systemd
+        # kubeadm v1.{minor}
+        staticPodPath: /etc/kubernetes/manifests
+    "}
 }
 
 /// Starts the installed kubelet. Returns whether it starts.

@@ -4,7 +4,9 @@
 use serde_json::{Value, json};
 
 use super::{KUBELET_CONFIG, Node, binaries};
-use crate::cli::{object, text};
+
+const KUBELET_SETTINGS: &str = "KUBELET_ARGS=\"--config=/etc/kubernetes/kubelet-config.yaml \
+    --kubeconfig=/etc/kubernetes/kubelet.conf\"\n";
 
 /// Replaces the packages of a node with files. Only a control plane node has kubectl.
 pub(crate) fn set_up(node: &mut Node, version: &str) {
@@ -13,7 +15,7 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
     binaries::replace_packages(node, names, version);
     let configuration = node.files.text(KUBELET_CONFIG).unwrap_or_default();
     node.files.write("/etc/kubernetes/kubelet-config.yaml", configuration, 0o600);
-    node.files.write("/etc/kubernetes/kubelet.env", text!("kubespray.kubelet_settings"), 0o600);
+    node.files.write("/etc/kubernetes/kubelet.env", KUBELET_SETTINGS, 0o600);
     if node.control_plane {
         let text = format!("kind: ClusterConfiguration\nkubernetesVersion: {version}\n");
         node.files.write("/etc/kubernetes/kubeadm-config.yaml", text, 0o640);
@@ -26,5 +28,10 @@ pub(crate) fn change_maps(maps: &mut Vec<Value>) {
         let old = text.as_str().unwrap_or_default();
         *text = json!(old.replace("Dir: /etc/kubernetes/pki", "Dir: /etc/kubernetes/ssl"));
     }
-    maps.push(object!("kubespray.proxy_config"));
+    maps.push(json!({
+        "apiVersion": "v1",
+        "kind": "ConfigMap",
+        "metadata": {"name": "kube-proxy", "namespace": "kube-system"},
+        "data": {"kubeconfig.conf": "server: https://127.0.0.1:6443\n"},
+    }));
 }

@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use indoc::{formatdoc, indoc};
 
 pub use command::outline::commands_in;
 pub use etcd_service::set_up as set_up_etcd_services;
@@ -45,7 +46,6 @@ pub use service::Service;
 pub(crate) use shell::NodeShells;
 pub use unit::{TransientUnit, UnitState};
 
-use crate::cli::text;
 use crate::etcd::Data;
 use crate::faults::ActiveFault;
 use crate::kubelet_sync::Heartbeat;
@@ -79,6 +79,26 @@ pub(crate) const KUBELET_CONFIG: &str = "/var/lib/kubelet/config.yaml";
 
 /// The data directory of an etcd member.
 pub(crate) const ETCD_DATA_DIR: &str = "/var/lib/etcd";
+
+const DEBIAN_OS_RELEASE: &str = indoc! {r#"
+    PRETTY_NAME="Debian GNU/Linux 12 (bookworm)"
+    NAME="Debian GNU/Linux"
+    VERSION_ID="12"
+    VERSION="12 (bookworm)"
+    VERSION_CODENAME=bookworm
+    ID=debian
+    HOME_URL="https://www.debian.org/"
+"#};
+
+const ROCKY_OS_RELEASE: &str = indoc! {r#"
+    NAME="Rocky Linux"
+    VERSION="9.5 (Blue Onyx)"
+    ID="rocky"
+    ID_LIKE="rhel centos fedora"
+    VERSION_ID="9.5"
+    PLATFORM_ID="platform:el9"
+    PRETTY_NAME="Rocky Linux 9.5 (Blue Onyx)"
+"#};
 
 /// A simulated host. Most hosts are nodes of the cluster.
 #[derive(Clone, Debug, Default)]
@@ -220,8 +240,8 @@ impl Node {
     /// Writes the files of the operating system.
     fn install_system(&mut self) {
         let release = match self.packages.manager {
-            PackageManager::Apt => text!("os.debian"),
-            PackageManager::Dnf => text!("os.rocky"),
+            PackageManager::Apt => DEBIAN_OS_RELEASE,
+            PackageManager::Dnf => ROCKY_OS_RELEASE,
         };
         self.machine_id = self.random.hex(32);
         self.files.write("/etc/os-release", release, 0o644);
@@ -438,8 +458,34 @@ pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -
             let etcd = if uses_own_member { "    - --etcd-servers=https://127.0.0.1:2379\n" } else { "" };
             format!("    - --advertise-address={address}\n{etcd}    - --secure-port=6443\n")
         }
-        "etcd" => text!("kubeadm.etcd_flags", name, address, folder = ETCD_DATA_DIR),
+        "etcd" => etcd_flags(name, address),
         _ => String::new(),
     };
-    text!("kubeadm.manifest", component, image, flags = flags + extra)
+    formatdoc! {"
+        apiVersion: v1
+        kind: Pod
+        metadata:
+          labels:
+            component: {component}
+            tier: control-plane
+          name: {component}
+          namespace: kube-system
+        spec:
+          containers:
+          - command:
+            - {component}
+        {flags}{extra}    image: {image}
+            name: {component}
+          hostNetwork: true
+          priorityClassName: system-node-critical
+    "}
+}
+
+fn etcd_flags(name: &str, address: &str) -> String {
+    format!(
+        "    - --advertise-client-urls=https://{address}:2379\n    \
+         - --data-dir={ETCD_DATA_DIR}\n    \
+         - --initial-advertise-peer-urls=https://{address}:2380\n    \
+         - --name={name}\n"
+    )
 }

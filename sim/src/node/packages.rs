@@ -6,10 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use indoc::formatdoc;
 
 use super::files::Files;
 use super::release::Release;
-use crate::cli::text;
 use crate::shape::PackageManager;
 
 /// The file that defines the Kubernetes repository for apt.
@@ -233,8 +233,8 @@ impl Repository {
     pub fn file(manager: PackageManager, minor: u16) -> (&'static str, String) {
         let base = format!("http://pkgs.k8s.io/core:/stable:/v1.{minor}");
         match manager {
-            PackageManager::Apt => (APT_LIST, text!("apt.repository", base)),
-            PackageManager::Dnf => (DNF_REPO, text!("dnf.repository", base)),
+            PackageManager::Apt => (APT_LIST, apt_repository(&base)),
+            PackageManager::Dnf => (DNF_REPO, dnf_repository(&base)),
         }
     }
 }
@@ -247,6 +247,22 @@ pub(crate) fn fits(pattern: &str, text: &str) -> bool {
             (0..=rest.len()).any(|at| rest.is_char_boundary(at) && fits(tail, &rest[at..]))
         }),
     }
+}
+
+fn apt_repository(base: &str) -> String {
+    format!("deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] {base}/deb/ /\n")
+}
+
+fn dnf_repository(base: &str) -> String {
+    formatdoc! {"
+        [kubernetes]
+        name=Kubernetes
+        baseurl={base}/rpm/
+        enabled=1
+        gpgcheck=1
+        gpgkey={base}/rpm/repodata/repomd.xml.key
+        exclude=kubelet kubeadm kubectl cri-tools kubernetes-cni
+    "}
 }
 
 #[cfg(test)]

@@ -6,13 +6,14 @@
 //! running version       kubelet_running, proxy_running, the image of a component's process
 //! ```
 
+use indoc::formatdoc;
 use runtime::port::Output;
 use sha2::{Digest, Sha256};
 
 use super::binaries::{self, BIN};
 use super::process::Process;
 use super::{COMPONENTS, Node, Release, kubelet, unit};
-use crate::cli::{exit, success, text};
+use crate::cli::{exit, success};
 use crate::faults::FaultKind;
 use crate::world::World;
 
@@ -97,12 +98,24 @@ pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String
     let (restarts, status) = if fails { (3, 1) } else { (0, 0) };
     let micros =
         crate::clock::since_boot(node.units_since.get(unit).copied().unwrap_or_default()).as_micros();
-    Some(text!("systemctl.self_built", restarts, status, pid, state, micros, command = exec_start(unit)))
+    let command = exec_start(unit);
+    Some(formatdoc! {"
+        NRestarts={restarts}
+        ExecMainStatus={status}
+        MainPID={pid}
+        {state}
+        ActiveEnterTimestampMonotonic={micros}
+        ExecStart={command}
+    "})
 }
 
 /// Formats the command of a unit as `systemctl show` does.
 pub(super) fn exec_start(unit: &str) -> String {
-    text!("systemctl.self_built_command", path = format!("{BIN}/{unit}"))
+    let path = format!("{BIN}/{unit}");
+    format!(
+        "{{ path={path} ; argv[]={path} --v=2 ; ignore_errors=no ; start_time=[n/a] ; \
+         stop_time=[n/a] ; pid=0 ; code=(null) ; status=0/0 }}"
+    )
 }
 
 /// Restarts a unit with the installed binary. Returns whether the node has this unit.

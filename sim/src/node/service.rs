@@ -1,9 +1,10 @@
 //! The services of the user, such as a database. The simulation does not know them, so a service exists as soon as a command
 //! line of the user names it. At first it is enabled and active.
 
+use indoc::formatdoc;
 use runtime::port::Output;
 
-use crate::cli::{Args, failure, success, text};
+use crate::cli::{Args, failure, success};
 use crate::node::{Node, unit};
 
 /// The commands of `systemctl` that change a service, and those that read it.
@@ -68,7 +69,12 @@ impl Service {
 
     fn status(self, unit: &str) -> String {
         let state = if self.active { "active (running)" } else { "inactive (dead)" };
-        text!("systemctl.status", unit, state, enabled = self.file_state())
+        let enabled = self.file_state();
+        formatdoc! {"
+            * {unit}.service
+                 Loaded: loaded (/lib/systemd/system/{unit}.service; {enabled})
+                 Active: {state}
+        "}
     }
 }
 

@@ -2,8 +2,9 @@
 //! C:\k, which is on the PATH, and a service runs the kubelet. Files are stored under Unix paths:
 //! C:\k\kubelet.exe is /k/kubelet.exe.
 
+use indoc::formatdoc;
+
 use super::{Node, Packages, Release, binaries};
-use crate::cli::text;
 
 /// The directory of the Kubernetes programs.
 pub(super) const FOLDER: &str = r"C:\k";
@@ -36,7 +37,7 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
         let file = format!("{name}.exe");
         node.files.write(&format!("/k/{file}"), binaries::content(&file, version), 0o755);
     }
-    let mut script = text!("windows.start_script", host = node.name);
+    let mut script = start_script(&node.name);
     if Release::minor_of(version) >= Some(35) {
         // A kubelet of 1.35 or later does not start with this flag.
         script = script.replace(PAUSE_FLAG, "");
@@ -80,4 +81,13 @@ pub(super) fn is_program(file: &str) -> bool {
 /// Returns the file name and version of the program at a path.
 pub(super) fn version_of(node: &Node, path: &str) -> Option<(String, String)> {
     binaries::read(node, "", &unix_path(node, path)).filter(|(name, _)| is_program(name))
+}
+
+fn start_script(host: &str) -> String {
+    formatdoc! {r#"
+        # Starts the kubelet of {host}.
+        $own = "--config=/var/lib/kubelet/config.yaml --hostname-override={host} --pod-infra-container-image=`"pause:3.6`" --cgroups-per-qos=false"
+        $kubeadms = (Get-Content "/var/lib/kubelet/kubeadm-flags.env") -replace "KUBELET_KUBEADM_ARGS=" -replace '"'
+        Invoke-Expression "C:\k\kubelet.exe $kubeadms $own"
+    "#}
 }

@@ -8,7 +8,7 @@ use runtime::port::Output;
 use sha2::{Digest, Sha512};
 
 use super::file_changes::{self, MISSING};
-use crate::cli::{Args, exit, failure, for_each, hex, lines, sha256, success, text, unsupported};
+use crate::cli::{Args, exit, failure, for_each, hex, lines, sha256, success, unsupported};
 use crate::node::files::{Files, lossy, name_of};
 use crate::node::packages::fits;
 
@@ -145,11 +145,20 @@ pub(super) fn df(args: &[&str], available: u64) -> Output {
     let args = Args::parse(args, &[]);
     let used = 100_000_000_000 - available;
     let (head, row) = if args.has(&["-Pi"]) {
-        (text!("df.inodes_head"), text!("df.inodes_row"))
+        (
+            "Filesystem      Inodes  IUsed   IFree IUse% Mounted on",
+            "/dev/sda1      6553600 412000 6141600    7% /".to_string(),
+        )
     } else if args.values(&["--output"]).any(|columns| columns.starts_with("avail")) {
-        ("       Avail".to_string(), available.to_string())
+        ("       Avail", available.to_string())
     } else {
-        (text!("df.head"), text!("df.row", used, available, percent = used / 1_000_000_000))
+        (
+            "Filesystem        1-blocks        Used   Available Capacity Mounted on",
+            format!(
+                "/dev/sda1     100000000000 {used} {available}      {percent}% /",
+                percent = used / 1_000_000_000
+            ),
+        )
     };
     success(format!("{head}\n{}", lines(args.words.iter().map(|_| &row))))
 }

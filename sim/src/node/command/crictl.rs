@@ -4,7 +4,7 @@ use runtime::port::Output;
 use serde_json::json;
 
 use super::etcd;
-use crate::cli::{ToolResult, exit, failure, lines, option, output, success, text, unsupported};
+use crate::cli::{ToolResult, exit, failure, lines, option, success, unsupported};
 use crate::faults::image_pull;
 use crate::node::process::Process;
 use crate::node::{COMPONENTS, kubelet};
@@ -37,13 +37,11 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
         ["stop", "-t", _, id] => stop(process, id).await,
         ["exec", id, program @ ("etcdctl" | "etcdutl"), rest @ ..] => {
             if !running(process).iter().any(|(component, own)| *component == "etcd" && own.starts_with(id)) {
-                return Err(output!("crictl.no_container", id));
+                return Err(no_container(id));
             }
             match etcd::tool_in_image(process, program, rest).await.unwrap_or_else(|output| output) {
                 output if output.ok() => Ok(output),
-                Output { code, stdout, stderr } => {
-                    Err(exit(1, stdout, stderr + &text!("crictl.exec_failed", code)))
-                }
+                Output { code, stdout, stderr } => Err(exit(1, stdout, stderr + &exec_failed(code))),
             }
         }
         _ => Ok(unsupported("crictl", args)),
@@ -88,10 +86,37 @@ pub(super) fn running(process: &Process) -> Vec<(&'static str, String)> {
 /// Stops a container. The kubelet starts a new one: etcd within seconds, an apiserver a little later.
 pub(super) async fn stop(process: &Process, id: &str) -> ToolResult {
     let found = running(process).into_iter().find(|(_, own)| own == id);
-    let (component, _) = found.ok_or_else(|| output!("crictl.stop_failed", id))?;
+    let (component, _) = found.ok_or_else(|| stop_failed(id))?;
     process.busy(300, 900).await?;
     process.world(|w| kubelet::stop_static_pod(w, &process.node, component));
     let seconds = if component == "kube-apiserver" { 8 } else { 4 };
     kubelet::replace_container(process, component, seconds);
     Ok(success(format!("{id}\n")))
+}
+
+fn no_container(id: &str) -> Output {
+    let stderr = format!(
+        "FATA[0000] execing command in container: rpc error: code = NotFound desc = an error \
+         occurred when try to find container \"{id}\": not found\n"
+    );
+    failure(1, stderr)
+}
+
+fn exec_failed(code: i32) -> String {
+    format!("FATA[0000] execing command in container: command terminated with exit code {code}\n")
+}
+
+fn stop_failed(id: &str) -> Output {
+    let stderr = format!(
+        "E0101 00:00:00.000000    4711 log.go:32] \"StopContainer from runtime service failed\" \
+         err=\"rpc error: code = NotFound desc = an error occurred when try to find container \
+         \\\"{id}\\\": not found\" containerID=\"{id}\"\n"
+    );
+    failure(1, stderr)
+}
+
+pub(super) fn not_root() -> Output {
+    let stderr = "FATA[0000] validate service connection: validate CRI v1 runtime API for endpoint \
+        \"unix:///run/containerd/containerd.sock\": permission denied\n";
+    failure(1, stderr)
 }

@@ -1,9 +1,11 @@
 //! `ctr -n k8s.io`, the client of containerd. It runs a tool from a local image and accesses the containers
 //! of the kubelet.
 
+use runtime::port::Output;
+
 use super::crictl::{container, running, stop};
 use super::etcd;
-use crate::cli::{ToolResult, failure, lines, success, text, unsupported};
+use crate::cli::{ToolResult, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{COMPONENTS, Node, kubelet, manifest_path};
 
@@ -28,8 +30,7 @@ pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
             etcd::tool_in_image(process, program, rest).await
         }
         ["containers", "ls", "-q", filter] => {
-            let component =
-                COMPONENTS.into_iter().find(|component| *filter == text!("ctr.filter", component));
+            let component = COMPONENTS.into_iter().find(|component| *filter == filter_for(component));
             let id =
                 component.and_then(|component| process.world(|w| container(w, &process.node, component)));
             // The list also contains the container from before the last restart, with another ID.
@@ -57,4 +58,17 @@ fn etcd_image(node: &Node) -> Option<String> {
     let paths = [manifest_path("etcd"), "/etc/kubernetes/kup-stopped/etcd.yaml".to_string()];
     let text = paths.iter().find_map(|path| node.files.text(path))?;
     kubelet::image_in(&text).map(str::to_string)
+}
+
+fn filter_for(component: &str) -> String {
+    format!(
+        "labels.\"io.kubernetes.container.name\"=={component},\
+         labels.\"io.kubernetes.pod.namespace\"==kube-system"
+    )
+}
+
+pub(super) fn not_root() -> Output {
+    let stderr = "ctr: failed to dial \"/run/containerd/containerd.sock\": connection error: permission \
+        denied\n";
+    failure(1, stderr)
 }

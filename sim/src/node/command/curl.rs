@@ -3,7 +3,7 @@
 
 use runtime::port::{Command, Output};
 
-use crate::cli::{ToolResult, exit, output, success, unsupported};
+use crate::cli::{ToolResult, exit, failure, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{Release, binaries, keyring, self_built, windows};
 use crate::world::World;
@@ -35,7 +35,7 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
     let has_proxy = command.env.iter().any(|(name, _)| name == "https_proxy");
     if process.is_unit && !has_proxy && process.on(|n| super::environment(n)).contains("https_proxy=") {
         process.busy(100, 400).await?;
-        return Err(output!("curl.no_proxy"));
+        return Err(no_proxy());
     }
     if let Some((_, path)) = args.last().and_then(|url| url.strip_prefix("https:/")?.split_once("/v2/")) {
         process.busy(50, 200).await?;
@@ -68,7 +68,7 @@ pub(super) async fn download(
     let mut paths = args.windows(2).filter(|pair| pair[0] == "--output").map(|pair| pair[1]);
     let mut stdout = String::new();
     for url in urls {
-        let content = process.on(|n| binaries::download(n, url)).ok_or_else(|| output!("curl.not_found"))?;
+        let content = process.on(|n| binaries::download(n, url)).ok_or_else(not_found)?;
         match paths.next() {
             _ if args.contains(&"--head") => stdout.push_str(head),
             Some(path) => {
@@ -94,6 +94,16 @@ fn registry_has(path: &str) -> bool {
         }
         _ => false,
     }
+}
+
+fn no_proxy() -> Output {
+    let stderr = "curl: (7) Failed to connect to github.com port 443 after 130 ms: Couldn't connect to \
+        server\n";
+    failure(7, stderr)
+}
+
+fn not_found() -> Output {
+    failure(22, "curl: (22) The requested URL returned error: 404\n")
 }
 
 #[cfg(test)]

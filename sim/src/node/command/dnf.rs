@@ -1,10 +1,11 @@
 //! `dnf` and `rpm`.
 
+use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
 use super::installation::{self, Change, hold_lock, locks, offered_other};
 use super::system_upgrade;
-use crate::cli::{Args, ToolResult, exit, failure, lines, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
 use crate::faults::{FaultKind, mirror};
 use crate::node::keyring::{self, IMPORTED, OWNER};
 use crate::node::packages::{NAMES, Repository, fits};
@@ -13,6 +14,20 @@ use crate::node::{Node, Packages, Release};
 use crate::shape::PackageManager;
 
 const EXCLUDED: &str = "All matches were filtered out by exclude filtering";
+
+pub(super) const NOTHING_TO_DO: &str = "Dependencies resolved.\nNothing to do.\nComplete!\n";
+
+const EXPIRED_KEY: &str = indoc! {"
+      1. Certificate 234654DA9A296436 invalid: certificate is not alive
+          because: The primary key is not live
+    Error: GPG check FAILED
+"};
+
+const DOWNLOADED: &str = indoc! {"
+    Dependencies resolved.
+    Complete!
+    The downloaded packages were saved in cache until the next successful transaction.
+"};
 
 /// Runs `rpm -q --qf FORMAT NAMES`, and `rpm -qf FILE`. rpm prints its errors on standard output.
 pub(super) fn rpm(node: &mut Node, args: &[&str]) -> Output {
@@ -65,8 +80,8 @@ fn keys(node: &mut Node, args: &[&str]) -> Option<Output> {
 /// Runs `needs-restarting -r` from dnf-utils.
 pub(super) fn needs_restarting(node: &Node, args: &[&str]) -> Output {
     match args {
-        ["-r"] if node.needs_reboot => output!("dnf.reboot_required"),
-        ["-r"] => output!("dnf.no_reboot"),
+        ["-r"] if node.needs_reboot => reboot_required(),
+        ["-r"] => no_reboot(),
         _ => unsupported("needs-restarting", args),
     }
 }
@@ -187,7 +202,7 @@ impl Dnf<'_> {
         let Repository { url, minor, .. } = repository;
         let is_missing = !self.process.on(|node| mirror::has(node, minor));
         if let Some(status) = self.refusal.or(is_missing.then_some(404)) {
-            return Err(output!("dnf.no_metadata", id = self.id(), status, url));
+            return Err(no_metadata(self.id(), status, &url));
         }
         if other.is_none() {
             self.process.on(|node| node.packages.index = Some(minor));
@@ -273,14 +288,14 @@ impl Dnf<'_> {
         let mut changes: Vec<Change> = all.map_err(|error| Output { stdout: text.clone(), ..error })?;
         changes.retain(Change::is_needed);
         if changes.is_empty() {
-            return Ok(success(text + &text!("dnf.nothing_to_do")));
+            return Ok(success(text + NOTHING_TO_DO));
         }
         installation::download(process, &changes).await?;
         if process.on(|node| keyring::has_imported_expired_key(&node.files)) {
-            return Err(failure(1, text!("dnf.expired_key")));
+            return Err(failure(1, EXPIRED_KEY));
         }
         if self.args.has(&["--downloadonly"]) {
-            return Ok(success(text + &text!("dnf.downloaded")));
+            return Ok(success(text + DOWNLOADED));
         }
         installation::install(process, &changes, process.random_time(3000, 6000)).await?;
         let mut packages = String::new();
@@ -290,6 +305,48 @@ impl Dnf<'_> {
             // dnf deletes the downloaded package after the installation.
             process.on(|node| node.files.remove(&node.packages.cached(name, *to)));
         }
-        Ok(success(text + &text!("dnf.installed", packages)))
+        Ok(success(text + &transaction_report(&packages)))
     }
+}
+
+fn reboot_required() -> Output {
+    let stdout = indoc! {"
+        Core libraries or services have been updated since boot-up:
+          * kernel
+
+        Reboot is required to fully utilize these updates.
+        More information: https://access.redhat.com/solutions/27943
+    "};
+    exit(1, stdout, "")
+}
+
+fn no_reboot() -> Output {
+    success(indoc! {"
+        No core libraries or services have been updated since boot-up.
+        Reboot should not be necessary.
+    "})
+}
+
+fn no_metadata(id: &str, status: u16, url: &str) -> Output {
+    let stderr = formatdoc! {"
+        Errors during downloading metadata for repository '{id}':
+          - Status code: {status} for {url}/repodata/repomd.xml (IP: 10.77.0.4)
+        Error: Failed to download metadata for repo '{id}': Cannot download repomd.xml: Cannot download repodata/repomd.xml: All mirrors were tried
+    "};
+    failure(1, stderr)
+}
+
+pub(super) fn transaction_report(packages: &str) -> String {
+    formatdoc! {"
+        Dependencies resolved.
+        Running transaction
+        {packages}
+        Complete!
+    "}
+}
+
+pub(super) fn not_root() -> Output {
+    let stderr = "Error: This command has to be run with superuser privileges (under the root user on \
+        most systems).\n";
+    failure(1, stderr)
 }

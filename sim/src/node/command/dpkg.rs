@@ -1,9 +1,10 @@
 //! `dpkg-query`, `dpkg -S`, `dpkg -s` and `dpkg --configure -a`.
 
+use indoc::formatdoc;
 use runtime::port::Output;
 
 use super::installation::locks;
-use crate::cli::{Args, ToolResult, failure, for_each, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, failure, for_each, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{Packages, Release};
 
@@ -32,12 +33,24 @@ pub(super) async fn dpkg(process: &Process, args: &[&str]) -> ToolResult {
         },
         ["-s", name] => match process.on(|n| version(&n.packages, name)) {
             Some(version) => Ok(success(format!("Status: install ok installed\nVersion: {version}\n"))),
-            None => Err(output!("dpkg.not_installed", name)),
+            None => Err(not_installed(name)),
         },
         ["--configure", "-a"] => match locks(process).next() {
-            Some(lock) => Err(failure(2, text!("dpkg.locked", pid = lock.pid))),
+            Some(lock) => Err(failure(2, locked(lock.pid))),
             None => process.after(300, 900, |process| process.on(|n| n.packages.broken = false)).await,
         },
         _ => Err(unsupported("dpkg", args)),
     }
+}
+
+pub(super) fn locked(pid: u32) -> String {
+    formatdoc! {"
+        dpkg: error: dpkg frontend lock was locked by another process with pid {pid}
+        Note: removing the lock file is always wrong, can damage the locked area
+        and the entire system. See <https://wiki.debian.org/Teams/Dpkg/FAQ#db-lock>.
+    "}
+}
+
+fn not_installed(name: &str) -> Output {
+    failure(1, format!("dpkg-query: package '{name}' is not installed and no information is available\n"))
 }

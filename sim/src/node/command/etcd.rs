@@ -4,9 +4,7 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::cli::{
-    Args, ToolResult, error, hex, json_line, option, output, sha256, success, text, unsupported,
-};
+use crate::cli::{Args, ToolResult, error, exit, hex, json_line, option, sha256, success, unsupported};
 use crate::etcd::{Data, no_quorum};
 use crate::node::Node;
 use crate::node::process::Process;
@@ -135,7 +133,9 @@ async fn save(process: &Process, path: &str) -> ToolResult {
     }
     if !path.starts_with("/var/lib/etcd/") && !process.on(|n| n.serves_etcd()) {
         // The container can only access its data directory.
-        return Err(error(text!("etcd.not_writable", path)));
+        return Err(error(format!(
+            "could not open {path}.part (open {path}.part: no such file or directory)"
+        )));
     }
     process.busy(800, 2500).await?;
     let revision = process.world(|w| w.store.revision());
@@ -218,7 +218,9 @@ fn restore(node: &mut Node, path: &str, flags: &[&str]) -> ToolResult {
         return Err(error(format!("data-dir \"{folder}\" not empty or could not be read")));
     }
     if !members.split(',').any(|member| member == format!("{name}={url}")) {
-        return Err(error(text!("etcd.unknown_name", name)));
+        return Err(error(format!(
+            "couldn't find local name \"{name}\" in the initial cluster configuration"
+        )));
     }
     let content =
         node.files.read(path).ok_or_else(|| error(format!("open {path}: no such file or directory")))?;
@@ -229,5 +231,9 @@ fn restore(node: &mut Node, path: &str, flags: &[&str]) -> ToolResult {
     }
     let data = Data::restored(token, members, snapshot_properties(node, path)?["revision"].as_u64());
     data.write(&mut node.files, folder);
-    Ok(output!("etcd.restored", path))
+    Ok(restored(path))
+}
+
+fn restored(path: &str) -> Output {
+    exit(0, "", format!("info\tsnapshot/v3_snapshot.go:305\trestored snapshot\t{{\"path\": \"{path}\"}}\n"))
 }

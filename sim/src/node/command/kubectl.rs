@@ -1,9 +1,10 @@
 //! `kubectl get --raw=/metrics` on a control plane, sent to its own apiserver. Only the metric about
 //! deprecated APIs and the start time are simulated. The `kubectl` of k3s and RKE2 only asks for `/readyz`.
 
+use indoc::formatdoc;
 use runtime::port::Output;
 
-use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, output, success, text, unsupported};
+use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, success, unsupported};
 use crate::faults::removed;
 use crate::node::process::Process;
 
@@ -26,7 +27,7 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         let minor = w.shape.minor();
         let used = w.nodes.get_mut(&process.node).and_then(|node| removed::used_api(node, minor));
         let metric = |[group, version, resource, removed]: [&str; 4]| {
-            text!("kubectl.deprecated_api", group, version, resource, removed)
+            deprecated_api_metric(group, version, resource, removed)
         };
         success(format!("{}process_start_time_seconds {since}\n", used.map(metric).unwrap_or_default()))
     })
@@ -41,7 +42,21 @@ pub(super) async fn ready(process: &Process, args: &[&str]) -> ToolResult {
     let node = &process.node;
     process.world(|w| match w.component_up(node, "kube-apiserver") {
         true if w.etcd.answers(node) || !w.etcd.members.contains_key(node) => Ok(success("ok")),
-        true => Err(output!("kubectl.etcd_failed")),
+        true => Err(etcd_failed()),
         false => Err(failure(1, CONNECTION_REFUSED)),
     })
+}
+
+fn deprecated_api_metric(group: &str, version: &str, resource: &str, removed: &str) -> String {
+    formatdoc! {r#"
+        # HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested, broken out by API group, version, resource, subresource, and removed_release.
+        # TYPE apiserver_requested_deprecated_apis gauge
+        apiserver_requested_deprecated_apis{{group="{group}",removed_release="{removed}",resource="{resource}",subresource="",version="{version}"}} 1
+    "#}
+}
+
+fn etcd_failed() -> Output {
+    let stderr = "Error from server (InternalError): an error on the server (\"[-]etcd failed: reason \
+        withheld\") has prevented the request from succeeding\n";
+    failure(1, stderr)
 }

@@ -32,7 +32,7 @@ use runtime::port::{Command, Output};
 
 use super::process::{CommandResult, Process};
 use super::{COMPONENTS, COPIED_KUBELET, CRICTL, Node, kubelet, self_built};
-use crate::cli::{ToolResult, failure, for_each, lines, output, success};
+use crate::cli::{ToolResult, failure, for_each, lines, success};
 use crate::faults::{FaultKind, swap};
 use crate::shape::{Distribution, PackageManager};
 use crate::virtual_address;
@@ -271,7 +271,7 @@ fn change_times(process: &Process, paths: &[&str]) -> Output {
 /// Returns the error in the log of an etcd that has exited because of old data (F19).
 fn etcd_log(node: &mut Node) -> Output {
     let has_exited = node.fault(FaultKind::OldStore).is_some_and(|fault| fault.occurrences > 0);
-    if has_exited { output!("etcd.old_store_log") } else { failure(1, "") }
+    if has_exited { old_store_log() } else { failure(1, "") }
 }
 
 /// Returns the environment variables of a login shell, including those of /etc/environment.
@@ -309,15 +309,22 @@ fn needs_root(argv: &[&str]) -> Option<Output> {
         // `apt-get -s` takes no lock.
         ["apt-get", args @ ..] if args.contains(&"-s") => return None,
         ["apt-get", ..] | ["dpkg", "--configure", ..] | ["apt-mark", "hold" | "unhold", ..] => {
-            output!("apt.not_root")
+            apt::messages::not_root()
         }
-        ["dnf", args @ ..] if args.iter().any(|arg| DNF_CHANGES.contains(arg)) => output!("dnf.not_root"),
+        ["dnf", args @ ..] if args.iter().any(|arg| DNF_CHANGES.contains(arg)) => dnf::not_root(),
         ["systemctl", "restart" | "stop" | "start" | "daemon-reload" | "reset-failed" | "reboot", ..]
-        | ["systemd-run", ..] => output!("systemctl.not_root"),
-        ["kubeadm", "certs" | "init" | "token" | "reset" | "join", ..] => output!("kubeadm.not_root"),
-        ["kubeadm", "upgrade", ..] => output!("kubeadm.upgrade_not_root"),
-        ["ctr", ..] => output!("ctr.not_root"),
-        ["crictl", ..] => output!("crictl.not_root"),
+        | ["systemd-run", ..] => systemctl::not_root(),
+        ["kubeadm", "certs" | "init" | "token" | "reset" | "join", ..] => kubeadm::messages::not_root(),
+        ["kubeadm", "upgrade", ..] => kubeadm::messages::upgrade_not_root(),
+        ["ctr", ..] => ctr::not_root(),
+        ["crictl", ..] => crictl::not_root(),
         _ => return None,
     })
+}
+
+fn old_store_log() -> Output {
+    success(
+        "2026-01-01T00:00:00.000000000Z stderr F {\"level\":\"fatal\",\"msg\":\"illegal v2store \
+         content\",\"error\":\"detected disallowed custom content in v2store\"}\n",
+    )
 }

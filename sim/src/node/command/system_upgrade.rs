@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use crate::cli::{lines, text};
+use super::apt;
+use super::dnf;
+use crate::cli::lines;
 use crate::node::process::{Killed, Process};
 use crate::node::{Node, power};
 
@@ -30,7 +32,7 @@ pub(super) fn preview_apt(node: &Node) -> String {
         let names: Vec<&str> = all.iter().map(|(name, ..)| *name).collect();
         text += &format!("The following packages will be upgraded:\n  {}\n", names.join(" "));
     }
-    text += &text!("apt.summary", upgraded = all.len(), held = held.len());
+    text += &apt::messages::summary(all.len(), held.len());
     text.extend(all.iter().map(|(name, from, to)| format!("Inst {name} [{from}] ({to} stable [amd64])\n")));
     text + &lines(all.iter().map(|(name, _, to)| format!("Conf {name} ({to} stable [amd64])")))
 }
@@ -56,8 +58,8 @@ pub(super) fn preview_dnf(node: &Node) -> String {
 /// Installs all updates that dnf would install, without those that its command line excludes, and returns its output.
 pub(super) fn upgrade_dnf(node: &mut Node, except: &[&str]) -> String {
     match lines(install_updates(node, except).iter().map(|name| format!("  {name}-{NEW}.x86_64"))) {
-        names if names.is_empty() => text!("dnf.nothing_to_do"),
-        names => text!("dnf.installed", packages = format!("Upgraded:\n{names}")),
+        names if names.is_empty() => dnf::NOTHING_TO_DO.to_string(),
+        names => dnf::transaction_report(&format!("Upgraded:\n{names}")),
     }
 }
 

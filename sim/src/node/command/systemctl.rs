@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
+use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
-use crate::cli::{Args, ToolResult, exit, lines, option, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, exit, failure, lines, option, success, unsupported};
 use crate::node::kubelet::{self, RESTART_SECONDS};
 use crate::node::process::{Killed, KnownResult, Process};
 use crate::node::service::{self, Service};
@@ -14,6 +15,11 @@ use crate::world::World;
 
 /// The spellings of the option that selects properties.
 const PROPERTY: [&str; 2] = ["-p", "--property"];
+
+const KUBESPRAY_UNIT: &str = indoc! {"
+    ExecStart={ path=/usr/local/bin/kubelet ; argv[]=/usr/local/bin/kubelet $KUBELET_ARGS ; }
+    EnvironmentFiles=/etc/kubernetes/kubelet.env (ignore_errors=yes)
+"};
 
 /// Runs `systemctl`.
 pub(super) async fn systemctl(process: &Process, args: &[&str]) -> ToolResult {
@@ -52,9 +58,9 @@ pub(super) async fn systemctl(process: &Process, args: &[&str]) -> ToolResult {
         ["show", rest @ ..] => Ok(show(process, rest)),
         ["stop", _] if process.on(|n| stop(n, unit)) => Ok(success("")),
         // Other units exist, but the simulation does not stop them.
-        ["stop", _] if unit.starts_with("kup-") => Err(output!("systemctl.cannot_stop", unit)),
+        ["stop", _] if unit.starts_with("kup-") => Err(cannot_stop(unit)),
         ["reset-failed", _] if process.on(|n| reset(n, unit)) => Ok(success("")),
-        ["reset-failed", _] => Err(output!("systemctl.cannot_reset", unit)),
+        ["reset-failed", _] => Err(cannot_reset(unit)),
         _ => Err(unsupported("systemctl", args)),
     }
 }
@@ -143,22 +149,28 @@ fn kubelet_state(node: &Node, now: Duration) -> String {
     let (time, micros) =
         started.map(|at| (systemd_time(at), crate::clock::since_boot(at).as_micros())).unwrap_or_default();
     let (result, status) = if fails { ("exit-code", 1) } else { ("success", 0) };
-    text!("systemctl.kubelet", restarts, result, status, state, time, micros, pid)
+    formatdoc! {"
+        Restart=always
+        NRestarts={restarts}
+        Result={result}
+        ExecMainCode={status}
+        ExecMainStatus={status}
+        {state}
+        ActiveEnterTimestamp={time}
+        ActiveEnterTimestampMonotonic={micros}
+        MainPID={pid}
+    "}
 }
 
 /// Returns the properties that describe how the kubelet is started.
 fn kubelet_command(node: &Node) -> String {
     let role = if node.control_plane { "server" } else { "agent" };
     match rancher::program(node) {
-        Some(program) => {
-            text!("systemctl.rancher_command", path = format!("{}/{program}", node.rancher_folder()), role)
-        }
-        None if node.kubespray => text!("kubespray.kubelet_unit"),
+        Some(program) => rancher_command(&format!("{}/{program}", node.rancher_folder()), role),
+        None if node.kubespray => KUBESPRAY_UNIT.to_string(),
         None if node.self_built => format!("ExecStart={}\n", self_built::exec_start("kubelet")),
-        None if node.files.exists(COPIED_KUBELET) => {
-            text!("systemctl.kubeadm_drop_in", path = COPIED_KUBELET)
-        }
-        None => text!("systemctl.kubeadm_drop_in", path = "/usr/bin/kubelet"),
+        None if node.files.exists(COPIED_KUBELET) => kubeadm_drop_in(COPIED_KUBELET),
+        None => kubeadm_drop_in("/usr/bin/kubelet"),
     }
 }
 
@@ -191,10 +203,65 @@ pub(super) fn journalctl(node: &Node, args: &[&str]) -> Output {
     let count: usize = option(args, "-n").and_then(|n| n.parse().ok()).unwrap_or(10);
     let unit = name(option(args, "-u").unwrap_or_default());
     let journal = match (node.unit_failures.get(unit), &node.kubelet_failure) {
-        (Some(failure), _) => return success(text!("journalctl.failed_unit", unit, failure)),
+        (Some(failure), _) => return success(failed_unit_journal(unit, failure)),
         _ if unit != kubelet_unit(node) => return success("-- No entries --\n"),
-        (None, Some(failure)) => text!("journalctl.failed_kubelet", failure),
-        (None, None) => text!("journalctl.kubelet", version = node.kubelet_running),
+        (None, Some(failure)) => failed_kubelet_journal(failure),
+        (None, None) => kubelet_journal(&node.kubelet_running),
     };
     success(lines(journal.lines().skip(journal.lines().count().saturating_sub(count))))
+}
+
+pub(super) fn not_root() -> Output {
+    failure(1, "Failed to connect to bus: Interactive authentication required.\n")
+}
+
+fn cannot_stop(unit: &str) -> Output {
+    failure(5, format!("Failed to stop {unit}.service: Unit {unit}.service not loaded.\n"))
+}
+
+fn cannot_reset(unit: &str) -> Output {
+    failure(
+        1,
+        format!("Failed to reset failed state of unit {unit}.service: Unit {unit}.service not loaded.\n"),
+    )
+}
+
+fn rancher_command(path: &str, role: &str) -> String {
+    format!(
+        "ExecStart={{ path={path} ; argv[]={path} {role} ; ignore_errors=no ; pid=0 ; \
+         code=(null) ; status=0/0 }}\n"
+    )
+}
+
+fn kubeadm_drop_in(path: &str) -> String {
+    formatdoc! {r#"
+        ExecStart={{ path={path} ; argv[]={path} $KUBELET_KUBECONFIG_ARGS $KUBELET_CONFIG_ARGS $KUBELET_KUBEADM_ARGS $KUBELET_EXTRA_ARGS ; ignore_errors=no ; pid=0 ; code=(null) ; status=0/0 }}
+        Environment="KUBELET_KUBECONFIG_ARGS=--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf" KUBELET_CONFIG_ARGS=--config=/var/lib/kubelet/config.yaml
+        EnvironmentFiles=/var/lib/kubelet/kubeadm-flags.env (ignore_errors=yes)
+        EnvironmentFiles=/etc/default/kubelet (ignore_errors=yes)
+        DropInPaths=/usr/lib/systemd/system/kubelet.service.d/10-kubeadm.conf
+    "#}
+}
+
+fn failed_unit_journal(unit: &str, failure: &str) -> String {
+    formatdoc! {"
+        Error: {failure}
+        {unit}.service: Main process exited, code=exited, status=1/FAILURE
+    "}
+}
+
+fn failed_kubelet_journal(failure: &str) -> String {
+    formatdoc! {"
+        E0101 00:00:00.000000    4711 run.go:72] {failure}
+        kubelet.service: Main process exited, code=exited, status=1/FAILURE
+        kubelet.service: Failed with result 'exit-code'.
+        kubelet.service: Scheduled restart job, restart counter is at 1.
+    "}
+}
+
+fn kubelet_journal(version: &str) -> String {
+    formatdoc! {r#"
+        Started kubelet.service - kubelet: The Kubernetes Node Agent.
+        I0101 00:00:00.000000    4711 server.go:530] "Kubelet version" kubeletVersion="{version}"
+    "#}
 }

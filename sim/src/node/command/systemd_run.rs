@@ -3,7 +3,7 @@
 
 use runtime::port::{Command, Output};
 
-use crate::cli::{Args, failure, output, success};
+use crate::cli::{Args, failure, success};
 use crate::node::process::Process;
 use crate::node::shell::run_recorded;
 use crate::node::{TransientUnit, UnitState};
@@ -23,7 +23,7 @@ pub(super) fn systemd_run(process: &Process, args: &[&str]) -> Output {
     let Some(&program) = argv.first() else { return failure(1, "Command line to execute required.\n") };
     let name = options.value(&["--unit"]).unwrap_or_default().trim_end_matches(".service").to_string();
     if process.on(|n| n.units.contains_key(&name)) {
-        return output!("systemctl.already_loaded", name);
+        return already_loaded(&name);
     }
     let is_etcd_tool = ["etcdctl", "etcdutl"].contains(&program) && process.on(|n| n.serves_etcd());
     if !program.starts_with('/') && !is_etcd_tool && !PROGRAMS.split(' ').any(|known| known == program) {
@@ -106,6 +106,14 @@ fn replaced<'e>(word: &str, value: impl Fn(&str) -> &'e str) -> String {
         rest = next;
     }
     out + rest
+}
+
+fn already_loaded(name: &str) -> Output {
+    let stderr = format!(
+        "Failed to start transient service unit: Unit {name}.service was already loaded or has \
+         a fragment file.\n"
+    );
+    failure(1, stderr)
 }
 
 #[cfg(test)]

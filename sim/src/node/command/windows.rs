@@ -1,8 +1,11 @@
 //! The PowerShell of a Windows worker: its cmdlets, one .NET method, and the programs of Windows and
 //! Kubernetes. Results of cmdlets are printed as `Format-List` prints them.
 
+use indoc::formatdoc;
+use runtime::port::Output;
+
 use super::{curl, kubeadm};
-use crate::cli::{ToolResult, failure, output, sha256, success, unsupported};
+use crate::cli::{ToolResult, failure, sha256, success, unsupported};
 use crate::node::process::Process;
 use crate::node::{Node, kubelet, windows};
 
@@ -20,7 +23,7 @@ pub(super) async fn windows(process: &Process, argv: &[&str]) -> ToolResult {
             process.busy(300, 900).await?;
             let hash = process.on(|n| n.files.read(&windows::unix_path(n, path)).map(sha256));
             let missing = || failure(1, format!("Cannot find path '{path}' because it does not exist.\n"));
-            Ok(output!("windows.file_hash", path, hash = hash.ok_or_else(missing)?.to_uppercase()))
+            Ok(file_hash(path, &hash.ok_or_else(missing)?.to_uppercase()))
         }
         ["[IO.File]::Replace", from, to, backup] => process.on(|n| replace(n, [from, to, backup])),
         ["Get-Service", "-Name", "kubelet"] => {
@@ -30,7 +33,7 @@ pub(super) async fn windows(process: &Process, argv: &[&str]) -> ToolResult {
                 (false, Some(_)) => ("Paused", "True"),
                 (false, None) => ("Stopped", "False"),
             });
-            Ok(output!("windows.service", status, can))
+            Ok(kubelet_service(status, can))
         }
         ["Stop-Service", "-Name", "kubelet"] => process.after(400, 1200, kubelet::stop).await,
         ["Restart-Service", "-Name", "kubelet"] => process.after(800, 2000, kubelet::restart).await,
@@ -40,7 +43,7 @@ pub(super) async fn windows(process: &Process, argv: &[&str]) -> ToolResult {
             curl::download(process, args, &[url], (2000, 6000)).await
         }
         [path, args @ ..] if path.starts_with("C:") => program(process, path, args).await,
-        other => Err(output!("windows.not_recognized", program = other.first().unwrap_or(&""))),
+        other => Err(not_recognized(other.first().unwrap_or(&""))),
     }
 }
 
@@ -49,10 +52,9 @@ fn replace(node: &mut Node, paths: [&str; 3]) -> ToolResult {
     let [from, to, backup] = paths.map(|path| windows::unix_path(node, path));
     // Windows locks the file of a running program.
     if node.kubelet_active && to.ends_with("/kubelet.exe") {
-        return Err(output!("windows.locked"));
+        return Err(file_in_use());
     }
-    let (new, old) =
-        node.files.text(&from).zip(node.files.text(&to)).ok_or_else(|| output!("windows.no_file"))?;
+    let (new, old) = node.files.text(&from).zip(node.files.text(&to)).ok_or_else(no_file)?;
     node.files.write(&backup, old, 0o755);
     node.files.write(&to, new, 0o755);
     node.files.remove(&from);
@@ -63,13 +65,56 @@ fn replace(node: &mut Node, paths: [&str; 3]) -> ToolResult {
 /// Runs a Kubernetes program by its path.
 async fn program(process: &Process, path: &str, args: &[&str]) -> ToolResult {
     let found = process.on(|n| windows::version_of(n, path));
-    let (file, version) = found.ok_or_else(|| output!("windows.not_recognized", program = path))?;
+    let (file, version) = found.ok_or_else(|| not_recognized(path))?;
     match (file.trim_end_matches(".exe"), args) {
         ("kubelet", ["--version"]) => Ok(success(format!("Kubernetes {version}\n"))),
         ("kubeadm", ["version", "-o", "short"]) => Ok(success(format!("{version}\n"))),
         ("kubeadm", ["upgrade", "node"]) => kubeadm::kubeadm(process, args).await,
         (name, _) => Err(unsupported(name, args)),
     }
+}
+
+fn file_hash(path: &str, hash: &str) -> Output {
+    success(format!("\nAlgorithm : SHA256\nHash      : {hash}\nPath      : {path}\n\n"))
+}
+
+fn kubelet_service(status: &str, can: &str) -> Output {
+    success(formatdoc! {"
+
+
+        Name                : kubelet
+        DisplayName         : kubelet
+        Status              : {status}
+        DependentServices   : {{}}
+        ServicesDependedOn  : {{containerd}}
+        CanPauseAndContinue : {can}
+        CanShutdown         : {can}
+        CanStop             : {can}
+        ServiceType         : Win32OwnProcess
+
+
+    "})
+}
+
+fn not_recognized(program: &str) -> Output {
+    let stderr = format!(
+        "The term '{program}' is not recognized as the name of a cmdlet, function, script file, \
+         or operable program. Check the spelling of the name, or if a path was included, verify \
+         that the path is correct and try again.\n"
+    );
+    failure(1, stderr)
+}
+
+fn file_in_use() -> Output {
+    let stderr = "Exception calling \"Replace\" with \"3\" argument(s): \"The process cannot access the \
+        file because it is being used by another process.\"\n";
+    failure(1, stderr)
+}
+
+fn no_file() -> Output {
+    let stderr = "Exception calling \"Replace\" with \"3\" argument(s): \"Unable to find the specified \
+        file.\"\n";
+    failure(1, stderr)
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use runtime::port::Output;
 use serde_json::{Value, json};
 
 use super::facts::{Certificate, FACTS};
+use super::messages;
 use super::{Run, fail};
-use crate::cli::{ToolResult, lines, object, output, pretty_json, success, text, unsupported};
+use crate::cli::{ToolResult, lines, pretty_json, success, unsupported};
 use crate::clock::{stamp, timestamp};
 
 const AUTHORITIES: [&str; 3] = ["ca", "etcd-ca", "front-proxy-ca"];
@@ -21,7 +22,7 @@ const TEN_YEARS: Duration = Duration::from_secs(3650 * 24 * 3600);
 pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
     let process = run.process;
     if !process.on(|n| n.control_plane) {
-        return Err(fail(text!("kubeadm.no_certificate")));
+        return Err(fail(messages::NO_CERTIFICATE));
     }
     // With an external etcd, kubeadm has no certificates of etcd (kubernetes/kubernetes,
     // cmd/kubeadm/app/phases/certs/renewal/manager.go).
@@ -34,7 +35,7 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
             run.renew_certificates("etcd");
             run.renew_certificates("kube-apiserver");
             let renewed = lines(leaves.iter().map(|leaf| format!("{} renewed", leaf.description)));
-            Ok(output!("kubeadm.renewed", renewed))
+            Ok(messages::renewed(&renewed))
         }
         ["renew", name @ ("etcd-server" | "etcd-peer" | "etcd-healthcheck-client")] => {
             process.busy(300, 900).await?;
@@ -43,7 +44,7 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
             Ok(success(lines(leaf.map(|leaf| format!("{} renewed", leaf.description)))))
         }
         // https://github.com/kubernetes/kubernetes/pull/123372
-        ["check-expiration", "-o", _] if run.version.minor < 30 => Err(output!("kubeadm.no_output_flag")),
+        ["check-expiration", "-o", _] if run.version.minor < 30 => Err(messages::no_output_flag()),
         ["check-expiration", format @ ..] if matches!(format, [] | ["-o", "json"]) => {
             process.busy(300, 800).await?;
             let end =
@@ -57,9 +58,8 @@ pub(super) async fn certs(run: &Run<'_>, args: &[&str]) -> ToolResult {
 
 /// Prints the expiry dates as JSON. The certificates expire at `end`.
 fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Duration) -> Output {
-    let entry = |name: &str, end: Duration| {
-        object!("kubeadm.certificate", name, date = stamp(end), seconds = end.saturating_sub(now).as_secs())
-    };
+    let entry =
+        |name: &str, end: Duration| certificate_entry(name, &stamp(end), end.saturating_sub(now).as_secs());
     let leaf = |certificate: &&Certificate| {
         let mut leaf = entry(&certificate.name, end);
         leaf["caName"] = json!(certificate.authority);
@@ -67,7 +67,12 @@ fn document(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: D
     };
     let certificates: Value = leaves.iter().map(leaf).collect();
     let authorities: Value = authorities.iter().map(|name| entry(name, TEN_YEARS)).collect();
-    pretty_json(object!("kubeadm.expiration", certificates, authorities))
+    pretty_json(json!({
+        "kind": "CertificateExpirationInfo",
+        "apiVersion": "output.kubeadm.k8s.io/v1alpha3",
+        "certificates": certificates,
+        "certificateAuthorities": authorities,
+    }))
 }
 
 /// Prints the same data as a table (kubernetes: cmd/kubeadm/app/cmd/certs.go, `certTextPrinter`).
@@ -80,7 +85,17 @@ fn table(leaves: &[&Certificate], authorities: &[&str], now: Duration, end: Dura
     let leaf = |c: &&Certificate| format!("{:<24}   {}   {:<21}   no      ", c.name, cells(end), c.authority);
     let authorities =
         lines(authorities.iter().map(|name| format!("{name:<21}   {}   no      ", cells(TEN_YEARS))));
-    output!("kubeadm.expiration", certificates = lines(leaves.iter().map(leaf)), authorities)
+    messages::expiration(&lines(leaves.iter().map(leaf)), &authorities)
+}
+
+fn certificate_entry(name: &str, date: &str, seconds: u64) -> Value {
+    json!({
+        "name": name,
+        "expirationDate": date,
+        "residualTime": seconds,
+        "externallyManaged": false,
+        "missing": false,
+    })
 }
 
 #[cfg(test)]

@@ -8,8 +8,8 @@ use serde_json::Value;
 
 use super::facts::{FACTS, Timing};
 use super::init::{cluster_configuration, new_manifest};
+use super::messages;
 use super::{Run, fail_in_phase};
-use crate::cli::text;
 use crate::faults::FaultKind;
 use crate::node::process::Killed;
 use crate::node::{Release, kubelet, manifest_path, power};
@@ -25,7 +25,7 @@ const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const SLOW_MEMBER: u64 = 100;
 
 /// The error if the members of etcd do not become healthy.
-const UNAVAILABLE: &str = "timeout waiting for etcd cluster to be available";
+pub(super) const UNAVAILABLE: &str = "timeout waiting for etcd cluster to be available";
 
 /// The state of the phase.
 struct Phase<'p, 'r> {
@@ -42,14 +42,14 @@ struct Phase<'p, 'r> {
 pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     let process = run.process;
     let stamp = crate::clock::stamp(process.now()).replace(['T', ':'], "-").replace('Z', "");
-    run.say(text!("kubeadm.writing_manifests", number = process.on(|n| n.random.below(1 << 31))));
+    run.say(messages::writing_manifests(process.on(|n| n.random.below(1 << 31))));
     let configuration = process.world(|w| cluster_configuration(w));
     let mut phase = Phase { run, configuration, stamp, replaced: Vec::new() };
     let keeps_etcd = phase.keeps_etcd();
     // kubeadm does not upgrade an external etcd.
     for component in process.on(|n| n.components()).filter(|component| !keeps_etcd || *component != "etcd") {
         if let Some(address) = phase.stopped_member().filter(|_| component == "etcd") {
-            return Err(fail_in_phase(PHASE, text!("kubeadm.etcd_unreachable", address)));
+            return Err(fail_in_phase(PHASE, messages::etcd_unreachable(&address)));
         }
         if phase.replace_manifest(component, to).await? {
             phase.wait_for_restart(component).await?;
@@ -59,7 +59,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
             power::maybe_reboot(process)?;
         }
     }
-    phase.run.say(text!("kubeadm.instance_upgraded"));
+    phase.run.say(messages::INSTANCE_UPGRADED);
     Ok(())
 }
 
@@ -88,7 +88,7 @@ impl Phase<'_, '_> {
         let new = self.run.patched(PHASE, component, new)?;
         let old = process.on(|n| n.files.text(&path)).unwrap_or_default();
         if old == new {
-            self.run.say(text!("kubeadm.same_manifest", component));
+            self.run.say(messages::same_manifest(component));
             return Ok(false);
         }
         for certificate in &FACTS.components[component].certificates {
@@ -103,7 +103,7 @@ impl Phase<'_, '_> {
         process.on(|n| n.files.write(&backup, old, 0o600));
         process.on(|n| n.files.write(&path, new, 0o600));
         self.replaced.push(component);
-        self.run.say(text!("kubeadm.moving_manifest", path, backup));
+        self.run.say(messages::moving_manifest(&path, &backup));
         Ok(true)
     }
 
@@ -134,7 +134,7 @@ impl Phase<'_, '_> {
             process.sleep(POLL_INTERVAL).await?;
             waited += POLL_INTERVAL;
         }
-        self.run.say(text!("kubeadm.component_upgraded", component));
+        self.run.say(messages::component_upgraded(component));
         Ok(())
     }
 
@@ -144,7 +144,7 @@ impl Phase<'_, '_> {
             self.restore(replaced);
         }
         self.run.process.busy(1000, 2000).await?;
-        Err(fail_in_phase(PHASE, text!("kubeadm.hash_unchanged", component, node = self.run.process.node)))
+        Err(fail_in_phase(PHASE, messages::hash_unchanged(component, &self.run.process.node)))
     }
 
     /// Restores one manifest. A pod that already ran the new manifest restarts.
@@ -170,18 +170,18 @@ impl Phase<'_, '_> {
         if self.becomes_available().await? {
             return Ok(());
         }
-        self.run.say(text!("kubeadm.restoring_etcd_data", why = UNAVAILABLE));
+        self.run.say(messages::restoring_etcd_data());
         process.busy(1000, 3000).await?;
-        self.run.say(text!("kubeadm.restoring_etcd_manifest"));
+        self.run.say(messages::RESTORING_ETCD_MANIFEST);
         self.restore("etcd");
         process.busy(12_000, 15_000).await?;
         self.run.say("[upgrade/etcd] Waiting for previous etcd to become available");
         if self.becomes_available().await? {
             self.run.say("[upgrade/etcd] Etcd was rolled back and is now available");
-            return Err(fail_in_phase(PHASE, text!("kubeadm.etcd_rolled_back", why = UNAVAILABLE)));
+            return Err(fail_in_phase(PHASE, messages::etcd_rolled_back()));
         }
         self.run.say(format!("[upgrade/etcd] Failed to healthcheck previous etcd: {UNAVAILABLE}"));
-        Err(fail_in_phase(PHASE, text!("kubeadm.etcd_lost", stamp = self.stamp, why = UNAVAILABLE)))
+        Err(fail_in_phase(PHASE, messages::etcd_lost(&self.stamp)))
     }
 
     /// Returns whether all members respond within ten attempts.

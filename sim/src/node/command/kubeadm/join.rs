@@ -6,8 +6,9 @@ use serde_json::Value;
 
 use super::facts::FACTS;
 use super::init::{cluster_configuration, document, new_manifest};
+use super::messages;
 use super::{Run, configuration, fail, fail_in_phase, preflight, version_of};
-use crate::cli::{failure, option, text};
+use crate::cli::{failure, option};
 use crate::node::{COMPONENTS, KUBELET_CONFIG, Release, kubelet, manifest_path};
 use crate::world::World;
 
@@ -16,7 +17,7 @@ pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
     run.process.busy(300, 900).await?;
     run.api("failed to create a token").await?;
     let token = run.process.world(|w| format!("{}.{}", w.random.hex(6), w.random.hex(16)));
-    run.say(text!("kubeadm.join_command", token));
+    run.say(messages::join_command(&token));
     run.process.world(|w| w.tokens.push(token));
     Ok(())
 }
@@ -28,7 +29,7 @@ pub(super) async fn upload_certs(run: &mut Run<'_>, args: &[&str]) -> Result<(),
     run.process.busy(300, 900).await?;
     run.api("error execution phase upload-certs").await?;
     let key = run.process.world(|w| w.random.hex(64));
-    run.say(text!("kubeadm.certificate_key", key));
+    run.say(messages::certificate_key(&key));
     run.process.world(|w| {
         w.certificate_key = Some(key);
         // kubeadm knows about an external etcd only from its file, and not from the cluster.
@@ -58,7 +59,7 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
         w.static_pods.retain(|(node, _), _| *node != name);
         w.nodes_changed();
     });
-    run.say(text!("kubeadm.reset"));
+    run.say(messages::RESET);
     Ok(())
 }
 
@@ -106,7 +107,7 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
     }
     match run.process.world(|w| version_of(configuration(w)?)) {
         Some(to) if to.minor == run.version.minor => Ok(to),
-        Some(to) => Err(fail(text!("kubeadm.other_minor", minor = run.version.minor, to))),
+        Some(to) => Err(fail(messages::other_minor(run.version.minor, to))),
         None => Err(fail("configmaps \"kubeadm-config\" not found")),
     }
 }
@@ -114,7 +115,7 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
 /// Downloads the certificates with their key, and checks that etcd accepts a member.
 async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(), Output> {
     if key.is_none() || run.process.world(|w| w.certificate_key.as_deref() != key) {
-        return Err(fail_in_phase("control-plane-prepare/download-certs", text!("kubeadm.bad_key")));
+        return Err(fail_in_phase("control-plane-prepare/download-certs", messages::BAD_KEY));
     }
     if run.process.world(|w| w.lacks_etcd_certificates) {
         let why = "the Secret does not include the required certificate or key - name: external-etcd-ca.crt";
@@ -123,7 +124,7 @@ async fn prepare_control_plane(run: &mut Run<'_>, key: Option<&str>) -> Result<(
     run.say("[control-plane] Using manifest folder \"/etc/kubernetes/manifests\"");
     run.process.busy(4000, 9000).await?;
     if run.process.world(|w| w.shape.has_stacked_etcd() && !w.etcd.quorum()) {
-        return Err(fail_in_phase("control-plane-join/etcd", text!("kubeadm.no_quorum")));
+        return Err(fail_in_phase("control-plane-join/etcd", messages::NO_QUORUM));
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ mod facts;
 pub(super) mod images;
 mod init;
 mod join;
+pub(super) mod messages;
 mod options;
 mod patches;
 mod plan;
@@ -17,10 +18,11 @@ mod upgrade;
 use std::fmt::Display;
 use std::time::Duration;
 
+use indoc::formatdoc;
 use runtime::port::Output;
 use serde_json::Value;
 
-use crate::cli::{Args, ToolResult, lines, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, failure, lines, success, unsupported};
 use crate::faults::FaultKind;
 use crate::node::process::Process;
 use crate::node::{Node, OTHER_KUBEADM, Release, kubelet};
@@ -100,7 +102,7 @@ impl Run<'_> {
 
     /// Reads the version from the ClusterConfiguration, as every command does first.
     async fn configured(&mut self) -> Result<Release, Output> {
-        self.say(text!("kubeadm.reading"));
+        self.say(messages::READING);
         self.process.busy(200, 600).await?;
         const FAILED: &str = "unable to fetch the kubeadm-config ConfigMap: failed to get config map";
         self.api(FAILED).await?;
@@ -127,7 +129,11 @@ impl Run<'_> {
 
 /// Returns an error with exit code 1.
 fn fail(why: impl Display) -> Output {
-    output!("kubeadm.failed", why)
+    let stderr = formatdoc! {"
+        error: {why}
+        To see the stack trace of this error execute with --v=5 or higher
+    "};
+    failure(1, stderr)
 }
 
 /// Returns an error in a phase, with exit code 1.
@@ -144,12 +150,19 @@ fn preflight(check: &str, why: String) -> Output {
 /// Returns the error for several checks. `context` begins the message.
 fn checks_failed(context: &str, checks: &[(&str, String)]) -> Output {
     let errors = lines(checks.iter().map(|(name, why)| format!("\t[ERROR {name}]: {why}")));
-    output!("kubeadm.checks_failed", context, errors)
+    let stderr = formatdoc! {"
+        error: {context} [preflight] Some fatal errors occurred:
+        {errors}[preflight] If you know what you are doing, you can make a check non-fatal with `--ignore-preflight-errors=...`
+        To see the stack trace of this error execute with --v=5 or higher
+    "};
+    failure(1, stderr)
 }
 
 /// Parses the version in an argument.
 fn parse_version(text: &str) -> Result<Release, Output> {
-    Release::parse(text).ok_or_else(|| fail(text!("kubeadm.bad_version", text)))
+    Release::parse(text).ok_or_else(|| {
+        fail(format!("couldn't parse Kubernetes version \"{text}\": version string could not be parsed"))
+    })
 }
 
 /// Returns why the API refuses the admin.conf of a control plane (F36 and F38).
@@ -159,9 +172,9 @@ fn refusal(world: &mut World, name: &str) -> Option<String> {
     if node.certificates <= now {
         let now = crate::clock::stamp(now);
         let end = crate::clock::stamp(node.certificates);
-        return Some(text!("kubeadm.expired", now, end));
+        return Some(messages::expired_certificate(&now, &end));
     }
-    node.fault_occurs(FaultKind::AdminRights).then(|| text!("kubeadm.admin_forbidden"))
+    node.fault_occurs(FaultKind::AdminRights).then(|| messages::ADMIN_FORBIDDEN.to_string())
 }
 
 /// Returns the text of the ClusterConfiguration.

@@ -4,13 +4,13 @@
 use serde_json::Value;
 
 use super::facts::FACTS;
-use crate::cli::text;
+use super::messages;
 use crate::node::files::{Files, name_of};
 
 /// Returns a text after applying the patches for a target. Returns it unchanged if there are none.
 pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> Result<String, String> {
     if !files.exists(folder) {
-        return Err(text!("kubeadm.no_patches", folder));
+        return Err(messages::no_patches(folder));
     }
     let mut object: Option<Value> = None;
     for path in files.under(folder) {
@@ -21,7 +21,7 @@ pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> 
         }
         let kind = name.split_once('+').map(|(_, kind)| kind.split('.').next().unwrap_or(kind));
         if !matches!(kind, None | Some("json" | "merge" | "strategic")) {
-            return Err(text!("kubeadm.bad_patch_type"));
+            return Err(messages::BAD_PATCH_TYPE.to_string());
         }
         if known != target {
             continue;
@@ -30,7 +30,9 @@ pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> 
             .map_err(|why| format!("could not convert patch to JSON: {why}"))?;
         for patch in patches.into_iter().filter(|patch| !patch.is_null()) {
             let object = object.get_or_insert_with(|| serde_saphyr::from_str(&text).unwrap_or_default());
-            apply_one(object, kind, patch).map_err(|why| text!("kubeadm.patch_failed", target, why))?;
+            apply_one(object, kind, patch).map_err(|why| {
+                format!("could not apply the following patch of type to target \"{target}\": {why}")
+            })?;
         }
     }
     object.map_or(Ok(text), |object| serde_saphyr::to_string(&object).map_err(|why| why.to_string()))

@@ -4,9 +4,10 @@ use indexmap::IndexMap;
 use serde::Serialize;
 use serde_json::{Value, json};
 
+use super::messages;
 use super::upgrade::cluster_health;
 use super::{Run, addon_image, parse_version, running};
-use crate::cli::{ToolResult, lines, object, output, pretty_json};
+use crate::cli::{ToolResult, lines, pretty_json};
 use crate::node::{COMPONENTS, Release};
 use crate::world::World;
 
@@ -41,7 +42,7 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
         let line = |r: &Row<'_>| {
             format!("{:<25} {:<9} {:<10} {}", r.name, r.node_name, r.current_version, r.new_version)
         };
-        Ok(output!("kubeadm.plan", messages = run.stdout, rows = lines(rows.iter().map(line))))
+        Ok(messages::plan(&run.stdout, &lines(rows.iter().map(line))))
     })
 }
 
@@ -76,7 +77,12 @@ fn v1alpha3(world: &World, rows: Vec<Row<'_>>, to: Release) -> Value {
         false => "stable version".to_string(),
     };
     let upgrade = (!rows.is_empty()).then(|| json!({"description": description, "components": rows}));
-    object!("kubeadm.plan", upgrades = upgrade.as_slice())
+    json!({
+        "kind": "UpgradePlan",
+        "apiVersion": "output.kubeadm.k8s.io/v1alpha3",
+        "availableUpgrades": upgrade.as_slice(),
+        "configVersions": config_versions(),
+    })
 }
 
 /// Returns the plan in the format of 1.29 and earlier: one list, in which all kubelets of the same version
@@ -88,5 +94,28 @@ fn v1alpha2(rows: Vec<Row<'_>>) -> Value {
         "kubelet" => json!(Row { current_version: format!("{count} x {}", row.current_version), ..row }),
         _ => json!(row),
     };
-    object!("kubeadm.old_plan", components = counts.into_iter().map(row).collect::<Value>())
+    json!({
+        "kind": "UpgradePlan",
+        "apiVersion": "output.kubeadm.k8s.io/v1alpha2",
+        "components": counts.into_iter().map(row).collect::<Value>(),
+        "configVersions": config_versions(),
+    })
+}
+
+/// Returns the versions of the components' configurations, none of which needs an upgrade.
+fn config_versions() -> Value {
+    json!([
+        {
+            "group": "kubeproxy.config.k8s.io",
+            "currentVersion": "v1alpha1",
+            "preferredVersion": "v1alpha1",
+            "manualUpgradeRequired": false,
+        },
+        {
+            "group": "kubelet.config.k8s.io",
+            "currentVersion": "v1beta1",
+            "preferredVersion": "v1beta1",
+            "manualUpgradeRequired": false,
+        },
+    ])
 }

@@ -3,7 +3,8 @@
 use runtime::port::Output;
 
 use super::fail_in_phase;
-use crate::cli::{lines, text};
+use super::messages;
+use crate::cli::lines;
 use crate::node::Release;
 
 /// The versions that the policy compares.
@@ -22,21 +23,21 @@ impl Versions {
         let own = kubeadm.minor;
         let old: Vec<_> = kubelets.iter().filter(|k| k.minor + 3 < minor).map(|k| format!("v{k}")).collect();
         let mandatory = list([
-            (minor > cluster.minor + 1).then(|| text!("kubeadm.too_high", to)),
-            (minor + 1 < cluster.minor).then(|| text!("kubeadm.too_low", to)),
-            (minor > own).then(|| text!("kubeadm.higher_minor", to, minor, own)),
+            (minor > cluster.minor + 1).then(|| messages::too_high(to)),
+            (minor + 1 < cluster.minor).then(|| messages::too_low(to)),
+            (minor > own).then(|| messages::higher_minor(to, minor, own)),
         ]);
         let skippable = list([
-            (to > *kubeadm).then(|| text!("kubeadm.higher_patch", to, kubeadm)),
-            (to.candidate.is_some() && !allows_candidates).then(|| text!("kubeadm.unstable", to)),
-            (own > minor).then(|| text!("kubeadm.lower_minor", kubeadm, own)),
-            (!old.is_empty()).then(|| text!("kubeadm.old_kubelets", old = old.join(" "))),
+            (to > *kubeadm).then(|| messages::higher_patch(to, *kubeadm)),
+            (to.candidate.is_some() && !allows_candidates).then(|| messages::unstable(to)),
+            (own > minor).then(|| messages::lower_minor(*kubeadm, own)),
+            (!old.is_empty()).then(|| messages::old_kubelets(&old.join(" "))),
         ]);
         if !mandatory.is_empty() {
-            return Err(fail_in_phase("preflight", text!("kubeadm.fatal_versions", errors = mandatory)));
+            return Err(fail_in_phase("preflight", messages::fatal_versions(&mandatory)));
         }
         if !skippable.is_empty() && !force {
-            return Err(fail_in_phase("preflight", text!("kubeadm.bad_versions", errors = skippable)));
+            return Err(fail_in_phase("preflight", messages::bad_versions(&skippable)));
         }
         Ok(())
     }

@@ -3,10 +3,10 @@
 use runtime::port::Output;
 use serde_json::{Value, json};
 
+use super::messages;
 use super::policy::Versions;
 use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane, fail};
 use super::{fail_in_phase, parse_version, preflight, running};
-use crate::cli::text;
 use crate::faults::{FaultKind, image_pull};
 use crate::node::{KUBELET_CONFIG, Node, Release, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
 use crate::pod;
@@ -16,23 +16,23 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
     let missing = || fail("missing one or more required arguments. Required arguments: [version]");
     let to = parse_version(args.first().ok_or_else(missing)?)?;
     if !run.process.on(|n| n.files.exists("/etc/kubernetes/admin.conf")) {
-        return Err(fail(text!("kubeadm.no_admin_conf")));
+        return Err(fail(messages::NO_ADMIN_CONF));
     }
     run.configured().await?;
     if !run.skips("preflight") {
         preflight_of_apply(run, to).await?;
     }
-    run.say(text!("kubeadm.applying", to));
+    run.say(messages::applying(to));
     control_plane::upgrade(run, to).await?;
     run.api("error execution phase upload-config").await?;
-    run.say(text!("kubeadm.storing_config"));
+    run.say(messages::STORING_CONFIG);
     run.process.busy(500, 1500).await?;
     run.process.world(|w| configure(w, to));
-    run.say(text!("kubeadm.storing_kubelet_config"));
+    run.say(messages::STORING_KUBELET_CONFIG);
     write_kubelet_config(run, to).await?;
     run.say("[bootstrap-token] Configured RBAC rules to allow Node Bootstrap tokens to get nodes");
     addons(run, to).await?;
-    run.say(text!("kubeadm.applied", to));
+    run.say(messages::applied(to));
     Ok(())
 }
 
@@ -45,7 +45,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
     let force = run.args.has(&["-f", "--force"]);
     if !force && !run.args.has(&["-y", "--yes"]) {
         run.say("[upgrade] Are you sure you want to proceed? [y/N]: ");
-        return Err(fail(text!("kubeadm.not_confirmed")));
+        return Err(fail(messages::NOT_CONFIRMED));
     }
     run.say(format!("[upgrade/preflight] You have chosen to upgrade the cluster version to \"v{to}\""));
     let kubelet = |node: &Node| Release::parse(&node.kubelet_running).filter(|_| !node.outside_cluster);
@@ -57,7 +57,7 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
             .has(&["--allow-experimental-upgrades", "--allow-release-candidate-upgrades"]),
         kubelets: w.nodes.values().filter_map(kubelet).collect(),
     });
-    run.say(text!("kubeadm.versions", cluster = versions.cluster, kubeadm = run.version));
+    run.say(messages::versions(versions.cluster, run.version));
     versions.check(to, force)?;
     pull_images(run, to).await
 }
@@ -69,28 +69,28 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     let minor = to.minor;
     let own = run.version.minor;
     if minor > own {
-        return Err(fail_in_phase("preflight", text!("kubeadm.higher_minor", to, minor, own)));
+        return Err(fail_in_phase("preflight", messages::higher_minor(to, minor, own)));
     }
     let control_plane_node = run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")));
     if control_plane_node {
         pull_images(run, to).await?;
-        run.say(text!("kubeadm.upgrading_node", to));
+        run.say(messages::upgrading_node(to));
         control_plane::upgrade(run, to).await?;
     } else {
-        run.say(text!("kubeadm.skipping_control_plane"));
+        run.say(messages::SKIPPING_CONTROL_PLANE);
     }
     run.api("error execution phase kubelet-config").await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
         run.process.busy(300, 700).await?;
-        return Err(fail_in_phase("kubelet-config", text!("kubeadm.no_kubelet_config", forbidden)));
+        return Err(fail_in_phase("kubelet-config", messages::no_kubelet_config(&forbidden)));
     }
     write_kubelet_config(run, to).await?;
     if control_plane_node {
         addons(run, to).await?;
     } else {
-        run.say(text!("kubeadm.skipping_addons"));
+        run.say(messages::SKIPPING_ADDONS);
     }
-    run.say(text!("kubeadm.node_upgraded"));
+    run.say(messages::NODE_UPGRADED);
     Ok(())
 }
 
@@ -99,15 +99,14 @@ fn verify_system(run: &Run<'_>) -> Result<(), Output> {
     const CHECK: &str = "SystemVerification";
     let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
     if is_old && run.version.minor >= 35 && !run.ignores(CHECK) {
-        return Err(preflight(CHECK, text!("kubeadm.old_cgroups")));
+        return Err(preflight(CHECK, messages::OLD_CGROUPS.to_string()));
     }
     Ok(())
 }
 
 /// Returns the error for the ConfigMap `kubelet-config` if fault F37 occurs.
 fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
-    node.fault_occurs(FaultKind::KubeletConfig)
-        .then(|| text!("kubeadm.kubelet_config_forbidden", node = node.name))
+    node.fault_occurs(FaultKind::KubeletConfig).then(|| messages::kubelet_config_forbidden(&node.name))
 }
 
 /// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
@@ -122,7 +121,7 @@ pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output>
     if run.version.minor < 35
         && (process.world(|w| all_cordoned(w)) || process.fault_occurs(FaultKind::HealthJob))
     {
-        errors.push(("CreateJob", text!("kubeadm.health_job")));
+        errors.push(("CreateJob", messages::HEALTH_JOB.to_string()));
     }
     let not_ready =
         process.world(|w| w.control_plane().filter(|n| !is_ready(w, n)).collect::<Vec<_>>().join(" "));
@@ -153,11 +152,11 @@ fn is_ready(world: &World, name: &str) -> bool {
 fn unsupported_plugin(world: &World) -> Option<String> {
     let has_plugin = world.config_text("coredns", "Corefile")?.contains(UNKNOWN_PLUGIN);
     let version = addon_image(world, "deployments", "coredns")?.rsplit(":v").next()?;
-    has_plugin.then(|| text!("kubeadm.unknown_plugin", plugin = UNKNOWN_PLUGIN, version))
+    has_plugin.then(|| messages::unknown_plugin(version))
 }
 
 async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
-    run.say(text!("kubeadm.pulling"));
+    run.say(messages::PULLING);
     let missing: Vec<String> =
         run.process.on(|n| n.images_for(to).into_iter().filter(|image| !n.images.contains(image)).collect());
     if missing.is_empty() {
@@ -179,7 +178,7 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
 /// Runs `kubeadm upgrade node phase control-plane`.
 pub(super) async fn static_pods(run: &mut Run<'_>) -> Result<(), Output> {
     let to = run.configured().await?;
-    run.say(text!("kubeadm.upgrading_node", to));
+    run.say(messages::upgrading_node(to));
     control_plane::upgrade(run, to).await
 }
 
@@ -215,7 +214,7 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
     if run.version.minor == 35 {
         run.process.on(|node| take_flag(node, kubelet::PAUSE_FLAG));
     }
-    run.say(text!("kubeadm.kubelet_config_written", backup));
+    run.say(messages::kubelet_config_written(&backup));
     Ok(run.process.busy(200, 400).await?)
 }
 
@@ -246,7 +245,7 @@ async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     let nodes =
         run.process.world(|w| w.control_plane().filter(|n| is_old(w, n)).collect::<Vec<_>>().join(" "));
     if !nodes.is_empty() {
-        run.say(text!("kubeadm.addons_later", nodes));
+        run.say(messages::addons_later(&nodes));
         return Ok(());
     }
     run.process.busy(1000, 2500).await?;

@@ -1,12 +1,15 @@
 //! `apt-get`, `apt-cache`, `apt-mark` and `apt-helper`.
 
+pub(super) mod messages;
+
 use std::time::Duration;
 
 use runtime::port::Output;
 
+use super::dpkg;
 use super::installation::{self, Change, hold_lock, locks, offered_other};
 use super::system_upgrade;
-use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, output, success, text, unsupported};
+use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, success, unsupported};
 use crate::faults::{FaultKind, dpkg_lock, mirror};
 use crate::node::packages::{NAMES, Repository, fits};
 use crate::node::process::Process;
@@ -61,28 +64,28 @@ fn offered(node: &Node, args: &Args<'_>) -> (String, Vec<Release>) {
 async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
     let now = process.now();
     if process.on(|node| dpkg_lock::holds_lists(node, now)) {
-        return Err(output!("apt.lists_locked", pid = dpkg_lock::PID));
+        return Err(messages::lists_locked(dpkg_lock::PID));
     }
     process.busy(900, 2500).await?;
     let repository = process.on(|node| repository(node, args));
     if let Some((code, status)) = process.world(|w| mirror::refusal(w, &process.node)) {
         let url = repository.map(|found| found.url).unwrap_or_default();
-        return Err(output!("apt.update_refused", url, code, status));
+        return Err(messages::update_refused(&url, code, status));
     }
     let Some(Repository { url, minor, .. }) = repository else {
         return Ok(success("Reading package lists...\n"));
     };
     if !process.on(|node| mirror::has(node, minor)) {
-        return Err(output!("apt.no_release", url));
+        return Err(messages::no_release(&url));
     }
     if let Some(complaint) = process.on(|node| keyring::signature_error(&node.files)) {
-        return Err(output!("apt.bad_signature", url, complaint));
+        return Err(messages::bad_signature(&url, complaint));
     }
     process.on(|node| match source(args) {
         Some(_) => node.packages.index_besides = Some(minor),
         None => (node.packages.index, node.packages.index_besides) = (Some(minor), None),
     });
-    Ok(output!("apt.updated", url))
+    Ok(messages::updated(&url))
 }
 
 /// Waits for the dpkg lock up to the requested timeout. Returns the messages about the wait.
@@ -93,12 +96,12 @@ async fn wait_for_lock(process: &Process, args: &Args<'_>) -> Printed {
     while let Some(installation::Lock { pid, name, left }) = locks(process).next() {
         process.sleep(left.min(timeout)).await?;
         if left > timeout {
-            return Err(exit(FAILED, text, text!("apt.locked", pid, name)));
+            return Err(exit(FAILED, text, messages::locked(pid, name)));
         }
         timeout -= left;
-        text += &text!("apt.waiting", pid, name);
+        text += &messages::waiting(pid, name);
     }
-    if process.on(|n| n.packages.broken) { Err(output!("apt.interrupted")) } else { Ok(text) }
+    if process.on(|n| n.packages.broken) { Err(messages::interrupted()) } else { Ok(text) }
 }
 
 /// Aborts without `-y`, because no person answers the question of apt. `text` is the output so far.
@@ -141,13 +144,13 @@ fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Change, String> {
 }
 
 async fn install(process: &Process, wanted: &[&str], args: &Args<'_>) -> ToolResult {
-    let mut text = wait_for_lock(process, args).await? + &text!("apt.reading");
+    let mut text = wait_for_lock(process, args).await? + messages::READING;
     let all: Result<Vec<_>, _> = process.on(|n| wanted.iter().map(|word| resolve(n, args, word)).collect());
     let all = all.map_err(|stderr| exit(FAILED, &text, stderr))?;
     let (changes, same): (Vec<_>, Vec<_>) = all.into_iter().partition(Change::is_needed);
     text.extend(same.iter().map(|c| format!("{} is already the newest version ({}).\n", c.name, c.to.deb())));
     if changes.is_empty() {
-        return Ok(success(text + &text!("apt.summary", upgraded = 0, held = 0)));
+        return Ok(success(text + &messages::summary(0, 0)));
     }
     text = process.on(|node| announce(&node.packages, &changes, args, text))?;
     installation::download(process, &changes).await?;
@@ -180,16 +183,16 @@ fn announce(packages: &Packages, changes: &[Change], args: &Args<'_>, mut text: 
     let is_downgrade = changes.iter().any(Change::is_downgrade);
     let count = changes.len();
     let (verb, summary) = match is_downgrade {
-        true => ("DOWNGRADED", text!("apt.downgrade_summary", count)),
-        false => ("upgraded", text!("apt.summary", upgraded = count, held = 0)),
+        true => ("DOWNGRADED", messages::downgrade_summary(count)),
+        false => ("upgraded", messages::summary(count, 0)),
     };
     text += &format!("The following packages will be {verb}:\n{}{summary}", lines(changes.iter().map(line)));
     let text = confirm(args, text)?;
     if !held.is_empty() && !args.has(&["--allow-change-held-packages"]) {
-        return Err(exit(FAILED, text, text!("apt.held")));
+        return Err(exit(FAILED, text, messages::HELD));
     }
     if is_downgrade && !args.has(&["--allow-downgrades"]) {
-        return Err(exit(FAILED, text, text!("apt.downgraded")));
+        return Err(exit(FAILED, text, messages::DOWNGRADED));
     }
     Ok(text)
 }
@@ -235,7 +238,7 @@ fn set_hold(process: &Process, names: &[&str], holds: bool) -> ToolResult {
     };
     if let Some(lock) = locks(process).next() {
         // apt-mark prints these messages even if dpkg fails.
-        let stderr = text!("dpkg.locked", pid = lock.pid) + &text!("apt.mark_failed");
+        let stderr = dpkg::locked(lock.pid) + messages::MARK_FAILED;
         return Err(exit(FAILED, lines(names.iter().map(|name| line(name, true))), stderr));
     }
     if let Some(name) = names.iter().find(|name| !NAMES.contains(name)) {
@@ -259,14 +262,13 @@ pub(super) async fn helper(process: &Process, args: &[&str]) -> ToolResult {
     let ["download-file", url, file, ..] = args else { return Err(unsupported("apt-helper", args)) };
     process.busy(200, 700).await?;
     if let Some((code, status)) = process.world(|w| mirror::refusal(w, &process.node)) {
-        return Err(output!("apt.file_refused", url, code, status));
+        return Err(messages::file_refused(url, code, status));
     }
     let is_key = url.ends_with("/Release.key");
     let found = Repository::at(url).filter(|_| is_key || url.ends_with("/Packages"));
     let found = found.filter(|found| process.on(|node| mirror::has(node, found.minor)));
-    let releases = found.ok_or_else(|| output!("apt.file_not_found", url))?.releases();
-    let entries =
-        |name: &'static str| releases.iter().map(move |r| text!("apt.index_entry", name, version = r.deb()));
+    let releases = found.ok_or_else(|| messages::file_not_found(url))?.releases();
+    let entries = |name: &'static str| releases.iter().map(move |r| messages::index_entry(name, &r.deb()));
     let content: String =
         if is_key { keyring::release_key() } else { NAMES.into_iter().flat_map(entries).collect() };
     let size = content.len();
