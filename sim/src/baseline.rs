@@ -20,6 +20,34 @@ const DATA_RESOURCES: [&str; 5] =
 const FILES: &str = "/etc/kubernetes";
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
 
+/// The kinds of mistakes that remain after a run.
+#[derive(Clone, Copy)]
+enum Mistake {
+    LeftTainted,
+    LeftHeld,
+    LeftUnheld,
+    LeftCordoned,
+    LeftUncordoned,
+    LostData,
+    DoneTwice,
+}
+
+impl Mistake {
+    /// Returns the line that reports this mistake.
+    fn line(self, reason: String) -> String {
+        let name = match self {
+            Mistake::LeftTainted => "left-tainted",
+            Mistake::LeftHeld => "left-held",
+            Mistake::LeftUnheld => "left-unheld",
+            Mistake::LeftCordoned => "left-cordoned",
+            Mistake::LeftUncordoned => "left-uncordoned",
+            Mistake::LostData => "lost-data",
+            Mistake::DoneTwice => "done-twice",
+        };
+        format!("{name}: {reason}")
+    }
+}
+
 /// The state before a run.
 pub struct Baseline {
     nodes: BTreeMap<String, NodeState>,
@@ -99,7 +127,8 @@ impl Baseline {
                 Some(_) => continue,
             };
             let name = format!("{namespace}/{name}");
-            found.push(format!("lost-data: {resource} {} {what}", name.trim_start_matches('/')));
+            let name = name.trim_start_matches('/');
+            found.push(Mistake::LostData.line(format!("{resource} {name} {what}")));
         }
         found
     }
@@ -108,33 +137,34 @@ impl Baseline {
 /// Adds the differences of a node.
 fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<String>) {
     let name = &node.name;
-    let mut differs = |law: &str, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {
+    let mut differs = |mistake: Mistake, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {
         let rest: Vec<&str> = all.difference(others).map(String::as_str).collect();
         if !rest.is_empty() {
-            found.push(format!("{law}: {name} {what} {}", rest.join(", ")));
+            found.push(mistake.line(format!("{name} {what} {}", rest.join(", "))));
         }
     };
-    differs("left-tainted", "has the new taint", &now.taints, &before.taints);
+    differs(Mistake::LeftTainted, "has the new taint", &now.taints, &before.taints);
     // A host that is down cannot be repaired.
     if node.up {
-        differs("left-unheld", "does not hold any more:", &before.held, &now.held);
-        differs("left-held", "holds, and did not before:", &now.held, &before.held);
+        differs(Mistake::LeftUnheld, "does not hold any more:", &before.held, &now.held);
+        differs(Mistake::LeftHeld, "holds, and did not before:", &now.held, &before.held);
     }
     if now.is_cordoned && !before.is_cordoned {
-        found.push(format!("left-cordoned: {name} is still cordoned"));
+        found.push(Mistake::LeftCordoned.line(format!("{name} is still cordoned")));
     }
     // The rest belongs to the old node.
     if now.uid != before.uid {
         return;
     }
     if before.is_cordoned && !now.is_cordoned {
-        found.push(format!("left-uncordoned: {name} was cordoned before the run, and is not any more"));
+        let reason = format!("{name} was cordoned before the run, and is not any more");
+        found.push(Mistake::LeftUncordoned.line(reason));
     }
     if before.has_etcd && !now.has_etcd {
-        found.push(format!("lost-data: {name} has no data of etcd any more"));
+        found.push(Mistake::LostData.line(format!("{name} has no data of etcd any more")));
     }
     let lost = before.files.difference(&now.files);
-    found.extend(lost.map(|path| format!("lost-data: {name} has lost {path}")));
+    found.extend(lost.map(|path| Mistake::LostData.line(format!("{name} has lost {path}"))));
 }
 
 /// Returns the upgrades by kubeadm that have succeeded twice.
@@ -145,7 +175,7 @@ fn repeated(node: &Node) -> Option<String> {
         .iter()
         .filter(|command| command.code == Some(0) && command.line.starts_with("kubeadm upgrade apply "));
     let again = upgrades.map(|command| command.line.as_str()).find(|line| !seen.insert(*line))?;
-    Some(format!("done-twice: {} has run `{again}` twice", node.name))
+    Some(Mistake::DoneTwice.line(format!("{} has run `{again}` twice", node.name)))
 }
 
 /// Returns the UID of an object that would be empty if it were created again.

@@ -27,23 +27,41 @@ pub(super) struct Text {
 /// A field that the simulation calculates for each answer.
 #[derive(Debug)]
 struct Gap {
-    field: &'static str,
+    field: Field,
     /// The range of the stored field. It is empty if the object does not have the field.
     range: Range<usize>,
 }
 
+/// The fields that the simulation calculates.
+#[derive(Clone, Copy, Debug)]
+enum Field {
+    Images,
+    LastHeartbeatTime,
+    RenewTime,
+}
+
+impl Field {
+    fn name(self) -> &'static str {
+        match self {
+            Field::Images => "images",
+            Field::LastHeartbeatTime => "lastHeartbeatTime",
+            Field::RenewTime => "renewTime",
+        }
+    }
+}
+
 /// A part of an object: its field that the simulation calculates, and the parts that have such a field.
 struct Part {
-    calculated: Option<&'static str>,
+    calculated: Option<Field>,
     parts: &'static [(&'static str, Part)],
 }
 
 static PLAIN: Part = Part { calculated: None, parts: &[] };
 static NODE: Part = Part { calculated: None, parts: &[("status", NODE_STATUS)] };
-const NODE_STATUS: Part = Part { calculated: Some("images"), parts: &[("conditions", NODE_CONDITION)] };
-const NODE_CONDITION: Part = Part { calculated: Some("lastHeartbeatTime"), parts: &[] };
+const NODE_STATUS: Part = Part { calculated: Some(Field::Images), parts: &[("conditions", NODE_CONDITION)] };
+const NODE_CONDITION: Part = Part { calculated: Some(Field::LastHeartbeatTime), parts: &[] };
 static LEASE: Part = Part { calculated: None, parts: &[("spec", LEASE_SPEC)] };
-const LEASE_SPEC: Part = Part { calculated: Some("renewTime"), parts: &[] };
+const LEASE_SPEC: Part = Part { calculated: Some(Field::RenewTime), parts: &[] };
 
 /// The values of the calculated fields as JSON. If one is empty, the stored field is sent.
 #[derive(Default)]
@@ -147,7 +165,7 @@ impl Text {
             let inner = part.parts.iter().find(|(field, _)| field == name);
             add_name(name, &mut self.json);
             self.add_value(value, inner.map_or(&PLAIN, |(_, inner)| inner));
-            if let Some(field) = missing.take_if(|field| *field == name.as_str()) {
+            if let Some(field) = missing.take_if(|field| field.name() == name.as_str()) {
                 self.gaps.push(Gap { field, range: start..self.json.len() });
             }
         }
@@ -187,10 +205,13 @@ impl Text {
         let times = 2 * calculated.time.len() * self.gaps.len();
         answer.reserve(self.json.len() + calculated.images.len() + times);
         for gap in &self.gaps {
-            let value = if gap.field == "images" { &calculated.images } else { &calculated.time };
+            let value = match gap.field {
+                Field::Images => &calculated.images,
+                Field::LastHeartbeatTime | Field::RenewTime => &calculated.time,
+            };
             if !value.is_empty() {
                 answer.push_str(&self.json[from..gap.range.start]);
-                add_name(gap.field, answer);
+                add_name(gap.field.name(), answer);
                 answer.push_str(value);
                 from = gap.range.end;
             }

@@ -29,8 +29,30 @@ pub(super) fn resource_of(kind: &str) -> Option<&'static str> {
 #[derive(Default)]
 pub(super) struct Rollouts(BTreeMap<Key, Rollout>);
 
+/// The numbers that show whether a rollout makes progress.
+#[derive(Clone, Copy)]
+struct Counts {
+    generation: i64,
+    updated: i64,
+    ready: i64,
+    available: i64,
+    old: i64,
+}
+
+impl Counts {
+    /// A new generation starts the deadline again. Otherwise, progress means more updated, ready or available pods, or fewer
+    /// old ones.
+    fn is_progress_from(self, last: Counts) -> bool {
+        self.generation != last.generation
+            || self.updated > last.updated
+            || self.ready > last.ready
+            || self.available > last.available
+            || self.old < last.old
+    }
+}
+
 struct Rollout {
-    counts: [i64; 5],
+    counts: Counts,
     since: Duration,
     deadline: Duration,
     late: bool,
@@ -50,13 +72,9 @@ impl Rollouts {
     }
 
     /// Records the progress of a rollout. Returns whether it has exceeded its progress deadline.
-    fn record_progress(&mut self, key: Key, counts: [i64; 5], deadline: Duration, now: Duration) -> bool {
+    fn record_progress(&mut self, key: Key, counts: Counts, deadline: Duration, now: Duration) -> bool {
         let rollout = self.0.entry(key).or_insert(Rollout { counts, since: now, deadline, late: false });
-        // A new generation starts the deadline again. Otherwise, progress means more updated, ready or
-        // available pods, or fewer old ones.
-        let [generation, updated, ready, available, old] = rollout.counts;
-        let has_more = counts[1] > updated || counts[2] > ready || counts[3] > available;
-        if counts[0] != generation || has_more || counts[4] < old {
+        if counts.is_progress_from(rollout.counts) {
             rollout.since = now;
         }
         (rollout.counts, rollout.deadline) = (counts, deadline);
@@ -179,7 +197,7 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
     } else {
         let seconds = owner["spec"]["progressDeadlineSeconds"].as_u64().unwrap_or(600);
         let generation = owner["metadata"]["generation"].as_i64().unwrap_or(0);
-        let counts = [generation, updated, ready, available, all - updated];
+        let counts = Counts { generation, updated, ready, available, old: all - updated };
         rollouts.record_progress(key, counts, Duration::from_secs(seconds), world.now())
     };
     world.store.update_status("deployments", owner, |state| {

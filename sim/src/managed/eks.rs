@@ -16,6 +16,7 @@ use super::{start_operation, update_operations};
 use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
 use crate::faults::removed;
 use crate::node::Release;
+use crate::node::removed::RemovedApi;
 use crate::world::{Shared, World, lock};
 
 /// The beginning of the name of each resource.
@@ -259,7 +260,7 @@ fn insights(world: &mut World) -> Value {
     let minor = world.shape.minor();
     let used = world.nodes.values_mut().find_map(|node| removed::used_api(node, minor));
     let (status, reason) = match used {
-        Some([group, version, resource, _]) => {
+        Some(RemovedApi { group, version, resource, .. }) => {
             ("ERROR", format!("Deprecated API usage detected: {group}/{version} {resource}"))
         }
         None => ("PASSING", "No deprecated API usage detected within the last 30 days.".to_string()),

@@ -24,6 +24,10 @@ pub(crate) const CERTIFICATE_LIFETIME: Duration = Duration::from_secs(365 * 24 *
 /// How long systemd waits before it restarts a kubelet that has exited (`RestartSec` of its unit).
 pub(crate) const RESTART_SECONDS: u64 = 10;
 
+/// After how many seconds each static pod runs again under a new kubelet. etcd is first, because the apiserver needs it.
+const POD_RESTART_SECONDS: [(&str, u64); 4] =
+    [("etcd", 9), ("kube-apiserver", 19), ("kube-controller-manager", 22), ("kube-scheduler", 22)];
+
 /// The file in which kubeadm writes flags for the kubelet.
 pub(super) const KUBEADM_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 
@@ -118,12 +122,9 @@ pub(crate) fn restart(process: &Process) {
         hidden_pod::hide(&own.shared, world, name);
         let node = &world.nodes[name];
         if runs && node.control_plane && !node.self_built && node.kubelet_minor() != before {
-            // etcd starts first, because the apiserver needs it.
-            for (component, seconds) in
-                COMPONENTS.into_iter().zip([9, 19, 22, 22]).skip(usize::from(!node.etcd))
-            {
+            for (component, seconds) in POD_RESTART_SECONDS {
                 // A pod that was stopped before waits for the kubelet, and starts only once.
-                if world.component_up(name, component) {
+                if (node.etcd || component != "etcd") && world.component_up(name, component) {
                     restart_static_pod(&own, component, 3, seconds);
                 }
             }

@@ -14,7 +14,7 @@ mod power;
 mod process;
 mod rancher;
 mod release;
-mod removed;
+pub(crate) mod removed;
 mod repair;
 pub(crate) mod self_built;
 mod service;

@@ -5,11 +5,15 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::process::Process;
-use super::{COMPONENTS, ETCD_DATA_DIR, Node, Release, binaries, kubelet};
+use super::{ETCD_DATA_DIR, Node, Release, binaries, kubelet};
 use crate::cli::sha256;
 use crate::etcd::Data;
 use crate::shape::Distribution;
 use crate::world::World;
+
+/// After how many seconds each component of a restarted server runs again.
+const START_SECONDS: [(&str, u64); 4] =
+    [("etcd", 6), ("kube-apiserver", 14), ("kube-controller-manager", 18), ("kube-scheduler", 18)];
 
 /// The build date that RKE2 appends to the tags of its images.
 const BUILD_DATE: &str = "-build20250814";
@@ -80,7 +84,7 @@ pub(super) fn restart(process: &Process) {
     if !process.on(|node| node.control_plane) {
         return;
     }
-    for (component, seconds) in COMPONENTS.into_iter().zip([6, 14, 18, 18]) {
+    for (component, seconds) in START_SECONDS {
         process.world(|world| kubelet::stop_static_pod(world, &process.node, component));
         process.later(seconds, move |world, name| {
             if world.nodes[name].kubelet_active {

@@ -17,7 +17,7 @@ use crate::cli::{exit, success};
 use crate::faults::FaultKind;
 use crate::world::World;
 
-/// The units of a node with their process IDs. Only a control plane has the first three, and only a node the others.
+/// The units of a node with their process IDs.
 const UNITS: [(&str, u32); 5] = [
     ("kube-apiserver", 801),
     ("kube-controller-manager", 802),
@@ -48,8 +48,11 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
 
 /// Returns the units of a node with their process IDs.
 fn units(node: &Node) -> impl Iterator<Item = (&'static str, u32)> + use<> {
-    let from = if node.control_plane { 0 } else { 3 };
-    UNITS.into_iter().take(if node.outside_cluster { 3 } else { 5 }).skip(from)
+    let is_control_plane = node.control_plane;
+    let is_node = !node.outside_cluster;
+    UNITS
+        .into_iter()
+        .filter(move |(unit, _)| if COMPONENTS.contains(unit) { is_control_plane } else { is_node })
 }
 
 /// Returns whether a node of this kind has a program.

@@ -7,6 +7,7 @@ use runtime::port::Output;
 use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, success, unsupported};
 use crate::faults::removed;
 use crate::node::process::Process;
+use crate::node::removed::RemovedApi;
 
 pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
     let raw = args.iter().find_map(|arg| arg.strip_prefix("--raw="));
@@ -26,10 +27,8 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         let since = w.clock.wall().as_secs() - w.now().as_secs() - 90 * 24 * 3600;
         let minor = w.shape.minor();
         let used = w.nodes.get_mut(&process.node).and_then(|node| removed::used_api(node, minor));
-        let metric = |[group, version, resource, removed]: [&str; 4]| {
-            deprecated_api_metric(group, version, resource, removed)
-        };
-        success(format!("{}process_start_time_seconds {since}\n", used.map(metric).unwrap_or_default()))
+        let metric = used.map(deprecated_api_metric).unwrap_or_default();
+        success(format!("{metric}process_start_time_seconds {since}\n"))
     })
 }
 
@@ -47,7 +46,7 @@ pub(super) async fn ready(process: &Process, args: &[&str]) -> ToolResult {
     })
 }
 
-fn deprecated_api_metric(group: &str, version: &str, resource: &str, removed: &str) -> String {
+fn deprecated_api_metric(RemovedApi { group, version, resource, removed }: RemovedApi) -> String {
     formatdoc! {r#"
         # HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested, broken out by API group, version, resource, subresource, and removed_release.
         # TYPE apiserver_requested_deprecated_apis gauge

@@ -53,7 +53,7 @@ fn rows<'a>(world: &'a World, own: Release, to: Release, target: &'a str) -> Vec
     let nodes = world.nodes.values().filter(|node| !node.outside_cluster);
     let mut rows: Vec<_> =
         nodes.map(|n| row("kubelet", &n.name, n.kubelet_running.clone(), target)).collect();
-    for component in &COMPONENTS[1..] {
+    for component in COMPONENTS.into_iter().filter(|component| *component != "etcd") {
         let of_node =
             |node| Some(row(component, node, format!("v{}", running(world, node, component)?), target));
         rows.extend(world.control_plane().filter_map(of_node));
