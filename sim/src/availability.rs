@@ -160,10 +160,14 @@ impl Observed {
             self.worst = worst.max_by_key(severity);
         }
         if ready < wanted {
-            let since = self.now;
-            let lasted = Duration::ZERO;
-            let cordoned = Vec::new();
-            let shortage = Shortage { workload: workload.clone(), ready, wanted, since, lasted, cordoned };
+            let shortage = Shortage {
+                workload: workload.clone(),
+                ready,
+                wanted,
+                since: self.now,
+                lasted: Duration::ZERO,
+                cordoned: Vec::new(),
+            };
             self.open.insert(workload, (shortage, self.cordoned.clone()));
         }
     }

@@ -101,10 +101,16 @@ impl Etcd {
     pub fn join(&mut self, name: &str, version: &str, address: String) {
         // Real IDs have 64 bits. These have 53 bits, because JSON readers that use doubles would round larger numbers.
         let id = Random::named(0, name).bits() >> 11;
-        let version = version.to_string();
-        let data = Some(self.current_data);
-        let member =
-            Member { up: true, version, id, address, data, size: GROWN_SIZE, learner: false, full: false };
+        let member = Member {
+            up: true,
+            version: version.to_string(),
+            id,
+            address,
+            data: Some(self.current_data),
+            size: GROWN_SIZE,
+            learner: false,
+            full: false,
+        };
         self.members.insert(name.to_string(), member);
         self.elect();
     }
@@ -190,7 +196,7 @@ impl Etcd {
     }
 
     /// Stops or starts a member. If there is no leader afterwards, the first member that responds is elected.
-    pub fn set_up(&mut self, name: &str, up: bool) {
+    pub fn set_running(&mut self, name: &str, up: bool) {
         if let Some(member) = self.members.get_mut(name) {
             member.up = up;
             self.elect();
@@ -410,13 +416,13 @@ mod tests {
     fn three_members_survive_the_loss_of_one_and_not_of_two() {
         let mut etcd = three();
         assert_eq!(etcd.leader(), Some("cp1"));
-        etcd.set_up("cp1", false);
+        etcd.set_running("cp1", false);
         assert!(etcd.quorum());
         assert_eq!(etcd.leader(), Some("cp2"));
-        etcd.set_up("cp2", false);
+        etcd.set_running("cp2", false);
         assert!(!etcd.quorum());
         assert_eq!(etcd.member_list(), no_quorum());
-        etcd.set_up("cp1", true);
+        etcd.set_running("cp1", true);
         assert!(etcd.quorum());
     }
 
@@ -424,7 +430,7 @@ mod tests {
     fn one_sick_member_makes_the_health_of_all_fail() {
         let mut etcd = three();
         assert_eq!(etcd.health().code, 0);
-        etcd.set_up("cp3", false);
+        etcd.set_running("cp3", false);
         let answer = etcd.health();
         assert_eq!((answer.code, answer.stderr.as_str()), (1, "Error: unhealthy cluster\n"));
         let all: Value = serde_json::from_str(&answer.stdout).unwrap();

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
 use crate::controllers::template_hash;
-use crate::shape::Release as Shipped;
+use crate::shape::Release as InitialRelease;
 use crate::world::{Shared, World, lock};
 use crate::{api, pod};
 
@@ -40,7 +40,7 @@ pub(crate) struct Revision {
 }
 
 /// Installs a release that the shape defines.
-pub(crate) fn install(world: &mut World, release: &Shipped) {
+pub(crate) fn install(world: &mut World, release: &InitialRelease) {
     let (chart, version) = release.chart.rsplit_once('-').unwrap_or((&release.chart, "0.0.0"));
     let revision = Revision {
         status: "deployed",
@@ -140,10 +140,15 @@ async fn upgrade(world: &Shared, key: &Key, chart: &str, version: &str, values: 
     let version = format!("{}{version}", if has_v && !version.starts_with('v') { "v" } else { "" });
     // Without new values, helm keeps those of the last revision.
     let values = last.filter(|_| values.is_null()).map_or(values, |last| last.values);
-    let updated = lock(world).clock.stamp();
-    let chart = chart.to_string();
-    let description = before.to_string();
-    deploy(world, key, Revision { status, updated, chart, version, values, description }, after).await;
+    let revision = Revision {
+        status,
+        updated: lock(world).clock.stamp(),
+        chart: chart.to_string(),
+        version,
+        values,
+        description: before.to_string(),
+    };
+    deploy(world, key, revision, after).await;
     Ok(success(format!("Release \"{}\" {message}\n", key.1)))
 }
 
@@ -157,7 +162,8 @@ async fn deploy(world: &Shared, key: &Key, revision: Revision, description: &str
         return;
     };
     older.iter_mut().filter(|old| old.status == "deployed").for_each(|old| old.status = "superseded");
-    (last.status, last.description) = ("deployed", description.to_string());
+    last.status = "deployed";
+    last.description = description.to_string();
     let revision = last.clone();
     send(&mut world, key, &revision);
 }

@@ -66,7 +66,7 @@ fn run_until_stable(world: &mut World, controllers: &mut Controllers) {
         if !changed && pending.is_empty() {
             return;
         }
-        let set_ready = pod::ready_setter(&world.store);
+        let set_ready = world.store.ready_setter();
         for (namespace, name) in pending {
             world.store.update("pods", &namespace, &name, |p| set_ready(p, &now));
         }
@@ -123,7 +123,7 @@ fn add_node(world: &mut World, name: &str, index: usize) {
     let now = world.clock.stamp();
     let is_rancher = shape.distribution().is_rancher();
     let mut node = node_object(host, &shape.os, index, &now);
-    kubelet_sync::healthy(&mut node, &now);
+    kubelet_sync::set_healthy(&mut node, &now);
     if host.control_plane {
         let labels = &mut node["metadata"]["labels"];
         if !shape.unlabelled.contains(&host.name) {

@@ -16,6 +16,7 @@ use crate::etcd::Member;
 use crate::faults::{FaultKind, connection, hidden_pod, pod_start, stale_reports};
 use crate::node::{Node, manifest_path};
 use crate::pod;
+use crate::pod::PodId;
 use crate::world::{Shared, StaticPod, StaticPodKey, StaticPods, World, lock};
 
 /// How often a kubelet renews its lease.
@@ -60,9 +61,13 @@ pub(crate) struct Heartbeat {
 
 impl Heartbeat {
     fn of(node: &Node, now: Duration, silent: Option<Duration>) -> Heartbeat {
-        let version = node.kubelet_running.clone();
-        let boot = node.boot_id.clone();
-        Heartbeat { since: now, silent, version, boot, process: node.kubelet_since }
+        Heartbeat {
+            since: now,
+            silent,
+            version: node.kubelet_running.clone(),
+            boot: node.boot_id.clone(),
+            process: node.kubelet_since,
+        }
     }
 }
 
@@ -131,11 +136,9 @@ fn round_down(time: Duration, every: u64) -> Duration {
 
 /// Watches hosts and static pods for as long as the runtime lives.
 pub(crate) async fn watch_nodes(shared: Shared) {
-    let (mut changes, mut seen) = {
-        let mut world = lock(&shared);
-        show_added_flags(&mut world);
-        (world.watch_nodes(), world.static_pods.clone())
-    };
+    show_added_flags(&mut lock(&shared));
+    let mut changes = lock(&shared).watch_nodes();
+    let mut seen = lock(&shared).static_pods.clone();
     let mut accesses = 0;
     while changes.changed().await.is_ok() {
         let mut world = lock(&shared);
@@ -201,13 +204,13 @@ fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat
             info["machineID"] = json!(host.machine_id);
             info["kernelVersion"] = json!(host.kernel());
             info["containerRuntimeVersion"] = json!(format!("containerd://{}", host.packages.containerd()));
-            healthy(node, &now);
+            set_healthy(node, &now);
             gpus = node["status"]["capacity"].get("nvidia.com/gpu").is_some();
             if gpus {
                 node["status"]["allocatable"]["nvidia.com/gpu"] = json!("0");
             }
         }
-        taint(node, "node.kubernetes.io/unreachable", heartbeat.silent.is_some());
+        set_unreachable(node, heartbeat.silent.is_some());
     });
     if gpus && !world.fault_occurs(&name, FaultKind::GpuDriver) {
         let wait = world.random.between(GPU_PLUGIN.0, GPU_PLUGIN.1);
@@ -226,7 +229,7 @@ fn offer_gpus(world: &mut World, name: &str, heartbeat: &Heartbeat) {
 }
 
 /// Sets the conditions of a healthy node.
-pub(crate) fn healthy(node: &mut Value, now: &str) {
+pub(crate) fn set_healthy(node: &mut Value, now: &str) {
     let conditions = [
         ("MemoryPressure", "False", "KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
         ("DiskPressure", "False", "KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
@@ -238,10 +241,12 @@ pub(crate) fn healthy(node: &mut Value, now: &str) {
     }
 }
 
-pub(crate) fn taint(node: &mut Value, key: &str, wanted: bool) {
+/// Adds or removes the taints of a node whose kubelet does not report.
+pub(crate) fn set_unreachable(node: &mut Value, is_unreachable: bool) {
+    let key = "node.kubernetes.io/unreachable";
     let mut taints = node["spec"]["taints"].as_array().cloned().unwrap_or_default();
     taints.retain(|t| t["key"] != key);
-    if wanted {
+    if is_unreachable {
         taints.push(json!({"key": key, "effect": "NoSchedule"}));
         taints.push(json!({"key": key, "effect": "NoExecute"}));
     }
@@ -323,8 +328,7 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
             true => "https://127.0.0.1:2379".to_string(),
             false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
         };
-        let servers =
-            world.nodes.get(node).and_then(|node| node.server_flag("etcd-servers")).unwrap_or(servers);
+        let servers = world.nodes.get(node).and_then(|node| node.etcd_servers()).unwrap_or(servers);
         let address = world.nodes.get(node).map_or("", |node| node.address.as_str());
         command.extend([format!("--advertise-address={address}"), format!("--etcd-servers={servers}")]);
     }
@@ -431,17 +435,16 @@ pub(crate) async fn watch_pods(shared: Shared) {
                 continue;
             }
             let object = change.object();
-            let before = change.before;
             let begins = !pod::terminating(object);
             let is_due = match begins {
-                true => pod::phase(object) == "Pending" && before.is_none_or(|b| !b.had_node),
-                false => before.is_none_or(|b| !b.was_terminating),
+                true => pod::phase(object) == "Pending" && change.before.is_none_or(|b| !b.had_node),
+                false => change.before.is_none_or(|b| !b.was_terminating),
             };
             if !is_due || pod::node(object).is_empty() || is_mirror(object) {
                 continue;
             }
             let shared = shared.clone();
-            let id = pod::Id::of(object);
+            let id = PodId::of(object);
             if begins {
                 let wait = world.random.between(POD_START.0, POD_START.1);
                 tokio::spawn(start_pod(shared, id, wait, pod::startup_delay(object)));
@@ -460,7 +463,7 @@ fn is_mirror(object: &Value) -> bool {
 }
 
 /// Starts a pod after a delay. `loads` is how long it then takes until it is Ready.
-async fn start_pod(shared: Shared, id: pod::Id, wait: Duration, loads: Duration) {
+async fn start_pod(shared: Shared, id: PodId, wait: Duration, loads: Duration) {
     tokio::time::sleep(wait).await;
     kubelet_and_api_up(&shared, &id.node).await;
     let mut shown = "";
@@ -480,12 +483,12 @@ async fn start_pod(shared: Shared, id: pod::Id, wait: Duration, loads: Duration)
         kubelet_and_api_up(&shared, &id.node).await;
     }
     let mut world = lock(&shared);
-    let set_ready = pod::ready_setter(&world.store);
+    let set_ready = world.store.ready_setter();
     update_pod(&mut world, &id, set_ready);
 }
 
 /// Updates the status of a pod, unless it was replaced or is being deleted.
-fn update_pod(world: &mut World, id: &pod::Id, status: impl FnOnce(&mut Value, &str)) {
+fn update_pod(world: &mut World, id: &PodId, status: impl FnOnce(&mut Value, &str)) {
     let now = world.clock.stamp();
     world.store.update_in_place("pods", &id.namespace, &id.name, |pod| {
         let runs = id.is(pod) && !pod::terminating(pod);
@@ -497,7 +500,7 @@ fn update_pod(world: &mut World, id: &pod::Id, status: impl FnOnce(&mut Value, &
 }
 
 /// Stops a pod after a delay, and removes it.
-async fn stop_pod(shared: Shared, id: pod::Id, wait: Duration) {
+async fn stop_pod(shared: Shared, id: PodId, wait: Duration) {
     tokio::time::sleep(wait).await;
     kubelet_and_api_up(&shared, &id.node).await;
     let mut world = lock(&shared);

@@ -134,12 +134,12 @@ impl Observer {
         lock(&self.0).broken.values().cloned().collect()
     }
 
-    /// Returns the same as sentences.
+    /// Returns the same as sentences, for the assertions of tests.
     pub fn broken(&self) -> Vec<String> {
         self.breaches().iter().map(Breach::to_string).collect()
     }
 
-    /// Returns the largest number of workers that were cordoned or down at the same time.
+    /// Returns the largest number of workers that were cordoned or down at the same time. Tests check batches with it.
     pub fn most_workers_out(&self) -> usize {
         lock(&self.0).most_out
     }
@@ -536,9 +536,9 @@ mod tests {
     #[test]
     fn two_members_of_etcd_that_are_down_are_reported() {
         let observer = observed(&[|world| {
-            world.etcd.set_up("cp1", false);
+            world.etcd.set_running("cp1", false);
             assert!(world.etcd.quorum());
-            world.etcd.set_up("cp2", false);
+            world.etcd.set_running("cp2", false);
         }]);
         assert_eq!(observer.broken().len(), 2, "the nodes and the quorum: {:?}", observer.broken());
         assert_eq!(laws(&observer), ["one-control-plane-at-a-time"]);

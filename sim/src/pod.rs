@@ -10,17 +10,17 @@ use crate::faults::pod_start::Problem;
 
 /// The identity of a pod, and its node. The tasks of kubelets keep only this, because thousands of pods can start or stop at the
 /// same time.
-pub(crate) struct Id {
+pub(crate) struct PodId {
     pub(crate) namespace: String,
     pub(crate) name: String,
     pub(crate) node: String,
     uid: String,
 }
 
-impl Id {
-    pub(crate) fn of(pod: &Value) -> Id {
+impl PodId {
+    pub(crate) fn of(pod: &Value) -> PodId {
         let [namespace, name, node, uid] = [namespace, name, node, uid].map(|part| part(pod).to_string());
-        Id { namespace, name, node, uid }
+        PodId { namespace, name, node, uid }
     }
 
     /// Returns whether this is the pod, and not a later one with the same name.
@@ -213,7 +213,7 @@ pub(crate) fn set_scheduled(pod: &mut Value, time: &str) {
 }
 
 /// Creates a JSON object. `json!` would copy the values field by field, which takes longer, and the object would be larger.
-fn object<const N: usize>(fields: [(&str, Value); N]) -> Value {
+fn from_fields<const N: usize>(fields: [(&str, Value); N]) -> Value {
     let mut object = Map::with_capacity(N);
     object.extend(fields.map(|(name, value)| (name.to_string(), value)));
     Value::Object(object)
@@ -229,13 +229,13 @@ pub(crate) fn from_template(owner: &Value, template: &Value, name: &str) -> Valu
     if field(&spec, "terminationGracePeriodSeconds").is_null() {
         spec["terminationGracePeriodSeconds"] = 30.into();
     }
-    let status = object([("phase", "Pending".into()), ("qosClass", "BestEffort".into())]);
-    object([("metadata", metadata), ("spec", spec), ("status", status)])
+    let status = from_fields([("phase", "Pending".into()), ("qosClass", "BestEffort".into())]);
+    from_fields([("metadata", metadata), ("spec", spec), ("status", status)])
 }
 
 /// Creates the owner reference to a controlling object.
 pub(crate) fn owner_reference(owner: &Value) -> Value {
-    object([
+    from_fields([
         ("apiVersion", field(owner, "apiVersion").clone()),
         ("kind", field(owner, "kind").clone()),
         ("name", field_in(owner, "metadata", "name").clone()),
@@ -245,20 +245,15 @@ pub(crate) fn owner_reference(owner: &Value) -> Value {
     ])
 }
 
-/// Returns the function that sets the status of a pod whose containers are running and ready, and have never restarted.
-pub(crate) fn ready_setter(store: &Store) -> fn(&mut Value, &str) {
-    if store.has_many_pods() { set_ready_briefly } else { |pod, now| set_ready(pod, now, 0) }
-}
-
-/// Sets only the parts of this status that something reads. A large cluster copies, writes and parses each pod many times, and the
-/// other parts would be a third of the pod.
-fn set_ready_briefly(pod: &mut Value, now: &str) {
+/// Sets only the parts of [`set_ready`] that something reads. A large cluster copies, writes and parses each pod many times, and
+/// the other parts would be a third of the pod.
+pub(crate) fn set_ready_briefly(pod: &mut Value, now: &str) {
     let mut conditions = pod["status"]["conditions"].take();
     if let Some(conditions) = conditions.as_array_mut() {
         conditions.retain(|condition| field(condition, "type") == "PodScheduled");
     }
     let mut status =
-        object([("phase", "Running".into()), ("startTime", now.into()), ("conditions", conditions)]);
+        from_fields([("phase", "Running".into()), ("startTime", now.into()), ("conditions", conditions)]);
     for name in ["PodScheduled", "Ready"] {
         set_condition_in(&mut status, (name, "True", "", ""), now);
     }
@@ -269,15 +264,15 @@ fn set_ready_briefly(pod: &mut Value, now: &str) {
 pub(crate) fn set_ready(pod: &mut Value, now: &str, restarts: u32) {
     let status_of = |container: &Value| {
         let image = field(container, "image");
-        object([
+        from_fields([
             ("name", field(container, "name").clone()),
             ("image", image.clone()),
             ("imageID", image.clone()),
             ("ready", true.into()),
             ("started", true.into()),
             ("restartCount", restarts.into()),
-            ("state", object([("running", object([("startedAt", now.into())]))])),
-            ("lastState", object([])),
+            ("state", from_fields([("running", from_fields([("startedAt", now.into())]))])),
+            ("lastState", from_fields([])),
         ])
     };
     let containers = items(field_in(pod, "spec", "containers"));

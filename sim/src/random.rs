@@ -39,10 +39,10 @@ impl Random {
         least + Duration::from_millis(self.below(span + 1))
     }
 
-    /// Returns a name suffix with the characters that Kubernetes uses: no vowels, and none that look similar.
-    pub fn suffix(&mut self, length: usize) -> String {
+    /// Returns a name suffix of five characters that Kubernetes uses: no vowels, and none that look similar.
+    pub fn suffix(&mut self) -> String {
         const ALPHABET: &[u8] = b"bcdfghjklmnpqrstvwxz2456789";
-        (0..length).map(|_| char::from(ALPHABET[self.below(ALPHABET.len() as u64) as usize])).collect()
+        (0..5).map(|_| char::from(ALPHABET[self.below(ALPHABET.len() as u64) as usize])).collect()
     }
 
     /// Returns a version 4 UUID.

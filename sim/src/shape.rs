@@ -597,10 +597,13 @@ impl Shape {
 
     /// Checks a list of hosts without a cluster.
     fn check_hosts(&self) -> Result<(), ShapeError> {
-        let hosts = self.hosts.clone();
-        let packages = self.packages;
-        let answers = self.answers.clone();
-        if *self != (Shape { hosts, packages, answers, ..Shape::default() }) {
+        let only_hosts = Shape {
+            hosts: self.hosts.clone(),
+            packages: self.packages,
+            answers: self.answers.clone(),
+            ..Shape::default()
+        };
+        if *self != only_hosts {
             return invalid("`hosts` have no cluster: only `packages` and `answer` can be used with them");
         }
         check_names("host", std::iter::once((self.hosts.len(), &*self.hosts)))

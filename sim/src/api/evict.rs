@@ -13,6 +13,7 @@ use super::verbs::{asks_for_dry_run, find, has_finalizers, mark_deleted, precond
 use super::{Answer, respond};
 use crate::faults::{FaultKind, operator_budget};
 use crate::pod;
+use crate::pod::PodId;
 use crate::world::World;
 
 /// The maximum number of disrupted pods that a budget records.
@@ -147,7 +148,7 @@ pub(crate) fn delete_pod(world: &mut World, namespace: &str, name: &str) {
 
 /// Removes a pod after its kubelet has stopped it, and returns its last state. Does nothing if the pod was replaced. A pod with
 /// finalizers stays.
-pub(crate) fn remove_stopped_pod(world: &mut World, id: &pod::Id) -> Option<Arc<Value>> {
+pub(crate) fn remove_stopped_pod(world: &mut World, id: &PodId) -> Option<Arc<Value>> {
     let object = id.find(&world.store)?;
     let is_removed = pod::terminating(object) && !has_finalizers(object);
     let now = world.clock.stamp();

@@ -177,12 +177,12 @@ fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
 
 fn version(server: &Server) -> Value {
     let world = lock(&server.world);
-    let image = world.static_pod(&server.node, "kube-apiserver");
-    let version = image.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
+    let process = world.static_pod(&server.node, "kube-apiserver");
+    let version = process.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
     let version = crate::node::version_of_tag(version);
     let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
     let minor = crate::shape::minor(&version).and_then(|minor| u16::try_from(minor).ok()).unwrap_or_default();
-    let emulated = image.and_then(|pod| pod.emulates).unwrap_or(minor);
+    let emulated = process.and_then(|pod| pod.emulates).unwrap_or(minor);
     let compatible = emulation::min_compatibility(minor, emulated);
     let [minor, emulated, compatible] = [minor, emulated, compatible].map(|number| number.to_string());
     json!({
@@ -209,10 +209,8 @@ fn health(server: &Server, path: &str, query: &str) -> Response {
     if etcd && !verbose {
         return "ok".into_response();
     }
-    let (code, end) =
-        if etcd { (StatusCode::OK, "passed") } else { (StatusCode::INTERNAL_SERVER_ERROR, "failed") };
-    let (sign, result) = if etcd { ('+', "ok") } else { ('-', "failed: reason withheld") };
-    (code, health_report(sign, result, path, end)).into_response()
+    let code = if etcd { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
+    (code, health_report(path, etcd)).into_response()
 }
 
 /// Waits for the etcd member on the node of an apiserver if fault F20 is set. Returns whether the request times out.
@@ -252,7 +250,9 @@ fn respond(code: StatusCode, json: impl Into<Body>) -> Answer {
     Ok((code, content_type, json.into()).into_response())
 }
 
-fn health_report(sign: char, result: &str, path: &str, end: &str) -> String {
+fn health_report(path: &str, etcd_works: bool) -> String {
+    let (sign, result) = if etcd_works { ('+', "ok") } else { ('-', "failed: reason withheld") };
+    let end = if etcd_works { "passed" } else { "failed" };
     formatdoc! {"
         [+]ping ok
         [+]log ok

@@ -333,7 +333,8 @@ fn remove(object: &mut Value, path: &[String]) {
             }
         }
         Some(("k", keys)) => {
-            let (Some(at), Value::Array(list)) = (index_of(object, keys), object) else { return };
+            let Some(at) = index_of(object, keys) else { return };
+            let Value::Array(list) = object else { return };
             if rest == [ITEM] {
                 list.remove(at);
             } else {

@@ -154,6 +154,11 @@ impl Store {
         self.changes.has_many_pods()
     }
 
+    /// Returns the function that sets the status of a pod whose containers are running and ready, and have never restarted.
+    pub(crate) fn ready_setter(&self) -> fn(&mut Value, &str) {
+        if self.has_many_pods() { pod::set_ready_briefly } else { |pod, now| pod::set_ready(pod, now, 0) }
+    }
+
     /// Stores a new object and sets its UID, version and creation time. Returns `None` if the name is already used.
     pub fn insert(&mut self, resource: &str, mut object: Value) -> Option<Arc<Value>> {
         let (namespace, name) = pod::key(&object);

@@ -192,7 +192,7 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
             let why = "metadata.name: Required value: name or generateName is required";
             return Err(invalid(&kind.name, "", why));
         };
-        object["metadata"]["name"] = json!(format!("{prefix}{}", world.random.suffix(5)));
+        object["metadata"]["name"] = json!(format!("{prefix}{}", world.random.suffix()));
     }
     if kind.namespaced {
         if !world.store.has("namespaces", "", &target.namespace) {

@@ -44,7 +44,7 @@ impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
     pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut BTreeSet<Key>) {
         let object = change.object();
-        let namespace = pod::namespace(change.object());
+        let namespace = pod::namespace(object);
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
         let Some(budgets) = self.0.get_mut(namespace).filter(|_| matters || has_new_labels) else { return };
         let candidates = match has_new_labels && change.before.is_some() {
@@ -169,9 +169,12 @@ impl SelectedPods {
 /// Updates the status of a budget. Returns whether it is late.
 pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, key: &Key) -> bool {
     let (namespace, name) = key;
-    let selected = index.0.get(namespace).and_then(|budgets| budgets.by_name.get(name));
-    let budget = world.store.get("poddisruptionbudgets", namespace, name).cloned();
-    let (Some(budget), Some(selected)) = (budget, selected) else { return false };
+    let Some(selected) = index.0.get(namespace).and_then(|budgets| budgets.by_name.get(name)) else {
+        return false;
+    };
+    let Some(budget) = world.store.get("poddisruptionbudgets", namespace, name).cloned() else {
+        return false;
+    };
     let expected = selected.expected(&budget["spec"], world, namespace);
     let healthy = selected.healthy;
     let desired = desired(&budget["spec"], expected);

@@ -127,7 +127,7 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     let state = round.daemon_sets.0.entry(pod::uid(owner).to_string()).or_default();
     state.refresh(round.cache, template, revision);
     for node in &state.missing {
-        let pod_name = format!("{}-{}", pod::name(owner), world.random.suffix(5));
+        let pod_name = format!("{}-{}", pod::name(owner), world.random.suffix());
         let mut new = pod::from_template(owner, template, &pod_name);
         new["metadata"]["labels"]["controller-revision-hash"] = json!(revision);
         new["spec"]["nodeName"] = json!(node);

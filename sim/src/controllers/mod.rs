@@ -116,14 +116,12 @@ impl Controllers {
             self.queue.budgets.append(&mut self.late.budgets);
         }
         let before = world.store.revision();
-        let cache = &self.cache;
-        let placements = &mut self.placements;
         let mut round = Round {
-            cache,
+            cache: &self.cache,
             created: &mut self.created,
             daemon_sets: &mut self.daemon_sets,
             rollouts: &mut self.rollouts,
-            scheduler: scheduler::Round::new(world, cache, placements, self.revision, is_new),
+            scheduler: scheduler::Round::new(world, &self.cache, &mut self.placements, self.revision, is_new),
             is_new,
             can_be_late: world.store.has_many_pods() && !is_new && !is_due,
         };

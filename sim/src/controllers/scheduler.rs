@@ -136,7 +136,7 @@ impl<'a> Round<'a> {
             cache,
             placements,
             revision,
-            set_ready: is_new.then(|| pod::ready_setter(&world.store)),
+            set_ready: is_new.then(|| world.store.ready_setter()),
             is_up: world.first_up("kube-scheduler").is_some(),
             order: None,
             same: Vec::new(),

@@ -77,7 +77,8 @@ impl Rollouts {
         if counts.is_progress_from(rollout.counts) {
             rollout.since = now;
         }
-        (rollout.counts, rollout.deadline) = (counts, deadline);
+        rollout.counts = counts;
+        rollout.deadline = deadline;
         rollout.late = rollout.since + rollout.deadline <= now;
         rollout.late
     }
@@ -283,7 +284,7 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
     // The next round creates the pods that fit on no node.
     let count = if hosts.is_empty() { count } else { hosts.len() };
     for number in 1..=count {
-        let name = format!("{}-{}", pod::name(owner), world.random.suffix(5));
+        let name = format!("{}-{}", pod::name(owner), world.random.suffix());
         new["metadata"]["name"] = name.as_str().into();
         let host = hosts.get(number - 1);
         if let Some((_, host)) = host {

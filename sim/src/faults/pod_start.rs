@@ -6,6 +6,7 @@ use serde_json::Value;
 
 use super::FaultKind;
 use crate::node::Release;
+use crate::pod::PodId;
 use crate::world::{Shared, World, lock};
 use crate::{emulation, pod};
 
@@ -23,7 +24,7 @@ pub(crate) struct Problem {
 }
 
 /// Returns the problem of a pod that its kubelet starts now. Returns `None` if the pod is gone.
-pub(crate) fn problem(world: &mut World, id: &pod::Id) -> Option<Problem> {
+pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
     if world.faults.is_empty() {
         return None;
     }

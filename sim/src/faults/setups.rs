@@ -151,7 +151,7 @@ fn make_learner(world: &mut World, node: &str) {
         show_learner(world, node);
     }
     // A learner cannot lead, so this elects another leader.
-    world.etcd.set_up(node, true);
+    world.etcd.set_running(node, true);
 }
 
 fn copy_kubelet(world: &mut World, node: &str) {
@@ -227,7 +227,7 @@ fn add_node_with_old_name(world: &mut World, node: &str) {
     let message = "Kubelet stopped posting node status.";
     let now = world.clock.stamp();
     pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
-    kubelet_sync::taint(&mut old, "node.kubernetes.io/unreachable", true);
+    kubelet_sync::set_unreachable(&mut old, true);
     world.store.insert("nodes", old);
 }
 

@@ -311,7 +311,7 @@ fn f18_the_member_does_not_vote() {
             let members = w.etcd.member_list().stdout;
             assert_eq!(members.matches("\"isLearner\":true").count(), 1, "{members}");
             assert_ne!(w.etcd.leader(), Some("cp1"));
-            w.etcd.set_up("cp2", false);
+            w.etcd.set_running("cp2", false);
             assert!(!w.etcd.quorum());
         });
     });
@@ -344,7 +344,7 @@ fn f19_the_new_etcd_exits_and_kubeadm_restores_the_old_one() {
 #[test]
 fn f20_requests_to_one_apiserver_hang() {
     on_cluster(&["F20@cp1"], |s| async move {
-        s.world(|w| w.etcd.set_up("cp1", false));
+        s.world(|w| w.etcd.set_running("cp1", false));
         let maps: kube::Api<ConfigMap> = kube::Api::default_namespaced(s.cluster.client());
         let mut refused = Vec::new();
         // The requests go to the three apiservers in turn.

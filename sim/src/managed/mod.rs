@@ -121,7 +121,7 @@ impl Managed {
         Managed { provider, minute: Duration::from_secs(60), parts, operations: Vec::new(), emulated: None }
     }
 
-    /// Returns one line for each operation, the oldest first, with its part and version.
+    /// Returns one line for each operation, the oldest first, with its part and version. Tests compare runs with it.
     pub fn started_operations(&self) -> Vec<String> {
         let line = |op: &Operation| format!("provider upgrades `{}` to {}", op.part, op.to);
         self.operations.iter().map(line).collect()
@@ -192,7 +192,8 @@ fn start_operation<'w>(world: &'w mut World, part: &str, to: &str, token: &str) 
 
 /// Updates all operations to the current time.
 pub(crate) fn update_operations(world: &mut World) {
-    let (now, Some(mut managed)) = (world.now(), world.managed.take()) else { return };
+    let Some(mut managed) = world.managed.take() else { return };
+    let now = world.now();
     managed.emulated.take_if(|(_, until)| *until <= now);
     for operation in managed.operations.iter_mut().filter(|op| op.state == State::Running) {
         let Some(part) = managed.parts.get_mut(&operation.part) else { continue };

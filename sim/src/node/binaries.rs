@@ -44,7 +44,7 @@ pub(super) fn is_released(node: &mut Node, version: &str) -> bool {
 /// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum. On Linux, every
 /// mirror and every folder has the releases, so that a rehearsal works with the addresses of a real cluster.
 pub(super) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
-    if !node.windows && !node.has_files() {
+    if !node.windows && !node.has_plain_binaries() {
         return rancher::download(node, url).map(String::into_bytes);
     }
     if let Some(path) = url.strip_prefix(if node.windows { "file:///" } else { "file://" })

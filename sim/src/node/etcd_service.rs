@@ -31,7 +31,7 @@ pub(crate) fn set_running(world: &mut World, name: &str, up: bool) {
     if up && data.is_some() {
         world.etcd.set_data(name, data);
     }
-    world.etcd.set_up(name, up);
+    world.etcd.set_running(name, up);
     if up {
         world.apply_etcd_restore();
     }

@@ -98,7 +98,8 @@ fn removed_flag_error(node: &Node) -> Option<String> {
 pub(crate) fn begin_start(process: &Process, failure: Option<&str>) {
     let now = process.now();
     process.on(|node| {
-        (node.kubelet_active, node.kubelet_since) = (true, now);
+        node.kubelet_active = true;
+        node.kubelet_since = now;
         node.kubelet_failure = failure.map(str::to_string);
     });
     process.world(|world| world.nodes_changed());
@@ -106,7 +107,10 @@ pub(crate) fn begin_start(process: &Process, failure: Option<&str>) {
 
 /// Stops the kubelet process.
 pub(crate) fn stop(process: &Process) {
-    process.on(|node| (node.kubelet_active, node.kubelet_failure) = (false, None));
+    process.on(|node| {
+        node.kubelet_active = false;
+        node.kubelet_failure = None;
+    });
     process.world(|world| world.nodes_changed());
 }
 
@@ -207,7 +211,7 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
         }
         world.etcd.set_version(name, tag(image));
         world.etcd.set_data(name, data);
-        world.etcd.set_up(name, up);
+        world.etcd.set_running(name, up);
         world.apply_etcd_restore();
     }
     world.nodes_changed();
@@ -254,7 +258,7 @@ pub(crate) fn stop_static_pod(world: &mut World, name: &str, component: &str) {
         pod.up = false;
     }
     if component == "etcd" {
-        world.etcd.set_up(name, false);
+        world.etcd.set_running(name, false);
     }
     world.nodes_changed();
 }

@@ -340,7 +340,7 @@ impl Node {
     }
 
     /// Returns whether the programs of Kubernetes are files from a release page.
-    pub(crate) fn has_files(&self) -> bool {
+    pub(crate) fn has_plain_binaries(&self) -> bool {
         self.self_built || self.kubespray
     }
 
@@ -356,17 +356,16 @@ impl Node {
 
     /// Returns whether the API server of this node uses only the etcd member next to it.
     pub(crate) fn uses_only_own_member(&self) -> bool {
-        let has_list = || self.server_flag("etcd-servers").is_some_and(|servers| servers.contains(','));
+        let has_list = || self.etcd_servers().is_some_and(|servers| servers.contains(','));
         self.control_plane && self.etcd && !self.serves_etcd() && !has_list()
     }
 
-    /// Returns a flag in the manifest of the API server.
-    pub(crate) fn server_flag(&self, name: &str) -> Option<String> {
+    /// Returns the value of `--etcd-servers` in the manifest of the API server.
+    pub(crate) fn etcd_servers(&self) -> Option<String> {
         let manifest = self.files.text(&manifest_path("kube-apiserver"))?;
         let mut words = manifest.lines().filter_map(|line| line.trim().strip_prefix("- "));
         words.find_map(|word| {
-            let value = word.trim_matches(['"', '\'']).strip_prefix("--")?.strip_prefix(name)?;
-            value.strip_prefix('=').map(str::to_string)
+            word.trim_matches(['"', '\'']).strip_prefix("--etcd-servers=").map(str::to_string)
         })
     }
 

@@ -201,7 +201,9 @@ impl Repository {
                 if found.is_some() && !is_off {
                     break;
                 }
-                (id, is_off, found) = (line.trim_matches(['[', ']']), false, None);
+                id = line.trim_matches(['[', ']']);
+                is_off = false;
+                found = None;
             }
             is_off |= matches!(line, "Enabled: no" | "enabled=0");
             let url = ["deb ", "URIs:", "baseurl="].iter().any(|key| line.starts_with(key));
@@ -240,11 +242,11 @@ impl Repository {
 }
 
 /// Returns whether a text matches a pattern in which `*` matches any text.
-pub(crate) fn fits(pattern: &str, text: &str) -> bool {
+pub(crate) fn matches_pattern(pattern: &str, text: &str) -> bool {
     match pattern.split_once('*') {
         None => pattern == text,
         Some((head, tail)) => text.strip_prefix(head).is_some_and(|rest| {
-            (0..=rest.len()).any(|at| rest.is_char_boundary(at) && fits(tail, &rest[at..]))
+            (0..=rest.len()).any(|at| rest.is_char_boundary(at) && matches_pattern(tail, &rest[at..]))
         }),
     }
 }
@@ -303,7 +305,7 @@ mod tests {
         files.write(path, text, 0o644);
         let packages = Packages::new(PackageManager::Dnf, Release::new(34, 0));
         let find = |pattern: &str| {
-            packages.offered(&files).into_iter().find(|release| fits(pattern, &release.rpm()))
+            packages.offered(&files).into_iter().find(|release| matches_pattern(pattern, &release.rpm()))
         };
         assert_eq!(find("1.34.*"), Some(Release::new(34, 13)));
         assert_eq!(find("1.34.3-*"), Some(Release::new(34, 3)));

@@ -32,7 +32,7 @@ pub fn power_off(world: &mut World, name: &str) {
     node.files.remove("/var/run");
     node.files.remove("/tmp");
     world.static_pods.iter_mut().filter(|((on, _), _)| on == name).for_each(|(_, pod)| pod.up = false);
-    world.etcd.set_up(name, false);
+    world.etcd.set_running(name, false);
     world.nodes_changed();
 }
 
@@ -48,7 +48,8 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
     let role = if old.control_plane { Role::ControlPlane { etcd: false } } else { Role::Worker };
     let version = version.to_string();
     let mut new = Node::new(name, index, role, old.packages.manager, &version, world.random.bits());
-    (new.boots, new.kubelet_active) = (old.boots + 1, false);
+    new.boots = old.boots + 1;
+    new.kubelet_active = false;
     new.files.remove("/etc/kubernetes");
     new.files.make_folder("/etc/kubernetes");
     *world.nodes.at_mut(index) = new;

@@ -68,7 +68,9 @@ fn pid(node: &Node, unit: &str) -> Option<u32> {
 
 /// Returns the name and version of a binary, found by its path or name.
 pub(super) fn version_of(node: &Node, program: &str) -> Option<(String, String)> {
-    node.has_files().then(|| binaries::read(node, BIN, program))?.filter(|(name, _)| is_program(name))
+    node.has_plain_binaries()
+        .then(|| binaries::read(node, BIN, program))?
+        .filter(|(name, _)| is_program(name))
 }
 
 /// Returns the text that is stored as a component's image: the name and version of its binary at the start of

@@ -39,8 +39,14 @@ pub(super) fn control(node: &mut Node, args: &Args<'_>, units: &[&str]) -> Outpu
             "reload" if !service.active => {
                 return failure(1, format!("{unit}.service is not active, cannot reload.\n"));
             }
-            "enable" => (service.enabled, service.active) = (true, service.active || args.has(&["--now"])),
-            "disable" => (service.enabled, service.active) = (false, service.active && !args.has(&["--now"])),
+            "enable" => {
+                service.enabled = true;
+                service.active = service.active || args.has(&["--now"]);
+            }
+            "disable" => {
+                service.enabled = false;
+                service.active = service.active && !args.has(&["--now"]);
+            }
             "is-enabled" if !args.has(&["-q", "--quiet"]) => {
                 output.stdout.extend([service.file_state(), "\n"])
             }

@@ -76,8 +76,8 @@ impl SshShell {
 
     /// Applies faults F56 and F57. Returns whether the node is gone.
     fn disappears(&self, process: &Process) -> bool {
-        let (is_removed, is_lost) =
-            process.on(|n| (n.fault_occurs(FaultKind::RemovedNode), n.fault_occurs(FaultKind::LostHost)));
+        let is_removed = process.fault_occurs(FaultKind::RemovedNode);
+        let is_lost = process.fault_occurs(FaultKind::LostHost);
         if is_removed || is_lost {
             process.world(|w| power_off(w, &self.node));
         }
@@ -89,8 +89,8 @@ impl SshShell {
 
     /// Applies fault F42. Returns whether kup has ended.
     fn has_crashed(&self, process: &Process) -> bool {
-        let (crash, is_first) = process.world(|w| (w.on_crash.clone(), w.crashes_at_first_change));
-        let Some(crash) = crash else { return false };
+        let Some(crash) = process.world(|w| w.on_crash.clone()) else { return false };
+        let is_first = process.world(|w| w.crashes_at_first_change);
         let occurs = process.on(|n| {
             n.fault(FaultKind::Crash).is_some()
                 && (is_first || n.random.below(CHANGES_PER_CRASH) == 0)
@@ -209,7 +209,9 @@ pub(super) async fn run_recorded(process: &Process, command: &Command) -> Comman
         })
     });
     let ended = command::execute(process, &argv, command).await;
-    if let (Ok(output), Some(index)) = (&ended, index) {
+    if let Ok(output) = &ended
+        && let Some(index) = index
+    {
         process.on(|n| n.transcript[index].code = Some(output.code));
     }
     ended
@@ -270,9 +272,9 @@ impl LocalShell {
 
     /// Runs helm in its own task, so that it continues even if the caller stops waiting.
     async fn helm(&self, args: &[String]) -> Result<Output, ShellError> {
-        let (shared, files) = (self.shared.clone(), LocalShell { shared: self.shared.clone() });
-        let read = move |path: &str| files.text(path);
-        let running = tokio::spawn(helm(shared, args.to_vec(), read));
+        let local = LocalShell { shared: self.shared.clone() };
+        let read = move |path: &str| local.text(path);
+        let running = tokio::spawn(helm(self.shared.clone(), args.to_vec(), read));
         let result =
             running.await.map_err(|_| ShellError::Refused("the simulated helm broke off".to_string()))?;
         Ok(result.unwrap_or_else(|output| output))

@@ -324,7 +324,7 @@ fn a_snapshot_is_saved_verified_and_fetched() {
         assert_eq!(size.trim(), fetched.to_string());
         let here = s.shells.here().run(&Command::read(["sha256sum", "backup/a.db"])).await.unwrap();
         assert_eq!(here.stdout.split(' ').next(), sum.split(' ').next());
-        s.world(|w| ["cp2", "cp3"].iter().for_each(|n| w.etcd.set_up(n, false)));
+        s.world(|w| ["cp2", "cp3"].iter().for_each(|n| w.etcd.set_running(n, false)));
         s.fails("cp1", &save, 1, "Error: context deadline exceeded").await;
         s.fails(
             "cp1",

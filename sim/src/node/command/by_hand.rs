@@ -9,7 +9,7 @@ use super::execute;
 use super::sh::{self, Machine};
 use crate::cli::success;
 use crate::node::files::{Files, folder_of, name_of};
-use crate::node::packages::fits;
+use crate::node::packages::matches_pattern;
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::node::{COMPONENTS, kubelet, manifest_path, power, rancher};
 
@@ -100,7 +100,7 @@ fn paths(machine: Machine<'_>, arg: &str, folder: &str) -> Vec<String> {
         _ if arg.starts_with("..") => arg.replacen("..", folder_of(folder.trim_end_matches('/')), 1),
         _ => format!("{}/{}", folder.trim_end_matches('/'), arg.trim_start_matches("./")),
     };
-    let is_match = |file: &&str| folder_of(file) == folder_of(&path) && fits(&path, file);
+    let is_match = |file: &&str| folder_of(file) == folder_of(&path) && matches_pattern(&path, file);
     let matching =
         |files: &mut Files| files.under(folder_of(&path)).filter(is_match).map(String::from).collect();
     let found: Vec<String> = if path.contains('*') { machine.files(matching) } else { Vec::new() };

@@ -10,7 +10,7 @@ use sha2::{Digest, Sha512};
 use super::file_changes::{self, MISSING};
 use crate::cli::{Args, exit, failure, for_each, hex, lines, sha256, success, unsupported};
 use crate::node::files::{Files, lossy, name_of};
-use crate::node::packages::fits;
+use crate::node::packages::matches_pattern;
 
 /// Runs a file command with a standard input. Returns `None` for other commands.
 pub(in crate::node) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Output> {
@@ -119,7 +119,7 @@ fn test(files: &Files, flag: &str, path: &str) -> Option<bool> {
 /// Lists the files in directories whose names match a pattern.
 fn find(files: &Files, folders: &[&str], pattern: &str) -> Output {
     for_each(folders, |folder| match files.exists(folder) {
-        true => Ok(lines(files.under(folder).filter(|path| fits(pattern, name_of(path))))),
+        true => Ok(lines(files.under(folder).filter(|path| matches_pattern(pattern, name_of(path))))),
         false => Err(format!("find: '{folder}': {MISSING}")),
     })
 }

@@ -22,7 +22,7 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
         process.busy(100, 400).await?;
         return Ok(success(keyring::release_key()));
     }
-    if process.on(|n| n.has_files()) && !args.iter().any(|arg| arg.contains("/v2/")) {
+    if process.on(|n| n.has_plain_binaries()) && !args.iter().any(|arg| arg.contains("/v2/")) {
         let urls: Vec<&str> = args.iter().copied().filter(|arg| arg.contains("://")).collect();
         if urls == ["https://127.0.0.1:6443/version"] {
             return Ok(process.world(|w| self_built::server_version(w, &process.node)));

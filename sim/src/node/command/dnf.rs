@@ -8,7 +8,7 @@ use super::system_upgrade;
 use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
 use crate::faults::{FaultKind, mirror};
 use crate::node::keyring::{self, IMPORTED, OWNER};
-use crate::node::packages::{NAMES, Repository, fits};
+use crate::node::packages::{NAMES, Repository, matches_pattern};
 use crate::node::process::{Killed, Process};
 use crate::node::{Node, Packages, Release};
 use crate::shape::PackageManager;
@@ -268,12 +268,15 @@ impl Dnf<'_> {
         if !self.ignores_excludes() {
             return Err(unable(EXCLUDED));
         }
-        let (from, lock) =
-            self.process.on(|n| (n.packages.version(name), n.packages.locked.get(name).copied()));
+        let from = self.process.on(|n| n.packages.version(name));
+        let lock = self.process.on(|n| n.packages.locked.get(name).copied());
         let lock = lock.filter(|_| !self.args.values(&["--disableplugin"]).any(|name| name == "versionlock"));
         // `1.34.4-*`, `1.34.4-150500.1.1` and `1.34.4` all match a version.
-        let is_named =
-            |r: &Release| pattern.is_empty() || fits(pattern, &r.rpm()) || fits(pattern, &r.to_string());
+        let is_named = |r: &Release| {
+            pattern.is_empty()
+                || matches_pattern(pattern, &r.rpm())
+                || matches_pattern(pattern, &r.to_string())
+        };
         let to = offered.iter().copied().filter(|r| lock.is_none_or(|lock| lock == *r)).find(is_named);
         let to = to.ok_or_else(|| unable(if lock.is_some() { EXCLUDED } else { "No match" }))?;
         Ok(Change { name, from, to })

@@ -208,7 +208,8 @@ fn put(files: &mut Files, path: &str, file: File, keeps: bool) {
 fn set_attributes(files: &mut Files, path: &str, args: &FileArgs<'_>) -> Result<(), String> {
     let mode = mode_of(args.mode.unwrap_or("755"), 0)?;
     if let Some(new) = files.get_mut(path) {
-        (new.mode, new.owner) = (mode, None);
+        new.mode = mode;
+        new.owner = None;
         let user = args.owner.unwrap_or_default();
         set_owner(new, &args.group.map_or(user.to_string(), |group| format!("{user}:{group}")));
     }
@@ -237,7 +238,8 @@ fn make_folders(files: &mut Files, program: &str, args: &FileArgs<'_>, parents: 
         files.make_folder(path);
         if program == "install" {
             set_attributes(files, path, args)?;
-        } else if let (false, Some(mode)) = (exists, args.mode)
+        } else if !exists
+            && let Some(mode) = args.mode
             && let Some(new) = files.get_mut(path)
         {
             new.mode = mode_of(mode, 0)?;

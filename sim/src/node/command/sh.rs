@@ -133,18 +133,18 @@ pub(in crate::node) async fn shell(machine: Machine<'_>, args: &[&str], command:
 
 /// Runs a program by its path: an executable script, or an interpreter with a script as argument.
 pub(super) async fn script(process: &Process, path: &str, args: &[&str], command: &Command) -> CommandResult {
-    let (file, given) =
-        process.on(|n| (n.files.get(path).cloned(), args.iter().any(|a| n.files.get(a).is_some())));
+    let file = process.on(|n| n.files.get(path).cloned());
+    let has_script = process.on(|n| args.iter().any(|arg| n.files.get(arg).is_some()));
     match file {
         Some(file) if file.mode & 0o111 == 0 => {
             Ok(failure(126, format!("sh: 1: {path}: Permission denied\n")))
         }
         Some(file) => run(Machine::Node(process), &lossy(&file.content), args, command).await,
-        None if given && path.ends_with("/env") && args.iter().any(|arg| is_shell(arg)) => {
+        None if has_script && path.ends_with("/env") && args.iter().any(|arg| is_shell(arg)) => {
             let after = args.iter().take_while(|arg| !is_shell(arg)).count() + 1;
             shell(Machine::Node(process), &args[after..], command).await
         }
-        None if given => {
+        None if has_script => {
             let output = assumed_result(Machine::Node(process), &[&[path], args].concat(), command).await;
             process.alive().map(|()| output)
         }
@@ -406,11 +406,15 @@ fn follow(keyword: &str, runs: bool, blocks: &mut Vec<Block>, code: &mut i32) ->
         }
         ("then", Some(last)) => {
             let was_asked = last.runs;
-            (last.runs, last.is_condition) = (was_asked && *code == 0, false);
+            last.runs = was_asked && *code == 0;
+            last.is_condition = false;
             last.is_open &= !last.runs;
             *code = if was_asked { 0 } else { *code };
         }
-        ("elif" | "else", Some(last)) => (last.runs, last.is_condition) = (last.is_open, keyword == "elif"),
+        ("elif" | "else", Some(last)) => {
+            last.runs = last.is_open;
+            last.is_condition = keyword == "elif";
+        }
         (end, Some(last)) if end == last.end => drop(blocks.pop()),
         _ => {}
     }

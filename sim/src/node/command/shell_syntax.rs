@@ -100,7 +100,11 @@ impl Parser {
                 self.redirect(if is_error || is_stream { Role::Ignored } else { Role::File { appends } });
             }
             '<' => self.redirect(if follows('<') && !follows('<') { Role::End } else { Role::Ignored }),
-            '(' if follows(')') => (self.word, self.part.words, self.is_function) = (None, Vec::new(), true),
+            '(' if follows(')') => {
+                self.word = None;
+                self.part.words = Vec::new();
+                self.is_function = true;
+            }
             '(' | ')' => {
                 self.end_word();
                 if !self.part.words.is_empty() {
@@ -169,7 +173,8 @@ impl Parser {
                 self.parts.push(std::mem::take(&mut self.part));
             }
             (Role::Word, None) if self.part.words.is_empty() => {
-                (self.part.words, self.part.line) = (vec![word], self.line);
+                self.part.words = vec![word];
+                self.part.line = self.line;
             }
             (Role::Word, None) => self.part.words.push(word),
             (Role::File { appends }, _) => self.part.file = Some((word, appends)),

@@ -54,7 +54,8 @@ fn replace(node: &mut Node, paths: [&str; 3]) -> ToolResult {
     if node.kubelet_active && to.ends_with("/kubelet.exe") {
         return Err(file_in_use());
     }
-    let (new, old) = node.files.text(&from).zip(node.files.text(&to)).ok_or_else(no_file)?;
+    let new = node.files.text(&from).ok_or_else(no_file)?;
+    let old = node.files.text(&to).ok_or_else(no_file)?;
     node.files.write(&backup, old, 0o755);
     node.files.write(&to, new, 0o755);
     node.files.remove(&from);

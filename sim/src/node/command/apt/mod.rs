@@ -11,7 +11,7 @@ use super::installation::{self, Change, hold_lock, locks, offered_other};
 use super::system_upgrade;
 use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, success, unsupported};
 use crate::faults::{FaultKind, dpkg_lock, mirror};
-use crate::node::packages::{NAMES, Repository, fits};
+use crate::node::packages::{NAMES, Repository, matches_pattern};
 use crate::node::process::Process;
 use crate::node::{Node, Packages, Release, keyring};
 use crate::shape::PackageManager;
@@ -83,7 +83,10 @@ async fn update(process: &Process, args: &Args<'_>) -> ToolResult {
     }
     process.on(|node| match source(args) {
         Some(_) => node.packages.index_besides = Some(minor),
-        None => (node.packages.index, node.packages.index_besides) = (Some(minor), None),
+        None => {
+            node.packages.index = Some(minor);
+            node.packages.index_besides = None;
+        }
     });
     Ok(messages::updated(&url))
 }
@@ -138,7 +141,7 @@ fn resolve(node: &Node, args: &Args<'_>, word: &str) -> Result<Change, String> {
     // An installed version is also known from the status of dpkg.
     let from = node.packages.version(name);
     let (_, offered) = offered(node, args);
-    let to = offered.into_iter().chain(from).find(|release| fits(version, &release.deb()));
+    let to = offered.into_iter().chain(from).find(|release| matches_pattern(version, &release.deb()));
     let to = to.ok_or_else(|| format!("E: Version '{version}' for '{name}' was not found\n"))?;
     Ok(Change { name, from, to })
 }

@@ -198,7 +198,7 @@ impl Phase<'_, '_> {
 }
 
 fn set_member_up(world: &mut World, name: &str, up: bool) {
-    world.etcd.set_up(name, up);
+    world.etcd.set_running(name, up);
     world.nodes_changed();
 }
 

@@ -15,7 +15,7 @@ use crate::world::World;
 /// Runs `kubeadm token create --ttl TTL --print-join-command`.
 pub(super) async fn token(run: &mut Run<'_>) -> Result<(), Output> {
     run.process.busy(300, 900).await?;
-    run.api("failed to create a token").await?;
+    run.wait_for_api("failed to create a token").await?;
     let token = run.process.world(|w| format!("{}.{}", w.random.hex(6), w.random.hex(16)));
     run.say(messages::join_command(&token));
     run.process.world(|w| w.tokens.push(token));
@@ -27,7 +27,7 @@ pub(super) async fn upload_certs(run: &mut Run<'_>, args: &[&str]) -> Result<(),
     let file = option(args, "--config").and_then(|path| run.process.on(|n| n.files.text(path)));
     let given = document(&file.unwrap_or_default(), "ClusterConfiguration");
     run.process.busy(300, 900).await?;
-    run.api("error execution phase upload-certs").await?;
+    run.wait_for_api("error execution phase upload-certs").await?;
     let key = run.process.world(|w| w.random.hex(64));
     run.say(messages::certificate_key(&key));
     run.process.world(|w| {
@@ -53,9 +53,10 @@ pub(super) async fn reset(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
             w.etcd.leave(&name);
         }
         let Some(node) = w.nodes.get_mut(&name) else { return };
-        (node.kubelet_active, node.etcd) = (false, false);
+        node.kubelet_active = false;
+        node.etcd = false;
         FACTS.created_paths.iter().for_each(|path| _ = node.files.remove(path));
-        w.etcd.set_up(&name, false);
+        w.etcd.set_running(&name, false);
         w.static_pods.retain(|(node, _), _| *node != name);
         w.nodes_changed();
     });
@@ -101,7 +102,7 @@ async fn check_cluster(run: &mut Run<'_>, given: &Value) -> Result<Release, Outp
         let why = "/etc/kubernetes/kubelet.conf already exists".to_string();
         return Err(preflight("FileAvailable--etc-kubernetes-kubelet.conf", why));
     }
-    run.api(FAILED).await?;
+    run.wait_for_api(FAILED).await?;
     if !run.process.world(|w| w.tokens.iter().any(|t| given["discovery"]["bootstrapToken"]["token"] == *t)) {
         return Err(fail(format!("{FAILED}: invalid token")));
     }
@@ -148,7 +149,8 @@ fn write_node_files(world: &mut World, name: &str, to: Release, is_control_plane
     let data = world.etcd.data();
     let Some(node) = world.nodes.get_mut(name) else { return };
     node.etcd = is_control_plane && world.shape.has_stacked_etcd();
-    (node.kubelet_since, node.kubelet_failure) = (now, None);
+    node.kubelet_since = now;
+    node.kubelet_failure = None;
     node.write_kubelet_files(to);
     if is_control_plane {
         node.certificates = now + kubelet::CERTIFICATE_LIFETIME;
@@ -157,7 +159,7 @@ fn write_node_files(world: &mut World, name: &str, to: Release, is_control_plane
     }
     if node.etcd {
         world.etcd.join(name, to.etcd().trim_end_matches("-0"), node.address.clone());
-        world.etcd.set_up(name, false);
+        world.etcd.set_running(name, false);
     }
 }
 

@@ -101,11 +101,11 @@ impl Run<'_> {
     }
 
     /// Reads the version from the ClusterConfiguration, as every command does first.
-    async fn configured(&mut self) -> Result<Release, Output> {
+    async fn configured_version(&mut self) -> Result<Release, Output> {
         self.say(messages::READING);
         self.process.busy(200, 600).await?;
         const FAILED: &str = "unable to fetch the kubeadm-config ConfigMap: failed to get config map";
-        self.api(FAILED).await?;
+        self.wait_for_api(FAILED).await?;
         if let Some(why) = self.process.world(|w| refusal(w, &self.process.node)) {
             return Err(fail(format!("{FAILED}: {why}")));
         }
@@ -114,7 +114,7 @@ impl Run<'_> {
     }
 
     /// Waits for an API that does not respond. Fails after one minute, as kubeadm does.
-    async fn api(&self, what: &str) -> Result<(), Output> {
+    async fn wait_for_api(&self, what: &str) -> Result<(), Output> {
         for _ in 0..12 {
             if self.process.world(|w| w.api_up()) {
                 return Ok(());
@@ -188,7 +188,7 @@ fn version_of(configuration: &str) -> Option<Release> {
 }
 
 /// Changes the version in the ClusterConfiguration.
-fn configure(world: &mut World, release: Release) {
+fn set_configured_version(world: &mut World, release: Release) {
     world.store.update("configmaps", "kube-system", "kubeadm-config", |map| {
         let Some(text) = map["data"]["ClusterConfiguration"].as_str() else { return };
         let line = |l: &str| match l.trim().starts_with("kubernetesVersion:") {
@@ -274,7 +274,7 @@ mod tests {
     fn a_worker_reports_its_new_version_after_a_restart_of_the_kubelet() {
         on_cluster(&[], |s| async move {
             s.configure();
-            s.world(|w| super::configure(w, NEW));
+            s.world(|w| super::set_configured_version(w, NEW));
             s.fails(
                 "d1",
                 "kubeadm upgrade node",

@@ -27,7 +27,7 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
     let wanted = args.iter().find(|a| a.starts_with(|c: char| c == 'v' || c.is_ascii_digit()));
     let to = wanted.map_or(Ok(run.version), |text| parse_version(text))?;
     // With `-o json`, the real command prints its messages to stderr. Here they are omitted.
-    run.configured().await?;
+    run.configured_version().await?;
     // `plan` has no phases, so its error message is different.
     cluster_health(run, "[upgrade/health] FATAL:")?;
     run.process.busy(2000, 4000).await?;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::messages;
 use super::policy::Versions;
-use super::{PREFLIGHT, Run, addon_image, checks_failed, configure, control_plane, fail};
+use super::{PREFLIGHT, Run, addon_image, checks_failed, control_plane, fail, set_configured_version};
 use super::{fail_in_phase, parse_version, preflight, running};
 use crate::faults::{FaultKind, image_pull};
 use crate::node::{KUBELET_CONFIG, Node, Release, UNKNOWN_PLUGIN, image, kubelet, manifest_path, power};
@@ -18,16 +18,16 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
     if !run.process.on(|n| n.files.exists("/etc/kubernetes/admin.conf")) {
         return Err(fail(messages::NO_ADMIN_CONF));
     }
-    run.configured().await?;
+    run.configured_version().await?;
     if !run.skips("preflight") {
         preflight_of_apply(run, to).await?;
     }
     run.say(messages::applying(to));
     control_plane::upgrade(run, to).await?;
-    run.api("error execution phase upload-config").await?;
+    run.wait_for_api("error execution phase upload-config").await?;
     run.say(messages::STORING_CONFIG);
     run.process.busy(500, 1500).await?;
-    run.process.world(|w| configure(w, to));
+    run.process.world(|w| set_configured_version(w, to));
     run.say(messages::STORING_KUBELET_CONFIG);
     write_kubelet_config(run, to).await?;
     run.say("[bootstrap-token] Configured RBAC rules to allow Node Bootstrap tokens to get nodes");
@@ -63,13 +63,11 @@ async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output
 }
 
 pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
-    let to = run.configured().await?;
+    let to = run.configured_version().await?;
     run.say("[upgrade/preflight] Running pre-flight checks");
     verify_system(run)?;
-    let minor = to.minor;
-    let own = run.version.minor;
-    if minor > own {
-        return Err(fail_in_phase("preflight", messages::higher_minor(to, minor, own)));
+    if to.minor > run.version.minor {
+        return Err(fail_in_phase("preflight", messages::higher_minor(to, to.minor, run.version.minor)));
     }
     let control_plane_node = run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")));
     if control_plane_node {
@@ -79,7 +77,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     } else {
         run.say(messages::SKIPPING_CONTROL_PLANE);
     }
-    run.api("error execution phase kubelet-config").await?;
+    run.wait_for_api("error execution phase kubelet-config").await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
         run.process.busy(300, 700).await?;
         return Err(fail_in_phase("kubelet-config", messages::no_kubelet_config(&forbidden)));
@@ -177,14 +175,14 @@ async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
 
 /// Runs `kubeadm upgrade node phase control-plane`.
 pub(super) async fn static_pods(run: &mut Run<'_>) -> Result<(), Output> {
-    let to = run.configured().await?;
+    let to = run.configured_version().await?;
     run.say(messages::upgrading_node(to));
     control_plane::upgrade(run, to).await
 }
 
 /// Runs `kubeadm upgrade node phase kubelet-config`.
 pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
-    let to = run.configured().await?;
+    let to = run.configured_version().await?;
     if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
         return Err(fail_in_phase("kubelet-config", forbidden));
     }
