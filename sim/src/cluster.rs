@@ -180,47 +180,62 @@ fn add_node<'w>(
     let seed = world.random.bits();
     let index = world.nodes.get_index_of(name).unwrap_or(world.nodes.len());
     let mut node = Node::new(name, index, role, packages, version, seed);
-    if let Some(release) = world.shape.upgraded_from.as_deref().and_then(Release::parse) {
+    add_earlier_upgrades(&world.shape, &mut node);
+    install_programs(&world.shape, &mut node, version);
+    if node.control_plane {
+        start_control_plane(world, &mut node, version);
+    }
+    world.nodes.insert(name.to_string(), node);
+    world.nodes.at_mut(index)
+}
+
+/// Adds the backups of an earlier upgrade, and the images that were downloaded for the next one.
+fn add_earlier_upgrades(shape: &Shape, node: &mut Node) {
+    if let Some(release) = shape.upgraded_from.as_deref().and_then(Release::parse) {
         node.add_upgrade_backups(release);
     }
     // Only the nodes of kubeadm have a list of images.
-    if let Some(release) = world.shape.downloaded.as_deref().and_then(Release::parse)
+    if let Some(release) = shape.downloaded.as_deref().and_then(Release::parse)
         && !node.images.is_empty()
     {
         let images = node.images_for(release);
         node.images.extend(images);
     }
-    if world.shape.rpms && world.shape.distribution() == Distribution::Rke2 {
+}
+
+/// Installs the programs in the way that the shape describes.
+fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
+    if shape.rpms && shape.distribution() == Distribution::Rke2 {
         node.install_rpms(version);
     }
-    match world.shape.components {
+    match shape.components {
         _ if node.outside_cluster => {}
         Components::Kubeadm => {}
-        Components::Kubespray => node::kubespray::set_up(&mut node, version),
+        Components::Kubespray => node::kubespray::set_up(node, version),
         units @ (Components::Systemd | Components::HardWay) => {
             node.outside_cluster = node.control_plane && units == Components::HardWay;
-            node::self_built::set_up(&mut node, version);
+            node::self_built::set_up(node, version);
         }
     }
-    if !world.shape.crictl {
+    if !shape.crictl {
         node.files.remove(node::CRICTL);
     }
-    if node.control_plane {
-        let release = Release::parse_or_default(version);
-        node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(Member::Service);
-        if node.etcd_service {
-            Data::FIRST.write(&mut node.files, node::ETCD_DATA_DIR);
-        }
-        if node.etcd || node.etcd_service {
-            world.etcd.join(name, release.etcd().trim_end_matches("-0"), node.address.clone());
-        }
-        world.static_pods.extend(first_static_pods(&node, release));
-        if let Some(program) = world.shape.virtual_address {
-            program.set_up(&mut node);
-        }
+}
+
+/// Starts etcd, the static pods and the program for the virtual address.
+fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
+    let release = Release::parse_or_default(version);
+    node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(Member::Service);
+    if node.etcd_service {
+        Data::FIRST.write(&mut node.files, node::ETCD_DATA_DIR);
     }
-    world.nodes.insert(name.to_string(), node);
-    world.nodes.at_mut(index)
+    if node.etcd || node.etcd_service {
+        world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());
+    }
+    world.static_pods.extend(first_static_pods(node, release));
+    if let Some(program) = world.shape.virtual_address {
+        program.set_up(node);
+    }
 }
 
 #[cfg(test)]

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use runtime::port::Output;
 use serde_json::{Value, json};
 
 use crate::cli::{Args, ToolResult, error, json_line, lines, success, unsupported};
@@ -80,30 +81,36 @@ pub(crate) async fn helm(
             render(&key(name), &deployed(name)?).map(|(_, object)| format!("---\n{object}")),
         ))),
         ["upgrade", name, chart] => {
-            let mut values = Value::Null;
-            for file in args.values(&["--values"]) {
-                let text =
-                    read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
-                let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
-                let documents =
-                    runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).map_err(invalid)?;
-                documents.into_iter().for_each(|more| merge(&mut values, more));
-            }
+            let values = read_values(&args, &read)?;
             let chart = chart.rsplit('/').next().unwrap_or(chart);
             let version = args.value(&["--version"]);
             upgrade(&world, &key(name), chart, version.unwrap_or_default(), values).await
         }
-        ["rollback", name, to] => {
-            let old = history(name)?.into_iter().zip(1..).find(|(_, number)| to.parse() == Ok(*number));
-            let (old, _): (_, usize) = old.ok_or_else(|| error(format!("release has no {to} version")))?;
-            let revision =
-                Revision { status: "pending-rollback", updated: lock(&world).clock.stamp(), ..old };
-            deploy(&world, &key(name), revision, &format!("Rollback to {to}")).await;
-            Ok(success("Rollback was a success! Happy Helming!\n"))
-        }
+        ["rollback", name, to] => roll_back(&world, &key(name), history(name)?, to).await,
         ["uninstall", name] => uninstall(&world, &key(name)).await,
         _ => Err(unsupported("helm", &all)),
     }
+}
+
+/// Reads and merges the files of `--values`.
+fn read_values(args: &Args<'_>, read: impl Fn(&str) -> Option<String>) -> Result<Value, Output> {
+    let mut values = Value::Null;
+    for file in args.values(&["--values"]) {
+        let text = read(file).ok_or_else(|| error(format!("open {file}: no such file or directory")))?;
+        let invalid = |_| error(format!("failed to parse {file}: error converting YAML to JSON"));
+        let documents = runtime::yaml::documents(&text, runtime::yaml::Dialect::Manifest).map_err(invalid)?;
+        documents.into_iter().for_each(|more| merge(&mut values, more));
+    }
+    Ok(values)
+}
+
+/// Deploys a copy of the revision with the number `to`.
+async fn roll_back(world: &Shared, key: &Key, history: Vec<Revision>, to: &str) -> ToolResult {
+    let old = history.into_iter().zip(1..).find(|(_, number)| to.parse() == Ok(*number));
+    let (old, _): (_, usize) = old.ok_or_else(|| error(format!("release has no {to} version")))?;
+    let revision = Revision { status: "pending-rollback", updated: lock(world).clock.stamp(), ..old };
+    deploy(world, key, revision, &format!("Rollback to {to}")).await;
+    Ok(success("Rollback was a success! Happy Helming!\n"))
 }
 
 async fn uninstall(world: &Shared, key: &Key) -> ToolResult {

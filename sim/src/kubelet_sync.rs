@@ -322,18 +322,7 @@ async fn update_mirror_pod(shared: &Shared, key: &StaticPodKey, process: &Static
 /// Creates the mirror pod of a static pod. It is not running yet.
 pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &StaticPod) -> Value {
     let uid = world.store.get("nodes", "", node).map(|n| n["metadata"]["uid"].clone());
-    let mut command = vec![component.to_string()];
-    if component == "kube-apiserver" {
-        let servers = match world.shape.has_stacked_etcd() {
-            true => "https://127.0.0.1:2379".to_string(),
-            false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
-        };
-        let servers = world.nodes.get(node).and_then(|node| node.etcd_servers()).unwrap_or(servers);
-        let address = world.nodes.get(node).map_or("", |node| node.address.as_str());
-        command.extend([format!("--advertise-address={address}"), format!("--etcd-servers={servers}")]);
-    }
-    command.extend(process.emulates.map(|minor| format!("--emulated-version=kube=1.{minor}")));
-    add_flags(world, node, component, &mut command);
+    let command = command_of(world, node, component, process);
     let StaticPod { hash, image, since, .. } = process;
     let name = format!("{component}-{node}");
     let seen = stamp(*since);
@@ -368,6 +357,23 @@ pub(crate) fn mirror_pod(world: &World, node: &str, component: &str, process: &S
         },
         "status": {"phase": "Pending", "qosClass": "Burstable"},
     })
+}
+
+/// Returns the command of a static pod with its flags.
+fn command_of(world: &World, node: &str, component: &str, process: &StaticPod) -> Vec<String> {
+    let mut command = vec![component.to_string()];
+    if component == "kube-apiserver" {
+        let servers = match world.shape.has_stacked_etcd() {
+            true => "https://127.0.0.1:2379".to_string(),
+            false => world.etcd.members.values().map(Member::endpoint).collect::<Vec<_>>().join(","),
+        };
+        let servers = world.nodes.get(node).and_then(|node| node.etcd_servers()).unwrap_or(servers);
+        let address = world.nodes.get(node).map_or("", |node| node.address.as_str());
+        command.extend([format!("--advertise-address={address}"), format!("--etcd-servers={servers}")]);
+    }
+    command.extend(process.emulates.map(|minor| format!("--emulated-version=kube=1.{minor}")));
+    add_flags(world, node, component, &mut command);
+    command
 }
 
 /// Lets the mirror pods show the flags that faults have added to the manifests before the start.

@@ -137,6 +137,7 @@ fn get(world: &World, target: &Target) -> Answer {
     respond(StatusCode::OK, text::object(world, &target.kind, version))
 }
 
+/// Answers with one page of the objects that the selectors match.
 fn list(world: &World, target: &Target, params: &Params) -> Answer {
     let kind = &target.kind;
     let mut select = Selector::parse(&params.label_selector, &params.field_selector)?;
@@ -165,7 +166,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
     let limit = if params.limit == 0 { usize::MAX } else { params.limit };
     let page: Vec<Listed> = objects.by_ref().take(limit).collect();
     let mut metadata = json!({"resourceVersion": world.store.revision().to_string()});
-    if let Some((namespace, name, _)) = page.last()
+    if let Some(last) = page.last()
         && objects.next().is_some()
     {
         let left = match left.and_then(|left| left.parse::<usize>().ok()) {
@@ -174,12 +175,17 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
             Some(left) => left.saturating_sub(page.len()),
             None => 1 + objects.count(),
         };
-        metadata["continue"] = json!(format!("{left}/{namespace}/{name}"));
-        if left > 0 {
-            metadata["remainingItemCount"] = json!(left);
-        }
+        announce_next_page(&mut metadata, last, left);
     }
     respond(StatusCode::OK, text::list(world, kind, &metadata, &page))
+}
+
+/// Adds the token for the page after an object, and the number of objects that are left.
+fn announce_next_page(metadata: &mut Value, (namespace, name, _): &Listed, left: usize) {
+    metadata["continue"] = json!(format!("{left}/{namespace}/{name}"));
+    if left > 0 {
+        metadata["remainingItemCount"] = json!(left);
+    }
 }
 
 fn create(world: &mut World, target: &Target, params: &Params, mut object: Value) -> Answer {

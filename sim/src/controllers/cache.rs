@@ -160,7 +160,12 @@ impl Cache {
                 None => pods.insert(name.to_string(), new),
             },
         };
-        let (old, new) = (old.as_ref(), new.as_ref());
+        self.update_indexes(namespace, name, old.as_ref(), new.as_ref());
+        Some(owner)
+    }
+
+    /// Updates the counts, the pods of each owner and the unscheduled pods after a change of a summary.
+    fn update_indexes(&mut self, namespace: &str, name: &str, old: Option<&Pod>, new: Option<&Pod>) {
         // Most changes are those of a status, and leave a pod where it is.
         let position = |pod: &Pod| (pod.owner, pod.node, pod.finished, pod.needs);
         let has_moved = old.map(position) != new.map(position);
@@ -182,7 +187,6 @@ impl Cache {
             let key = (namespace.to_string(), name.to_string());
             set_member(&mut self.unbound, &key, new.is_some_and(is_unbound));
         }
-        Some(owner)
     }
 
     /// Adds a pod to the counts, or removes it from them if `by` is -1. The counts of the nodes change only if it has moved.

@@ -126,18 +126,26 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
     let revision = round.cache.revision(owner);
     let state = round.daemon_sets.0.entry(pod::uid(owner).to_string()).or_default();
     state.refresh(round.cache, template, revision);
+    create_missing_pods(world, owner, state);
+    replace_old_pods(world, owner, state);
+    write_status(world, owner, state, round.can_be_late)
+}
+
+fn create_missing_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
     for node in &state.missing {
         let pod_name = format!("{}-{}", pod::name(owner), world.random.suffix());
-        let mut new = pod::from_template(owner, template, &pod_name);
-        new["metadata"]["labels"]["controller-revision-hash"] = json!(revision);
+        let mut new = pod::from_template(owner, &owner["spec"]["template"], &pod_name);
+        new["metadata"]["labels"]["controller-revision-hash"] = json!(state.revision);
         new["spec"]["nodeName"] = json!(node);
         world.store.insert("pods", new);
     }
+}
+
+/// Deletes as many pods of an old template as the update strategy allows.
+fn replace_old_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
     let desired = state.desired.len();
-    let Counts { all, available, updated, old_available, old_unavailable } = &state.counts;
-    let available = *available;
-    let updated = *updated;
-    let unavailable = desired.saturating_sub(available);
+    let Counts { available, updated, old_available, old_unavailable, .. } = &state.counts;
+    let unavailable = desired.saturating_sub(*available);
     let strategy = &owner["spec"]["updateStrategy"];
     let allowed = match &strategy["rollingUpdate"]["maxUnavailable"] {
         Value::String(share) => {
@@ -145,7 +153,7 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
         }
         number => number.as_u64().unwrap_or(1) as usize,
     };
-    if strategy["type"] != "OnDelete" && updated < desired {
+    if strategy["type"] != "OnDelete" && *updated < desired {
         // Old pods that are not available are always replaced, but since 1.31 they count as unavailable. The pod
         // of a dead node stays Terminating, so it blocks the rollout until its node returns or is deleted
         // (kubernetes: pkg/controller/daemon/update.go, `rollingUpdate`).
@@ -154,14 +162,21 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
             delete_pod(world, namespace, name);
         }
     }
+}
+
+/// Writes the status, unless it can be late and is almost right. Returns whether it is late.
+fn write_status(world: &mut World, owner: &Value, state: &DaemonSet, can_be_late: bool) -> bool {
+    let desired = state.desired.len();
+    let Counts { all, available, updated, .. } = state.counts;
+    let unavailable = desired.saturating_sub(available);
     let counts = [("updatedNumberScheduled", updated as i64), ("numberAvailable", available as i64)];
-    if round.can_be_late && is_almost_right(owner, counts, desired as i64) {
+    if can_be_late && is_almost_right(owner, counts, desired as i64) {
         return true;
     }
     world.store.update_status("daemonsets", owner, |status| {
         status["observedGeneration"] = owner["metadata"]["generation"].clone();
         status["desiredNumberScheduled"] = json!(desired);
-        status["currentNumberScheduled"] = json!(desired.min(*all));
+        status["currentNumberScheduled"] = json!(desired.min(all));
         status["updatedNumberScheduled"] = json!(updated);
         status["numberReady"] = json!(available);
         status["numberAvailable"] = json!(available);

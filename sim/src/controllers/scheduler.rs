@@ -100,6 +100,17 @@ impl Order {
 /// The number of soft taints that a pod does not tolerate, and of pods of the same owner, on a node.
 type Load = (usize, i64);
 
+/// A node on which a pod fits.
+#[derive(Clone, Copy)]
+struct Candidate<'a> {
+    load: Load,
+    /// The number of all pods on the node.
+    pods: usize,
+    /// Its index in [`Cache::sorted`].
+    at: usize,
+    name: &'a str,
+}
+
 /// A node for a pod: its index in the cache, and its name.
 pub(super) type Host<'a> = (usize, &'a str);
 
@@ -191,26 +202,47 @@ impl<'a> Round<'a> {
     /// Selects a node for a pod, and counts the pod there. `owner` is the index of its owner.
     fn select(&mut self, world: &World, object: &Value, owner: usize, needs: Resources) -> Option<Host<'a>> {
         let cache = self.cache;
-        let revision = self.revision;
-        let order = self.order.get_or_insert_with(|| Order::new(cache, &count_pods(world, cache, revision)));
-        let same = &mut self.same;
-        let taken = &mut self.taken;
-        let bound = &mut self.bound;
-        if self.same_for != Some(owner) {
-            self.same_for = Some(owner);
-            same.clear();
-            same.resize(cache.on_nodes.len(), 0);
-            cache.owned[owner].on_nodes.iter().for_each(|(node, count)| same[*node] = *count);
-            bound.get(&owner).into_iter().flatten().for_each(|node| same[*node] += 1);
+        if self.order.is_none() {
+            self.order = Some(Order::new(cache, &count_pods(world, cache, self.revision)));
         }
+        self.count_pods_of(owner);
+        let best = self.best_node(object, needs)?;
+        let index = cache.sorted[best.at];
+        self.order.as_mut()?.add_pod(best.pods, best.at);
+        self.same[index] += 1;
+        self.bound.entry(owner).or_default().push(index);
+        let used = self.taken.entry(index).or_default();
+        *used = used.plus(needs);
+        Some((index, best.name))
+    }
+
+    /// Counts the pods of an owner on each node, unless the last pod had the same owner.
+    fn count_pods_of(&mut self, owner: usize) {
+        if self.same_for == Some(owner) {
+            return;
+        }
+        self.same_for = Some(owner);
+        self.same.clear();
+        self.same.resize(self.cache.on_nodes.len(), 0);
+        for (node, count) in &self.cache.owned[owner].on_nodes {
+            self.same[*node] = *count;
+        }
+        for node in self.bound.get(&owner).into_iter().flatten() {
+            self.same[*node] += 1;
+        }
+    }
+
+    /// Returns the node with the lowest load on which a pod fits.
+    fn best_node(&mut self, object: &Value, needs: Resources) -> Option<Candidate<'a>> {
+        let cache = self.cache;
         let allowed = self.placements.of(object, cache.on_nodes.len());
         let wants_own_node = wants_own_node(object);
         // Of equal nodes, the first one is selected.
-        let mut best: Option<(Load, (usize, usize, &'a str))> = None;
-        for (pods, at) in order.iter() {
+        let mut best: Option<Candidate<'a>> = None;
+        for (pods, at) in self.order.as_ref()?.iter() {
             let index = cache.sorted[at];
-            let others = same[index];
-            if best.is_some_and(|((taints, least), _)| taints == 0 && others >= least) {
+            let others = self.same[index];
+            if best.is_some_and(|Candidate { load: (taints, least), .. }| taints == 0 && others >= least) {
                 continue;
             }
             let Some((host, node)) = cache.node_at(index) else { continue };
@@ -222,24 +254,17 @@ impl<'a> Round<'a> {
                 allowed[index] = if allows(object, node) { taints() } else { Allowed::No };
             }
             let Allowed::Yes(taints) = allowed[index] else { continue };
-            let taken = taken.get(&index).copied().unwrap_or_default();
-            if best.is_none_or(|(least, _)| (taints, others) < least)
+            let taken = self.taken.get(&index).copied().unwrap_or_default();
+            if best.is_none_or(|best| (taints, others) < best.load)
                 && node.offers.have_room(cache.used[index].plus(taken), needs)
             {
-                best = Some(((taints, others), (pods, at, host.as_str())));
+                best = Some(Candidate { load: (taints, others), pods, at, name: host });
                 if (taints, others) == (0, 0) {
                     break;
                 }
             }
         }
-        let (_, (pods, at, host)) = best?;
-        let index = cache.sorted[at];
-        order.add_pod(pods, at);
-        same[index] += 1;
-        bound.entry(owner).or_default().push(index);
-        let used = taken.entry(index).or_default();
-        *used = used.plus(needs);
-        Some((index, host))
+        best
     }
 }
 

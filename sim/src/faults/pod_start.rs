@@ -58,13 +58,18 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
     } else {
         return None;
     };
+    Some(crash_loop(object, ended))
+}
+
+/// Returns the problem of a pod whose container always ends with this exit code and reason.
+fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
     let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
     let name = pod::name(object);
     let namespace = pod::namespace(object);
     let uid = pod::uid(object);
     let message =
         format!("back-off 5m0s restarting failed container={container} pod={name}_{namespace}({uid})");
-    Some(Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) })
+    Problem { reason: "CrashLoopBackOff", message, ended: Some(ended) }
 }
 
 /// Returns the minor version of the oldest apiserver.

@@ -86,11 +86,7 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
             missing("node group", name)
         }
         (_, ["clusters", _, "addons", name, ..]) if !addons.contains_key(name) => missing("addon", name),
-        ("GET", ["clusters", _]) => {
-            let version = short(managed.version());
-            let status = status(managed, "");
-            Ok(cluster(&version, status))
-        }
+        ("GET", ["clusters", _]) => Ok(cluster(managed)),
         ("POST", ["clusters", _, "updates"]) => update_control_plane(world, managed, body),
         ("GET", ["clusters", _, "updates"]) => {
             let part = asked("nodegroupName").to_string() + asked("addonName");
@@ -107,18 +103,12 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
             update_group(world, managed, name, body)
         }
         ("GET", ["clusters", _, "addons"]) => Ok(json!({ "addons": Vec::from_iter(addons.keys()) })),
-        ("GET", ["clusters", _, "addons", name]) => {
-            let arn = format!("{ARN}:addon/{CLUSTER}/{name}/1");
-            Ok(addon(name, &arn, status(managed, name), addons[name]))
-        }
+        ("GET", ["clusters", _, "addons", name]) => Ok(addon(name, status(managed, name), addons[name])),
         ("POST", ["clusters", _, "addons", name, "update"]) => {
             update(world, managed, name, body["addonVersion"].as_str().unwrap_or(""), body)
         }
         ("GET", ["addons", "supported-versions"]) => {
-            let name = asked("addonName");
-            let cluster = asked("kubernetesVersion");
-            let [default, next] = [0, 1].map(|later| addon_version(name, minor(cluster) + later));
-            Ok(addon_versions(name, cluster, &default, &next))
+            Ok(addon_versions(asked("addonName"), asked("kubernetesVersion")))
         }
         ("POST", ["clusters", _, "insights"]) => Ok(insights(world)),
         _ => Err(not_found(format!("{method} {path:?}"))),
@@ -316,7 +306,9 @@ pub(super) fn aws(world: &mut World, managed: &Managed, args: &[&str]) -> ToolRe
     answer.map_err(|(_, kind, message)| failed(&kind, &operation, &message))
 }
 
-fn cluster(version: &str, status: &str) -> Value {
+fn cluster(managed: &Managed) -> Value {
+    let version = short(managed.version());
+    let status = status(managed, "");
     json!({
         "cluster": {
             "name": "sim",
@@ -335,7 +327,8 @@ fn cluster(version: &str, status: &str) -> Value {
     })
 }
 
-fn addon(name: &str, arn: &str, status: &str, version: &str) -> Value {
+fn addon(name: &str, status: &str, version: &str) -> Value {
+    let arn = format!("{ARN}:addon/{CLUSTER}/{name}/1");
     json!({
         "addon": {
             "addonName": name,
@@ -351,7 +344,9 @@ fn addon(name: &str, arn: &str, status: &str, version: &str) -> Value {
     })
 }
 
-fn addon_versions(name: &str, cluster: &str, default: &str, next: &str) -> Value {
+fn addon_versions(name: &str, cluster: &str) -> Value {
+    let default = addon_version(name, minor(cluster));
+    let next = addon_version(name, minor(cluster) + 1);
     json!({
         "addons": [{
             "addonName": name,

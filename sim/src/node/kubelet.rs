@@ -205,16 +205,21 @@ pub(crate) fn run_static_pod(world: &mut World, name: &str, component: &str) {
     let up = pod.up;
     world.static_pods.insert(key, pod);
     if component == "etcd" {
-        let data = world.nodes.get(name).and_then(|n| Data::read(&n.files, ETCD_DATA_DIR));
-        if let Some(node) = world.nodes.get_mut(name) {
-            stale_reports::end(node);
-        }
-        world.etcd.set_version(name, tag(image));
-        world.etcd.set_data(name, data);
-        world.etcd.set_running(name, up);
-        world.apply_etcd_restore();
+        start_member(world, name, image, up);
     }
     world.nodes_changed();
+}
+
+/// Starts the etcd member of a static pod with the data on its node. `up` is false if its process exits at once.
+fn start_member(world: &mut World, name: &str, image: &str, up: bool) {
+    let data = world.nodes.get(name).and_then(|n| Data::read(&n.files, ETCD_DATA_DIR));
+    if let Some(node) = world.nodes.get_mut(name) {
+        stale_reports::end(node);
+    }
+    world.etcd.set_version(name, tag(image));
+    world.etcd.set_data(name, data);
+    world.etcd.set_running(name, up);
+    world.apply_etcd_restore();
 }
 
 /// Returns the image of a component that has no manifest, because the distribution is not kubeadm.

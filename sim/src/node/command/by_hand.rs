@@ -12,6 +12,7 @@ use crate::node::files::{Files, folder_of, name_of};
 use crate::node::packages::matches_pattern;
 use crate::node::process::{CommandResult, Killed, KnownResult, Process};
 use crate::node::{COMPONENTS, kubelet, manifest_path, power, rancher};
+use crate::world::World;
 
 /// The home directory of root, in which a command begins.
 pub(super) const HOME: &str = "/root";
@@ -117,33 +118,9 @@ pub(super) async fn run(machine: Machine<'_>, argv: &[&str], command: &Command) 
             machine.sleep(time.unsigned_abs()).await?;
         }
         _ if !command.changes => return Ok(None),
-        ["ssh", args @ ..] => {
-            let host = |(index, arg): (usize, &&str)| {
-                Some((index, Process::begin(machine.shared(), arg.rsplit('@').next()?)?))
-            };
-            let Some((index, process)) = args.iter().enumerate().find_map(host) else { return Ok(None) };
-            let line = args[index + 1..].join(" ");
-            let command = command.clone().as_root();
-            // If the other node goes down, only the connection ends.
-            return Ok(sh::run(Machine::Node(&process), &line, &[], &command).await.ok());
-        }
+        ["ssh", args @ ..] => return ssh(machine, args, command).await,
         ["kubectl", args @ ..] if !args.iter().any(|arg| arg.starts_with("--dry-run")) => {
-            let is_node = |arg: &&str| machine.world(|w| w.store.get("nodes", "", arg).is_some());
-            let nodes: Vec<&str> =
-                args.iter().map(|arg| arg.trim_start_matches("node/")).filter(is_node).collect();
-            let verb = ["drain", "cordon", "uncordon"].into_iter().find(|verb| has(verb));
-            let is_about_nodes =
-                has("node") || has("nodes") || args.iter().any(|arg| arg.starts_with("node/"));
-            let verb = verb.or((has("delete") && is_about_nodes).then_some("delete"));
-            let Some(verb) = verb.filter(|_| !nodes.is_empty()) else { return Ok(None) };
-            machine.sleep(Duration::from_secs(1)).await?;
-            for node in nodes {
-                machine.world(|w| match verb {
-                    "drain" => w.drain(node),
-                    "delete" => drop(w.store.remove("nodes", "", node)),
-                    _ => w.cordon(node, verb == "cordon"),
-                });
-            }
+            return kubectl(machine, args).await;
         }
         // Such a command may also run in a pod, so the simulated etcdctl cannot answer it.
         _ if has("save") && (has("snapshot") || has("etcd-snapshot")) => {
@@ -151,6 +128,45 @@ pub(super) async fn run(machine: Machine<'_>, argv: &[&str], command: &Command) 
             return Ok(None);
         }
         _ => return Ok(None),
+    }
+    Ok(Some(success("")))
+}
+
+/// Runs `ssh NODE LINE`. Returns `None` if no argument is a running node.
+async fn ssh(machine: Machine<'_>, args: &[&str], command: &Command) -> KnownResult {
+    let host = |(index, arg): (usize, &&str)| {
+        Some((index, Process::begin(machine.shared(), arg.rsplit('@').next()?)?))
+    };
+    let Some((index, process)) = args.iter().enumerate().find_map(host) else { return Ok(None) };
+    let line = args[index + 1..].join(" ");
+    let command = command.clone().as_root();
+    // If the other node goes down, only the connection ends.
+    Ok(sh::run(Machine::Node(&process), &line, &[], &command).await.ok())
+}
+
+/// Runs `kubectl drain`, `cordon`, `uncordon` and `delete node`. Returns `None` for other commands.
+async fn kubectl(machine: Machine<'_>, args: &[&str]) -> KnownResult {
+    let is_node = |arg: &&str| machine.world(|w| w.store.get("nodes", "", arg).is_some());
+    let nodes: Vec<&str> = args.iter().map(|arg| arg.trim_start_matches("node/")).filter(is_node).collect();
+    if nodes.is_empty() {
+        return Ok(None);
+    }
+    let has = |word: &str| args.contains(&word);
+    let is_about_nodes = has("node") || has("nodes") || args.iter().any(|arg| arg.starts_with("node/"));
+    let change: fn(&mut World, &str) = if has("drain") {
+        World::drain
+    } else if has("cordon") {
+        |world, node| world.cordon(node, true)
+    } else if has("uncordon") {
+        |world, node| world.cordon(node, false)
+    } else if has("delete") && is_about_nodes {
+        |world, node| drop(world.store.remove("nodes", "", node))
+    } else {
+        return Ok(None);
+    };
+    machine.sleep(Duration::from_secs(1)).await?;
+    for node in nodes {
+        machine.world(|world| change(world, node));
     }
     Ok(Some(success("")))
 }

@@ -145,15 +145,18 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["systemd-run", args @ ..] => systemd_run::systemd_run(process, args),
         ["journalctl", args @ ..] => process.on(|n| systemctl::journalctl(n, args)),
         ["ps", "-e", "-o", "comm="] => process.world(|w| success(processes(w, &process.node))),
-        argv => {
-            let before = command.changes.then(|| kubelet::manifests(process));
-            let output = process.on(|n| coreutils::run(&mut n.files, argv, &command.stdin))?;
-            if let Some(before) = before {
-                kubelet::follow_manifests(process, &before);
-            }
-            output
-        }
+        argv => run_file_command(process, argv, command)?,
     })
+}
+
+/// Runs a command that reads or changes files. The kubelet reacts if it changes a manifest.
+fn run_file_command(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
+    let before = command.changes.then(|| kubelet::manifests(process));
+    let output = process.on(|n| coreutils::run(&mut n.files, argv, &command.stdin))?;
+    if let Some(before) = before {
+        kubelet::follow_manifests(process, &before);
+    }
+    Some(output)
 }
 
 /// Runs any other program. The future is large, so only these programs have one.

@@ -166,7 +166,14 @@ pub(in crate::node) fn run<'a>(
         let parts = parse_cached(if depth < MAX_DEPTH { text } else { "" });
         let variables = (1..).zip(args).map(|(number, arg): (u32, _)| (number.to_string(), arg.to_string()));
         let is_single = matches!(&*parts, [only] if only.file.is_none());
-        let mut shell = Shell { machine, command, variables: variables.collect(), is_single, folder: None };
+        let mut shell = Shell {
+            machine,
+            command,
+            variables: variables.collect(),
+            is_single,
+            folder: None,
+            ends_on_error: false,
+        };
         if let Some(answer) = shell.answer(text).await? {
             return Ok(answer);
         }
@@ -199,6 +206,8 @@ struct Shell<'s> {
     is_single: bool,
     /// The working directory, after a `cd`.
     folder: Option<String>,
+    /// Whether `set -e` is in effect.
+    ends_on_error: bool,
 }
 
 /// An `if`, a group, a loop or a function.
@@ -228,19 +237,13 @@ impl Shell<'_> {
         let mut all = success("");
         let mut blocks = Vec::<Block>::new();
         let mut is_skipped = false;
-        let mut ends_on_error = false;
         let mut answered = None;
         // The output of the last command for a pipe. `None` if that command is unknown.
         let mut piped = Some(String::new());
         // The parts after the last command that has run.
         let mut rest = parts;
         for (index, part) in parts.iter().enumerate() {
-            is_skipped = match part.link {
-                Link::Next => false,
-                Link::And => !all.ok(),
-                Link::Or => all.ok(),
-                Link::Pipe => is_skipped,
-            };
+            is_skipped = part.link.skips(all.ok(), is_skipped);
             let runs = !is_skipped && blocks.last().is_none_or(|block| block.runs);
             if let Some(keyword) = part.keyword {
                 if follow(keyword, runs, &mut blocks, &mut all.code) {
@@ -255,38 +258,24 @@ impl Shell<'_> {
                 continue;
             }
             rest = &parts[index + 1..];
-            let line = text.contains('\n').then(|| text.lines().nth(part.line)).flatten();
-            let answer = if let Some(line) = line { self.answer(line).await? } else { None };
+            let answer = self.answer_in_script(text, part.line).await?;
             answered = answer.as_ref().map(|_| part.line);
-            let input =
-                if part.link == Link::Pipe { piped.take().map(Some) } else { Some(part.input.clone()) };
-            let output = match (answer, part.words[0].as_str(), input) {
-                (Some(answer), ..) => Some(answer),
-                (None, "exit", _) => {
+            let output = match answer {
+                Some(answer) => Some(answer),
+                None if part.words[0] == "exit" => {
                     all.code = part.words.get(1).and_then(|code| code.parse().ok()).unwrap_or(all.code);
                     break;
                 }
-                (None, "set", _) => {
-                    let flags = part.words.get(1).filter(|flags| flags.contains('e'));
-                    ends_on_error = flags.map_or(ends_on_error, |flags| flags.starts_with('-'));
-                    Some(success(""))
-                }
-                (None, _, Some(input)) => self.run_command(part, input).await?,
-                (None, _, None) => None,
+                None => self.run_part(part, piped.take()).await?,
             };
             let next = parts.get(index + 1).map(|next| next.link).unwrap_or_default();
             piped = output.as_ref().filter(|_| next == Link::Pipe).map(|output| output.stdout.clone());
-            let output = match output {
-                Some(output) => output,
-                None if self.note_unknown(by_hand::program(&part.words)) => {
-                    self.machine.sleep(Duration::from_secs(1)).await.map(|()| success(""))?
-                }
-                None => return Ok(None),
-            };
+            let Some(output) = self.known_or_assumed(output, part).await? else { return Ok(None) };
             all.stdout.push_str(if next == Link::Pipe { "" } else { &output.stdout });
             all.stderr.push_str(&output.stderr);
             all.code = output.code;
-            if ends_on_error && !all.ok() && next == Link::Next && !blocks.iter().any(|b| b.is_condition) {
+            let is_tested = || next != Link::Next || blocks.iter().any(|block| block.is_condition);
+            if self.ends_on_error && !all.ok() && !is_tested() {
                 break;
             }
         }
@@ -294,6 +283,39 @@ impl Shell<'_> {
             self.machine.note_gap(self.command, GapCause::EarlierFailure);
         }
         Ok(Some(all))
+    }
+
+    /// Returns the answer of the user to the line with this number, if the text has several lines.
+    async fn answer_in_script(&self, text: &str, number: usize) -> KnownResult {
+        match text.contains('\n').then(|| text.lines().nth(number)).flatten() {
+            Some(line) => self.answer(line).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Runs a part with its input. `piped` is the output of the command before it, if the simulator knows it.
+    async fn run_part(&mut self, part: &Part, piped: Option<String>) -> KnownResult {
+        if part.words[0] == "set" {
+            if let Some(flags) = part.words.get(1).filter(|flags| flags.contains('e')) {
+                self.ends_on_error = flags.starts_with('-');
+            }
+            return Ok(Some(success("")));
+        }
+        let input = match part.link {
+            Link::Pipe if piped.is_none() => return Ok(None),
+            Link::Pipe => piped,
+            Link::Next | Link::And | Link::Or => part.input.clone(),
+        };
+        self.run_command(part, input).await
+    }
+
+    /// Assumes that an unknown command succeeds after a second, unless it is a part of a probe.
+    async fn known_or_assumed(&self, output: Option<Output>, part: &Part) -> KnownResult {
+        if output.is_none() && self.note_unknown(by_hand::program(&part.words)) {
+            self.machine.sleep(Duration::from_secs(1)).await?;
+            return Ok(Some(success("")));
+        }
+        Ok(output)
     }
 
     /// Notes a command that the simulator does not know. Returns whether the shell continues after it.
@@ -316,16 +338,21 @@ impl Shell<'_> {
         word.split(VARIABLE).enumerate().map(value).collect()
     }
 
+    /// Sets variables. A variable with an unknown value becomes unknown.
+    fn assign(&mut self, assignments: &[String]) {
+        for (name, value) in assignments.iter().filter_map(|word| word.split_once('=')) {
+            match self.expand(value) {
+                Some(value) => self.variables.insert(name.to_string(), value),
+                None => self.variables.remove(name),
+            };
+        }
+    }
+
     /// Runs one command. Returns `None` if the simulator does not know its result.
     async fn run_command(&mut self, part: &Part, input: Option<String>) -> KnownResult {
         let assignments = &part.words[usize::from(part.words[0] == "export")..];
         if assignments.iter().all(|word| by_hand::is_assignment(word)) {
-            for (name, value) in assignments.iter().filter_map(|word| word.split_once('=')) {
-                match self.expand(value) {
-                    Some(value) => self.variables.insert(name.to_string(), value),
-                    None => self.variables.remove(name),
-                };
-            }
+            self.assign(assignments);
             return Ok(Some(success("")));
         }
         let words: Option<Vec<String>> = part.words.iter().map(|word| self.expand(word)).collect();

@@ -30,6 +30,18 @@ pub(super) enum Link {
     Pipe,
 }
 
+impl Link {
+    /// Returns whether the shell skips a command with this link. The arguments describe the command before it.
+    pub(super) fn skips(self, has_succeeded: bool, was_skipped: bool) -> bool {
+        match self {
+            Link::Next => false,
+            Link::And => !has_succeeded,
+            Link::Or => has_succeeded,
+            Link::Pipe => was_skipped,
+        }
+    }
+}
+
 /// A command, or a keyword.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Part {
