@@ -90,7 +90,7 @@ pub(crate) fn epoch(since: Duration) -> u64 {
 }
 
 /// Formats a time since the start as the API formats a `Time`, in whole seconds.
-pub fn stamp(since: Duration) -> String {
+pub(crate) fn stamp(since: Duration) -> String {
     format!("{:.0}", timestamp(since))
 }
 
@@ -101,7 +101,7 @@ pub(crate) fn stamp_before(start: Duration) -> String {
 }
 
 /// Formats a time since the start as the API formats a `MicroTime`, which leases use.
-pub fn micro_stamp(since: Duration) -> String {
+pub(crate) fn micro_stamp(since: Duration) -> String {
     format!("{:.6}", timestamp(since))
 }
 
@@ -122,6 +122,7 @@ impl port::Clock for Clock {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -6,26 +6,37 @@
 //!                                  v
 //!   Shell -> node (apt, kubeadm) -> World { store, nodes, etcd } <- controllers, kubelets (by the clock)
 //! ```
+//!
+//! Each folder uses only the folders below it:
+//!
+//! | folder | job |
+//! | --- | --- |
+//! | `observer` | finds the mistakes of a run |
+//! | `cluster` | builds a world from a shape, and starts its tasks |
+//! | `faults` | sets faults in a world |
+//! | `command` | the shells and their programs, such as apt and kubeadm |
+//! | `managed` | the providers EKS, GKE and AKS |
+//! | `controllers` | the controller manager and the scheduler |
+//! | `api` | the API server |
+//! | `node` | what hosts and their kubelets do |
+//! | `world` | the state that all of these share |
+//! | `store` | the stored objects of the API, and the log of their changes |
+//! | `shape` | the description of a cluster to simulate |
+//! | `object` | reads and writes the JSON of objects |
+//! | `release` | the dated facts about the releases of Kubernetes |
+//! | `cli` | the arguments and results of command line tools |
 
-mod availability;
-mod baseline;
 mod cli;
+mod clock;
 mod cluster;
+mod command;
 mod controllers;
-mod emulation;
-mod fixed_objects;
-mod helm;
-mod initial_objects;
-mod kubelet_sync;
-mod pod;
-mod scenario;
+mod object;
+mod release;
 mod shape;
-mod virtual_address;
-mod workload;
+mod store;
 
 pub mod api;
-pub mod clock;
-pub mod etcd;
 pub mod faults;
 pub mod managed;
 pub mod node;
@@ -34,15 +45,11 @@ pub mod quantity;
 pub mod random;
 pub mod world;
 
-pub use availability::{Availability, Shortage};
-pub use baseline::Baseline;
 pub use cluster::{Cluster, runtime, runtime_without_io};
-pub use faults::Fault;
-pub use observer::{Breach, Observer};
-pub use scenario::{Answer, Join, Leave};
+pub use command::outline::commands_in;
+pub use observer::{Availability, Baseline, Breach, Observer, Shortage};
 pub use shape::{
-    Components, Distribution, EtcdHosts, EtcdPlace, Member, PackageManager, Pool, Provider, Release, Shape,
-    ShapeError, System,
+    Answer, Budget, Components, Distribution, EtcdHosts, EtcdPlace, Join, Leave, Member, PackageManager,
+    PodCount, Pool, Provider, Release, Shape, ShapeError, System, VirtualAddress, Workload, WorkloadKind,
 };
-pub use virtual_address::VirtualAddress;
-pub use workload::{Budget, PodCount, Workload, WorkloadKind};
+pub use world::Fault;

@@ -23,6 +23,7 @@ pub fn thousandths(text: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -6,7 +6,9 @@ use serde_json::{Value, json};
 
 use super::Server;
 use super::error::ApiError;
-use super::kind::{KINDS, Kind, custom, not_served};
+use super::target::{custom, not_served};
+use crate::store::Kind;
+use crate::store::kind::KINDS;
 use crate::world::lock;
 
 /// Answers a request with these parts of a path. Returns `None` if it is not a path of the discovery.

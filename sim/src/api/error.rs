@@ -5,8 +5,8 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use serde_json::{Value, json};
 
-use super::kind::Kind;
-use crate::pod::without_nulls;
+use crate::object::without_nulls;
+use crate::store::Kind;
 
 const MODIFIED: &str =
     "the object has been modified; please apply your changes to the latest version and try again";

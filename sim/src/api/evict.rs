@@ -7,14 +7,15 @@ use k8s_openapi::api::policy::v1::Eviction;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::kind::{Kind, Target};
-use super::selector::selects;
-use super::verbs::{asks_for_dry_run, find, has_finalizers, mark_deleted, preconditions};
+use super::target::Target;
+use super::verbs::{asks_for_dry_run, find, preconditions};
 use super::{Answer, respond};
-use crate::faults::{FaultKind, operator_budget};
-use crate::pod;
-use crate::pod::PodId;
-use crate::world::World;
+use crate::node::symptoms::operator_budget;
+use crate::object::label_selector::selects;
+use crate::object::{self, pod};
+use crate::store::Kind;
+use crate::world::deletion::mark_deleted;
+use crate::world::{FaultKind, World};
 
 /// The maximum number of disrupted pods that a budget records.
 const MAX_DISRUPTED: usize = 2000;
@@ -43,7 +44,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
     preconditions(&target.kind, &object, &options)?;
     check_admission(world, &object)?;
     operator_budget::lift(world, &object);
-    let free = pod::finished(&object) || pod::phase(&object) == "Pending" || pod::terminating(&object);
+    let free = pod::finished(&object) || pod::phase(&object) == "Pending" || object::terminating(&object);
     if !free
         && let Some(budget) = budget_of(world, &object)?
         && needs_permission(&budget, &object)
@@ -61,7 +62,11 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         mark_deleted(world, "pods", object, options.grace_period_seconds, |p| {
             if shows_reason {
                 let message = "Eviction API: evicting";
-                pod::set_condition(p, ("DisruptionTarget", "True", "EvictionByEvictionAPI", message), &now);
+                object::set_condition(
+                    p,
+                    ("DisruptionTarget", "True", "EvictionByEvictionAPI", message),
+                    &now,
+                );
             }
         });
     }
@@ -71,16 +76,16 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.
 fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
     let node = pod::node(object);
-    let is_kafka = pod::name(object) == format!("kafka-{node}-0");
+    let is_kafka = object::name(object) == format!("kafka-{node}-0");
     let denies = is_kafka && world.fault_occurs(node, FaultKind::DeniedEviction);
     if denies { Err(ApiError::new(500, "", DENIED_BY_WEBHOOK)) } else { Ok(()) }
 }
 
 /// Returns the PodDisruptionBudget of a pod. More than one is an error.
 fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiError> {
-    let labels = pod::labels(object);
-    let budgets = world.store.list_in("poddisruptionbudgets", pod::namespace(object));
-    let mut budgets = budgets.filter(|budget| selects(pod::field_in(budget, "spec", "selector"), labels));
+    let labels = object::labels(object);
+    let budgets = world.store.list_in("poddisruptionbudgets", object::namespace(object));
+    let mut budgets = budgets.filter(|budget| selects(object::field_in(budget, "spec", "selector"), labels));
     let first = budgets.next().cloned();
     if budgets.next().is_some() {
         // The real server sends neither a reason nor details here.
@@ -92,14 +97,15 @@ fn budget_of(world: &World, object: &Value) -> Result<Option<Arc<Value>>, ApiErr
 /// Returns whether the budget must allow the eviction. An unready pod can be evicted without it if enough
 /// pods are healthy.
 fn needs_permission(budget: &Value, object: &Value) -> bool {
-    let enough = (1..=pod::count(budget, "currentHealthy")).contains(&pod::count(budget, "desiredHealthy"));
+    let enough =
+        (1..=object::count(budget, "currentHealthy")).contains(&object::count(budget, "desiredHealthy"));
     pod::ready(object) || !(enough || budget["spec"]["unhealthyPodEvictionPolicy"] == "AlwaysAllow")
 }
 
 /// Returns the error of the real server if a budget does not allow an eviction now.
 fn check_allowed(budget: &Value) -> Result<(), ApiError> {
-    let name = pod::name(budget);
-    let count = |field: &str| pod::count(budget, field);
+    let name = object::name(budget);
+    let count = |field: &str| object::count(budget, field);
     let forbidden = |why: &str| Err(ApiError::forbidden(Kind::built_in("poddisruptionbudgets"), name, why));
     if count("observedGeneration") < budget["metadata"]["generation"].as_i64().unwrap_or(0) {
         let mut refusal = too_many(name, "is still being processed by the server.");
@@ -134,32 +140,7 @@ fn record_disruption(world: &mut World, budget: &Value, name: &str) {
         status["disruptionsAllowed"] = json!(allowed - 1);
         status["disruptedPods"][name] = json!(now);
         if allowed == 1 {
-            pod::set_condition_in(status, ("DisruptionAllowed", "False", "InsufficientPods", ""), &now);
+            object::set_condition_in(status, ("DisruptionAllowed", "False", "InsufficientPods", ""), &now);
         }
     });
-}
-
-/// Deletes a pod as a controller does, without checking budgets.
-pub(crate) fn delete_pod(world: &mut World, namespace: &str, name: &str) {
-    if let Some(object) = world.store.get("pods", namespace, name).cloned() {
-        mark_deleted(world, "pods", object, None, |_| ());
-    }
-}
-
-/// Removes a pod after its kubelet has stopped it, and returns its last state. Does nothing if the pod was replaced. A pod with
-/// finalizers stays.
-pub(crate) fn remove_stopped_pod(world: &mut World, id: &PodId) -> Option<Arc<Value>> {
-    let object = id.find(&world.store)?;
-    let is_removed = pod::terminating(object) && !has_finalizers(object);
-    let now = world.clock.stamp();
-    let stop = |p: &mut Value| {
-        pod::set_stopped(p, &now);
-        p["metadata"]["deletionGracePeriodSeconds"] = json!(0);
-    };
-    match is_removed {
-        // Nothing reads the last status, so a large cluster saves the time for it.
-        true if world.store.has_many_pods() => world.store.remove("pods", &id.namespace, &id.name),
-        true => world.store.remove_after("pods", &id.namespace, &id.name, stop),
-        false => world.store.update("pods", &id.namespace, &id.name, stop),
-    }
 }

@@ -1,4 +1,4 @@
-# What the API server knows about the fields of objects. `FieldRules` in kind.rs describes each list.
+# What the API server knows about the fields of objects. `FieldRules` in field_rules.rs describes each list.
 
 selectable:
   - metadata.name

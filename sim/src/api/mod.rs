@@ -7,21 +7,20 @@
 //!                              `-> about_server (version, health, discovery)
 //! ```
 
-mod changes;
+mod about_server;
+mod body;
 mod discovery;
 mod error;
 mod evict;
-mod kind;
-mod named;
+mod field_rules;
 mod params;
 mod patch;
-mod pod_index;
 mod selector;
-mod server_side_apply;
-mod store;
-mod text;
+pub(crate) mod server_side_apply;
+mod target;
+#[cfg(test)]
+mod tests;
 mod verbs;
-mod version;
 mod watch;
 
 use std::io;
@@ -29,26 +28,17 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
-use axum::http::{HeaderValue, StatusCode, Uri, header};
+use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use axum::{Json, Router};
-use indoc::formatdoc;
-use serde_json::{Value, json};
 use tower::{BoxError, service_fn};
 
-pub use changes::{Before, Change, ChangeKind};
-pub(crate) use evict::{delete_pod, remove_stopped_pod};
-pub(crate) use selector::{required_labels, selects};
-pub(crate) use server_side_apply::{applied_by_kubectl, set_manager};
-pub use store::{Key, Snapshot, Store};
-
+use self::about_server::about_server;
 use self::error::ApiError;
 use crate::clock::{Clock, epoch};
-use crate::emulation;
-use crate::faults::FaultKind;
-use crate::world::{Shared, World, lock};
+use crate::world::{FaultKind, Shared, World, emulation, lock};
 
 /// How long a response takes. It is never zero, so that a loop of requests always advances the virtual time.
 const LATENCY: Duration = Duration::from_millis(3);
@@ -158,61 +148,6 @@ pub async fn serve(world: Shared, listener: tokio::net::TcpListener) {
     drop(axum::serve(listener, router).await);
 }
 
-/// Answers a request about the apiserver itself. Returns `None` for the paths of objects.
-fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
-    // Most requests are for objects of the core group.
-    if uri.path().starts_with("/api/v1/") {
-        return None;
-    }
-    let parts: Vec<&str> = uri.path().split('/').skip(1).collect();
-    Some(match parts.as_slice() {
-        ["version"] => Json(version(server)).into_response(),
-        // A running process answers `ok` even without etcd. On a real apiserver, `livez` fails without etcd only
-        // after a while.
-        ["livez", ..] => "ok".into_response(),
-        [path @ "readyz", ..] | [path @ "healthz"] => health(server, path, uri.query().unwrap_or_default()),
-        parts => discovery::answer(server, parts)?.map(Json).into_response(),
-    })
-}
-
-fn version(server: &Server) -> Value {
-    let world = lock(&server.world);
-    let process = world.static_pod(&server.node, "kube-apiserver");
-    let version = process.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
-    let version = crate::node::version_of_tag(version);
-    let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
-    let minor = crate::shape::minor(&version).and_then(|minor| u16::try_from(minor).ok()).unwrap_or_default();
-    let emulated = process.and_then(|pod| pod.emulates).unwrap_or(minor);
-    let compatible = emulation::min_compatibility(minor, emulated);
-    let [minor, emulated, compatible] = [minor, emulated, compatible].map(|number| number.to_string());
-    json!({
-        "major": "1",
-        "minor": minor,
-        "gitVersion": version,
-        "gitCommit": "0000000000000000000000000000000000000000",
-        "gitTreeState": "clean",
-        "buildDate": "2025-08-13T14:15:20Z",
-        "goVersion": "go1.24.5",
-        "compiler": "gc",
-        "platform": "linux/amd64",
-        "emulationMajor": "1",
-        "emulationMinor": emulated,
-        "minCompatibilityMajor": "1",
-        "minCompatibilityMinor": compatible,
-    })
-}
-
-/// The checks are listed for `?verbose`, and whenever one fails.
-fn health(server: &Server, path: &str, query: &str) -> Response {
-    let etcd = lock(&server.world).etcd.quorum();
-    let verbose = query.split('&').any(|param| param.starts_with("verbose"));
-    if etcd && !verbose {
-        return "ok".into_response();
-    }
-    let code = if etcd { StatusCode::OK } else { StatusCode::INTERNAL_SERVER_ERROR };
-    (code, health_report(path, etcd)).into_response()
-}
-
 /// Waits for the etcd member on the node of an apiserver if fault F20 is set. Returns whether the request times out.
 async fn hangs(server: &Server) -> bool {
     for _ in 0..60 {
@@ -249,20 +184,3 @@ fn respond(code: StatusCode, json: impl Into<Body>) -> Answer {
     let content_type = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
     Ok((code, content_type, json.into()).into_response())
 }
-
-fn health_report(path: &str, etcd_works: bool) -> String {
-    let (sign, result) = if etcd_works { ('+', "ok") } else { ('-', "failed: reason withheld") };
-    let end = if etcd_works { "passed" } else { "failed" };
-    formatdoc! {"
-        [+]ping ok
-        [+]log ok
-        [{sign}]etcd {result}
-        [{sign}]etcd-readiness {result}
-        [+]informer-sync ok
-        [+]shutdown ok
-        {path} check {end}
-    "}
-}
-
-#[cfg(test)]
-mod tests;

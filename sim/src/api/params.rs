@@ -65,6 +65,7 @@ fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T, ApiError> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -1,10 +1,10 @@
-//! Label and field selectors, in the syntax of queries and in the form that objects contain.
+//! The label and field selectors in the query of a list or watch request.
 
 use serde_json::Value;
 
 use super::error::ApiError;
-use super::kind::FIELDS;
-use crate::pod;
+use super::field_rules::FIELDS;
+use crate::object;
 
 /// The selectors of a list or watch request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -33,9 +33,9 @@ impl Selector {
 
     /// Returns whether the selectors match an object.
     pub(super) fn wants(&self, object: &Value) -> bool {
-        self.labels.iter().all(|label| label.wants(pod::labels(object)))
+        self.labels.iter().all(|label| label.wants(object::labels(object)))
             && self.fields.iter().all(|(path, equal, value)| {
-                let found = path.split('.').fold(object, |o, part| pod::field(o, part));
+                let found = path.split('.').fold(object, |o, part| object::field(o, part));
                 let same = match found {
                     Value::String(text) => text == value,
                     Value::Null => value.is_empty() || (path == "spec.unschedulable" && value == "false"),
@@ -63,38 +63,8 @@ impl Selector {
 impl Label {
     fn wants(&self, labels: &Value) -> bool {
         let is_listed = |value: &str| self.values.is_empty() || self.values.iter().any(|one| one == value);
-        pod::field(labels, &self.key).as_str().is_some_and(is_listed) == self.must_match
+        object::field(labels, &self.key).as_str().is_some_and(is_listed) == self.must_match
     }
-}
-
-/// Returns whether a `LabelSelector` object matches these labels. An empty selector matches all, a missing
-/// one matches none.
-pub(crate) fn selects(selector: &Value, labels: &Value) -> bool {
-    let holds = |rule: &Value| {
-        let label = pod::field(labels, pod::text(rule, "key")).as_str();
-        let is_listed = || pod::items(&rule["values"]).any(|value| label.is_some_and(|label| value == label));
-        match pod::text(rule, "operator") {
-            "In" => is_listed(),
-            "NotIn" => !is_listed(),
-            "Exists" => label.is_some(),
-            "DoesNotExist" => label.is_none(),
-            _ => false,
-        }
-    };
-    let mut equal = pod::fields(pod::field(selector, "matchLabels"));
-    selector.is_object()
-        && equal.all(|(key, value)| pod::field(labels, key) == value)
-        && pod::items(pod::field(selector, "matchExpressions")).all(holds)
-}
-
-/// Returns the keys and values of some labels, of which each object that a `LabelSelector` selects has at least one. The list is
-/// empty if the selector requires no value.
-pub(crate) fn required_labels(selector: &Value) -> Vec<(&str, &str)> {
-    let equal = pod::fields(&selector["matchLabels"]).map(|(key, value)| (key.as_str(), value));
-    let lists = pod::items(&selector["matchExpressions"]).filter(|rule| rule["operator"] == "In");
-    let listed =
-        lists.flat_map(|rule| pod::items(&rule["values"]).map(|value| (pod::text(rule, "key"), value)));
-    equal.chain(listed).filter_map(|(key, value)| Some((key, value.as_str()?))).collect()
 }
 
 /// Splits the text at commas that are outside parentheses.
@@ -153,6 +123,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::object::label_selector::selects;
 
     #[test]
     fn selectors_read_equality_sets_and_fields() {
@@ -165,23 +136,6 @@ mod tests {
         assert!(!wants("", "metadata.name!=a"));
         assert!(Selector::parse("", "spec.hostname=a").is_err());
         assert!(selects(&json!({}), &json!({})) && !selects(&Value::Null, &json!({})));
-    }
-
-    #[test]
-    fn the_expressions_of_an_object_select_labels() {
-        let selected = |key: &str, operator: &str| {
-            let expression = json!({"key": key, "operator": operator, "values": ["api", "web"]});
-            selects(&json!({"matchExpressions": [expression]}), &json!({"app": "web", "tier": "x"}))
-        };
-        for (operator, expected) in [
-            ("In", [true, false, false]),
-            ("NotIn", [false, true, true]),
-            ("Exists", [true, true, false]),
-            ("DoesNotExist", [false, false, true]),
-            ("Other", [false, false, false]),
-        ] {
-            assert_eq!(["app", "tier", "gone"].map(|key| selected(key, operator)), expected, "{operator}");
-        }
     }
 
     #[test]

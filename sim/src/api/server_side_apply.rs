@@ -13,9 +13,10 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use super::error::ApiError;
-use super::kind::{FIELDS, Kind};
+use super::field_rules::FIELDS;
 use super::params::Params;
-use crate::pod;
+use crate::object;
+use crate::store::Kind;
 
 /// The path of a field. Each part is written as in `FieldsV1`: `f:spec`, `k:{"name":"main"}`.
 type Path = Vec<String>;
@@ -53,7 +54,7 @@ impl Manager {
     fn parse(entry: &Value) -> Manager {
         let mut fields = Fields::new();
         flatten(&entry["fieldsV1"], Path::new(), &mut fields);
-        let [name, version, time] = ["manager", "apiVersion", "time"].map(|field| pod::text(entry, field));
+        let [name, version, time] = ["manager", "apiVersion", "time"].map(|field| object::text(entry, field));
         Manager { applies: entry["operation"] == "Apply", ..Manager::new(name, version, time, fields) }
     }
 
@@ -120,7 +121,7 @@ pub(super) fn apply(
 /// `decodeLiveOrNew`, and skipnonapplied.go.
 pub(super) fn updated(kind: &Kind, before: &Value, after: &mut Value, manager: &str, now: &str) {
     let sent = after["metadata"]["managedFields"].take();
-    let is_reset = sent.is_array() && pod::items(&sent).all(|entry| *entry == json!({}));
+    let is_reset = sent.is_array() && object::items(&sent).all(|entry| *entry == json!({}));
     let owners = if sent.is_null() { before["metadata"]["managedFields"].clone() } else { sent };
     if is_reset || owners.is_null() {
         after["metadata"].as_object_mut().map(|metadata| metadata.shift_remove("managedFields"));
@@ -213,9 +214,9 @@ impl Schema {
     /// Returns the fields that an object sets.
     fn fields(self, object: &Value) -> Fields {
         let mut all = Fields::new();
-        for (name, value) in pod::fields(object).filter(|(name, _)| !FIELDS.unowned.contains(name)) {
+        for (name, value) in object::fields(object).filter(|(name, _)| !FIELDS.unowned.contains(name)) {
             if name == "metadata" {
-                let owned = pod::fields(value).filter(|(name, _)| !FIELDS.unowned_metadata.contains(name));
+                let owned = object::fields(value).filter(|(name, _)| !FIELDS.unowned_metadata.contains(name));
                 owned.for_each(|(name, value)| self.add(&["f:metadata".to_string()], name, value, &mut all));
             } else {
                 self.add(&[], name, value, &mut all);
@@ -235,7 +236,7 @@ impl Schema {
                 for item in items {
                     let path = child(&path, format!("k:{}", keys(field, item).unwrap_or_default()));
                     all.insert(child(&path, ITEM.to_string()));
-                    pod::fields(item).for_each(|(name, value)| self.add(&path, name, value, all));
+                    object::fields(item).for_each(|(name, value)| self.add(&path, name, value, all));
                 }
             }
             _ => drop(all.insert(path)),
@@ -300,7 +301,7 @@ fn key_value(item: &Value, name: &str) -> Option<Value> {
 /// Returns the index of a list item, found by its keys.
 fn index_of(list: &Value, keys: &str) -> Option<usize> {
     let keys: Map<String, Value> = serde_json::from_str(keys).ok()?;
-    pod::items(list)
+    object::items(list)
         .position(|item| keys.iter().all(|(key, value)| key_value(item, key).as_ref() == Some(value)))
 }
 
@@ -347,7 +348,7 @@ fn remove(object: &mut Value, path: &[String]) {
 
 /// Returns the managers of an object and their fields. An object without `managedFields` has one manager for all fields.
 fn managers(object: &Value, schema: Schema) -> Vec<Manager> {
-    let created = pod::text(&object["metadata"], "creationTimestamp");
+    let created = object::text(&object["metadata"], "creationTimestamp");
     match object["metadata"]["managedFields"].as_array() {
         Some(entries) => entries.iter().map(Manager::parse).collect(),
         None => vec![Manager::of_all(BEFORE_FIRST_APPLY, object, schema, created)],
@@ -376,6 +377,7 @@ fn content(object: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn deployment(image: &str) -> Value {

@@ -11,9 +11,10 @@ use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams, W
 use kube::{Client, Error};
 use serde_json::{Value, json};
 
-use crate::api::ChangeKind;
+use crate::object::{self, pod};
+use crate::store::ChangeKind;
 use crate::world::lock;
-use crate::{Cluster, Shape, pod, runtime};
+use crate::{Cluster, Shape, runtime};
 
 fn story<F: Future<Output = ()>>(shape: &str, tell: impl FnOnce(Cluster, Client) -> F) {
     runtime().block_on(async {
@@ -131,11 +132,11 @@ fn two_budgets_on_a_pod_are_500_and_a_dry_run_changes_nothing() {
 fn changes(cluster: &Cluster, after: u64, uid: &str) -> Vec<(ChangeKind, bool, bool, Option<u64>)> {
     let world = lock(&cluster.world);
     let changes = world.store.changes_after(after).unwrap();
-    let changes = changes.filter(|change| change.resource == "pods" && pod::uid(change.object()) == uid);
+    let changes = changes.filter(|change| change.resource == "pods" && object::uid(change.object()) == uid);
     let states = changes.map(|change| {
         let object = change.object();
         let grace = object["metadata"]["deletionGracePeriodSeconds"].as_u64();
-        (change.kind, pod::condition(object, "DisruptionTarget"), pod::ready(object), grace)
+        (change.kind, object::condition(object, "DisruptionTarget"), pod::ready(object), grace)
     });
     states.collect()
 }
@@ -449,7 +450,7 @@ fn a_dead_worker_blocks_the_rollout_of_a_daemon_set_until_its_node_is_deleted() 
         wait(1).await;
         {
             let mut world = lock(&cluster.world);
-            crate::node::power_off(&mut world, "w2");
+            crate::node::power::power_off(&mut world, "w2");
             world.nodes_changed();
         }
         wait(120).await;
@@ -519,7 +520,7 @@ fn half_a_thousand_nodes_start_and_drain_in_a_moment() {
         wait(30).await;
         let world = lock(&cluster.world);
         assert_eq!(world.store.list("pods").count(), started, "every pod has its replacement");
-        assert!(world.store.list("pods").all(|p| crate::pod::ready(p)));
+        assert!(world.store.list("pods").all(|p| crate::object::pod::ready(p)));
         assert_eq!(world.store.count_on("w1"), 2, "only the pods of DaemonSets stay");
     });
 }

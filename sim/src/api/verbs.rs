@@ -10,15 +10,17 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
-use super::kind::{self, FIELDS, KINDS, Kind, Target};
+use super::field_rules::FIELDS;
 use super::params::Params;
 use super::selector::Selector;
-use super::store::Listed;
-use super::version::Version;
-use super::{Answer, Server, evict, patch, respond, server_side_apply, text, watch};
-use crate::clock::stamp;
-use crate::faults::stale_reports;
-use crate::pod;
+use super::target::{self, Target};
+use super::{Answer, Server, body, evict, patch, respond, server_side_apply, watch};
+use crate::node::power;
+use crate::node::symptoms::stale_reports;
+use crate::object::{self, pod};
+use crate::store::kind::KINDS;
+use crate::store::{Kind, Listed, Version};
+use crate::world::deletion::{mark_deleted, remove_if_free};
 use crate::world::{Shared, World, lock};
 
 /// How long an apiserver takes until it serves the kind of a new CustomResourceDefinition.
@@ -30,8 +32,8 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
     let minor = server.minor();
     let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
-    let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &kind::custom(world)));
-    let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| kind::not_served(path, minor))?;
+    let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &target::custom(world)));
+    let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| target::not_served(path, minor))?;
     let params = Params::parse(&request.uri, minor)?;
     if request.method == Method::GET {
         return match (target.name.is_empty(), target.sub.as_str()) {
@@ -89,10 +91,10 @@ async fn establish(world: Shared) {
     let mut world = lock(&world);
     let now = world.clock.stamp();
     for crd in world.store.list("customresourcedefinitions").cloned().collect::<Vec<_>>() {
-        world.store.update("customresourcedefinitions", "", pod::name(&crd), |crd| {
-            pod::set_condition(crd, ("NamesAccepted", "True", "NoConflicts", "no conflicts found"), &now);
+        world.store.update("customresourcedefinitions", "", object::name(&crd), |crd| {
+            object::set_condition(crd, ("NamesAccepted", "True", "NoConflicts", "no conflicts found"), &now);
             let message = "the initial names have been accepted";
-            pod::set_condition(crd, ("Established", "True", "InitialNamesAccepted", message), &now);
+            object::set_condition(crd, ("Established", "True", "InitialNamesAccepted", message), &now);
             crd["status"]["acceptedNames"] = crd["spec"]["names"].clone();
         });
     }
@@ -112,7 +114,7 @@ fn proxy(world: &World, target: &Target, path: &str) -> Answer {
     let pod = world.store.get("pods", &target.namespace, name);
     let pod = pod.ok_or_else(|| ApiError::not_found(&target.kind, name))?;
     let node = pod::node(pod);
-    if pod::labels(pod)["component"] != "kube-apiserver" || !world.component_up(node, "kube-apiserver") {
+    if object::labels(pod)["component"] != "kube-apiserver" || !world.component_up(node, "kube-apiserver") {
         let dial = "error trying to reach service: dial tcp: connect: connection refused";
         return Err(ApiError::new(503, "ServiceUnavailable", dial));
     }
@@ -134,7 +136,7 @@ pub(super) fn find(world: &World, target: &Target) -> Result<Arc<Value>, ApiErro
 fn get(world: &World, target: &Target) -> Answer {
     let version = world.store.version(&target.kind.resource, &target.namespace, &target.name);
     let version = version.ok_or_else(|| ApiError::not_found(&target.kind, &target.name))?;
-    respond(StatusCode::OK, text::object(world, &target.kind, version))
+    respond(StatusCode::OK, body::object(world, &target.kind, version))
 }
 
 /// Answers with one page of the objects that the selectors match.
@@ -177,7 +179,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
         };
         announce_next_page(&mut metadata, last, left);
     }
-    respond(StatusCode::OK, text::list(world, kind, &metadata, &page))
+    respond(StatusCode::OK, body::list(world, kind, &metadata, &page))
 }
 
 /// Adds the token for the page after an object, and the number of objects that are left.
@@ -208,8 +210,8 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
     }
     object["kind"] = json!(kind.name);
     object["apiVersion"] = json!(kind.api_version());
-    let exists = ApiError::already_exists(kind, pod::name(&object));
-    if world.store.has(&kind.resource, &target.namespace, pod::name(&object)) {
+    let exists = ApiError::already_exists(kind, object::name(&object));
+    if world.store.has(&kind.resource, &target.namespace, object::name(&object)) {
         return Err(exists);
     }
     kind.drop_new_field(params.minor, &Value::Null, &mut object);
@@ -249,7 +251,7 @@ fn replace(world: &mut World, target: &Target, params: &Params, mut object: Valu
 
 /// Answers with an object that is not stored.
 fn answer_object(world: &World, kind: &Kind, object: Arc<Value>) -> Answer {
-    respond(StatusCode::OK, text::object(world, kind, &Version::new(object)))
+    respond(StatusCode::OK, body::object(world, kind, &Version::new(object)))
 }
 
 /// Restores a field that a request cannot change.
@@ -271,7 +273,7 @@ fn check_update(target: &Target, before: &Value, object: &mut Value) -> Result<(
     if !version.is_null() && *version != before["metadata"]["resourceVersion"] {
         return Err(ApiError::modified(kind, name));
     }
-    let stored = pod::uid(before);
+    let stored = object::uid(before);
     if let Some(uid) = object["metadata"]["uid"].as_str().filter(|uid| *uid != stored) {
         let why = format!("Precondition failed: UID in precondition: {uid}, UID in object meta: {stored}");
         return Err(ApiError::conflict(kind, name, &why));
@@ -324,10 +326,10 @@ fn delete(world: &mut World, target: &Target, options: &DeleteOptions, dry: bool
         return answer_object(world, kind, last);
     }
     if kind.resource == "nodes" {
-        crate::node::replace_lost_host(world, &target.name);
+        power::replace_lost_host(world, &target.name);
     }
     let details =
-        json!({"name": target.name, "group": kind.group, "kind": kind.resource, "uid": pod::uid(&last)});
+        json!({"name": target.name, "group": kind.group, "kind": kind.resource, "uid": object::uid(&last)});
     let status = json!({"kind": "Status", "apiVersion": "v1", "metadata": {}, "status": "Success", "details": details});
     respond(StatusCode::OK, status.to_string())
 }
@@ -340,60 +342,13 @@ pub(super) fn asks_for_dry_run(options: &DeleteOptions) -> bool {
 /// Checks an object against the preconditions of the delete options.
 pub(super) fn preconditions(kind: &Kind, object: &Value, options: &DeleteOptions) -> Result<(), ApiError> {
     let Some(wanted) = &options.preconditions else { return Ok(()) };
-    let name = pod::name(object);
-    if let Some(uid) = wanted.uid.as_deref().filter(|uid| *uid != pod::uid(object)) {
-        return Err(ApiError::other_uid(kind, name, uid, pod::uid(object)));
+    let name = object::name(object);
+    if let Some(uid) = wanted.uid.as_deref().filter(|uid| *uid != object::uid(object)) {
+        return Err(ApiError::other_uid(kind, name, uid, object::uid(object)));
     }
-    let version = pod::field_in(object, "metadata", "resourceVersion");
+    let version = object::field_in(object, "metadata", "resourceVersion");
     if wanted.resource_version.as_ref().is_some_and(|wanted| version != wanted) {
         return Err(ApiError::modified(kind, name));
     }
     Ok(())
-}
-
-/// Deletes an object. A running pod gets a deadline, an object with finalizers gets a deletion timestamp, and
-/// everything else is removed at once. `asked` is the grace period in the request, in seconds. `also` can change more of the
-/// object in the same version.
-pub(super) fn mark_deleted(
-    world: &mut World,
-    resource: &str,
-    object: Arc<Value>,
-    asked: Option<i64>,
-    also: impl FnOnce(&mut Value),
-) -> Arc<Value> {
-    let (namespace, name) = pod::key(&object);
-    let runs = resource == "pods" && !pod::node(&object).is_empty() && !pod::finished(&object);
-    let asked = asked.and_then(|seconds| u64::try_from(seconds).ok());
-    let usual = object["spec"]["terminationGracePeriodSeconds"].as_u64();
-    let grace = if runs { asked.or(usual).unwrap_or(30) } else { 0 };
-    let deadline = stamp(world.now() + Duration::from_secs(grace));
-    // The store would have to copy an object that something else still has.
-    drop(object);
-    let marked = world.store.update_in_place(resource, &namespace, &name, |o| {
-        let is_new = !pod::terminating(o);
-        also(o);
-        let sooner = o["metadata"]["deletionGracePeriodSeconds"].as_u64().is_none_or(|old| grace < old);
-        if sooner {
-            o["metadata"]["deletionTimestamp"] = json!(deadline);
-            o["metadata"]["deletionGracePeriodSeconds"] = json!(grace);
-        }
-        is_new || sooner
-    });
-    // The caller has just read the object, so it exists.
-    let marked = marked.unwrap_or_default();
-    remove_if_free(world, resource, &marked);
-    marked
-}
-
-/// Removes an object that is being deleted, once its grace period is over and it has no finalizers.
-fn remove_if_free(world: &mut World, resource: &str, object: &Value) {
-    let is_over = object["metadata"]["deletionGracePeriodSeconds"] == 0;
-    if pod::terminating(object) && !has_finalizers(object) && is_over {
-        world.store.remove(resource, pod::namespace(object), pod::name(object));
-    }
-}
-
-/// Returns whether a deleted object stays until its finalizers are removed.
-pub(super) fn has_finalizers(object: &Value) -> bool {
-    pod::field_in(object, "metadata", "finalizers").as_array().is_some_and(|all| !all.is_empty())
 }

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 use tokio::sync::watch::Receiver;
 use tokio::time::Instant;
 
-use super::changes::{Change, ChangeKind};
 use super::error::ApiError;
-use super::kind::Target;
 use super::params::Params;
 use super::selector::Selector;
-use super::{Answer, Server, respond, text};
-use crate::pod;
+use super::target::Target;
+use super::{Answer, Server, body, respond};
+use crate::object;
+use crate::store::{Change, ChangeKind};
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
@@ -60,7 +60,7 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
         let kind = &watch.target.kind;
         let versions = world.store.versions_after(&kind.resource, "", "").map(|(.., version)| version);
         let versions = versions.filter(|version| watch.wants(&version.read()));
-        watch.ready = versions.map(|version| event("ADDED", text::object(world, kind, version))).collect();
+        watch.ready = versions.map(|version| event("ADDED", body::object(world, kind, version))).collect();
     }
     if params.send_initial_events {
         let kind = &watch.target.kind;
@@ -74,7 +74,7 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
 impl Watch {
     fn wants(&self, object: &Value) -> bool {
         let namespace = &self.target.namespace;
-        (namespace.is_empty() || pod::namespace(object) == namespace) && self.select.wants(object)
+        (namespace.is_empty() || object::namespace(object) == namespace) && self.select.wants(object)
     }
 
     /// Returns the next line, or `None` at the end of the watch.
@@ -131,7 +131,7 @@ impl Watch {
             (true, false) => "DELETED",
             (false, false) => return None,
         };
-        Some(event(name, text::object(world, &self.target.kind, &change.new)))
+        Some(event(name, body::object(world, &self.target.kind, &change.new)))
     }
 }
 

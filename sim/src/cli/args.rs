@@ -59,6 +59,7 @@ pub(crate) fn option<'a>(args: &[&'a str], name: &str) -> Option<&'a str> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -1,4 +1,4 @@
-//! Arguments, results and checksums, which all simulated command line tools share.
+//! Arguments, results, checksums and patterns, which all simulated command line tools share.
 
 mod args;
 
@@ -8,7 +8,7 @@ use runtime::port::Output;
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-pub(crate) use args::{Args, option};
+pub(crate) use self::args::{Args, option};
 
 /// The result of a tool. Both variants are its output. `Err` lets `?` end the tool early, as `exit` does.
 pub(crate) type ToolResult = Result<Output, Output>;
@@ -78,4 +78,14 @@ pub(crate) fn sha256(content: impl AsRef<[u8]>) -> String {
 pub(crate) fn hex(bytes: &[u8]) -> String {
     let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
     bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
+}
+
+/// Returns whether a text matches a pattern in which `*` matches any text.
+pub(crate) fn matches_pattern(pattern: &str, text: &str) -> bool {
+    match pattern.split_once('*') {
+        None => pattern == text,
+        Some((head, tail)) => text.strip_prefix(head).is_some_and(|rest| {
+            (0..=rest.len()).any(|at| rest.is_char_boundary(at) && matches_pattern(tail, &rest[at..]))
+        }),
+    }
 }

@@ -3,21 +3,25 @@
 
 use serde_json::{Value, json};
 
-use crate::api::{Key, selects};
-use crate::pod;
+use crate::object;
+use crate::object::label_selector::selects;
+use crate::store::Key;
 use crate::world::World;
 
 /// Gives a pod whose labels have changed the right owner.
 pub(super) fn reconcile(world: &mut World, (namespace, name): &Key) {
     let Some(object) = world.store.get("pods", namespace, name).cloned() else { return };
-    let is_selected = |set: &Value| selects(pod::field_in(set, "spec", "selector"), pod::labels(&object));
+    let is_selected =
+        |set: &Value| selects(object::field_in(set, "spec", "selector"), object::labels(&object));
     let mut sets = world.store.list_in("replicasets", namespace);
-    let owners = match pod::controller(&object) {
-        Some(owner) if sets.any(|set| pod::uid(set) == pod::text(owner, "uid") && !is_selected(set)) => {
+    let owners = match object::controller(&object) {
+        Some(owner)
+            if sets.any(|set| object::uid(set) == object::text(owner, "uid") && !is_selected(set)) =>
+        {
             json!([])
         }
-        None if !pod::terminating(&object) => match sets.find(|set| is_selected(set)) {
-            Some(set) => json!([pod::owner_reference(set)]),
+        None if !object::terminating(&object) => match sets.find(|set| is_selected(set)) {
+            Some(set) => json!([object::owner_reference(set)]),
             None => return,
         },
         Some(_) | None => return,

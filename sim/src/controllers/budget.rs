@@ -7,8 +7,9 @@ use serde_json::{Value, json};
 
 use super::workload::{is_observed, resource_of};
 use super::{NewPod, Round};
-use crate::api::{Change, ChangeKind, Key, Store, required_labels, selects};
-use crate::pod;
+use crate::object::label_selector::{required_labels, selects};
+use crate::object::{self, pod};
+use crate::store::{Change, ChangeKind, Key, Store};
 use crate::world::World;
 
 /// The pods that each budget selects, by namespace. They are counted incrementally, because a budget can select thousands
@@ -44,13 +45,13 @@ impl BudgetIndex {
     /// Applies a change of a pod. If the change matters, adds the budgets that select the pod to `queue`.
     pub(super) fn pod_changed(&mut self, change: &Change, matters: bool, queue: &mut BTreeSet<Key>) {
         let object = change.object();
-        let namespace = pod::namespace(object);
+        let namespace = object::namespace(object);
         let has_new_labels = change.before.is_none_or(|before| !before.had_same_labels);
         let Some(budgets) = self.0.get_mut(namespace).filter(|_| matters || has_new_labels) else { return };
         let candidates = match has_new_labels && change.before.is_some() {
             // The old labels are not known, but they rarely change.
             true => (0..budgets.by_name.len()).collect(),
-            false => budgets.candidates(pod::labels(object)),
+            false => budgets.candidates(object::labels(object)),
         };
         for index in candidates {
             let Some((name, selected)) = budgets.by_name.get_index_mut(index) else { continue };
@@ -62,9 +63,9 @@ impl BudgetIndex {
 
     /// Applies the creation of a pod, in the same way.
     pub(super) fn pod_created(&mut self, new: &NewPod, queue: &mut BTreeSet<Key>) {
-        let namespace = pod::namespace(&new.owner);
-        let owner = pod::name(&new.owner);
-        let labels = pod::labels(pod::field_in(&new.owner, "spec", "template"));
+        let namespace = object::namespace(&new.owner);
+        let owner = object::name(&new.owner);
+        let labels = object::labels(object::field_in(&new.owner, "spec", "template"));
         let Some(budgets) = self.0.get_mut(namespace) else { return };
         for index in budgets.candidates(labels) {
             let Some((name, selected)) = budgets.by_name.get_index_mut(index) else { continue };
@@ -79,7 +80,7 @@ impl BudgetIndex {
     /// Applies a change of a budget. The stored pods can be newer than this change. That is safe, because
     /// counting them again later gives the same result.
     pub(super) fn budget_changed(&mut self, store: &Store, change: &Change) {
-        let (namespace, name) = pod::key(change.object());
+        let (namespace, name) = object::key(change.object());
         let exists = change.kind != ChangeKind::Deleted;
         let selector = if exists { &change.object()["spec"]["selector"] } else { &Value::Null };
         let budgets = self.0.entry(namespace.clone()).or_default();
@@ -106,7 +107,7 @@ impl BudgetIndex {
 impl Budgets {
     /// Returns the indexes of the budgets that can select a pod with these labels. An index can occur twice.
     fn candidates(&self, labels: &Value) -> Vec<usize> {
-        let values = pod::fields(labels).filter_map(|(_, value)| value.as_str()).chain([""]);
+        let values = object::fields(labels).filter_map(|(_, value)| value.as_str()).chain([""]);
         values.filter_map(|value| self.by_label.get(value)).flatten().copied().collect()
     }
 }
@@ -114,17 +115,18 @@ impl Budgets {
 impl SelectedPods {
     /// Counts a pod in its current state. Returns whether the budget selects the pod now or did before.
     fn take(&mut self, object: &Value, exists: bool, has_new_labels: bool) -> bool {
-        let old = self.pods.remove(pod::name(object));
+        let old = self.pods.remove(object::name(object));
         let selected =
-            if has_new_labels { selects(&self.selector, pod::labels(object)) } else { old.is_some() };
+            if has_new_labels { selects(&self.selector, object::labels(object)) } else { old.is_some() };
         if let Some(old) = &old {
             self.count(old, -1);
         }
         if selected && exists {
-            let healthy = pod::ready(object) && !pod::terminating(object) && !pod::finished(object);
-            let owner = pod::controller(object).unwrap_or(&Value::Null);
-            let owner = resource_of(pod::text(owner, "kind")).zip(owner["name"].as_str().map(str::to_string));
-            self.insert(pod::name(object), Member { healthy, owner });
+            let healthy = pod::ready(object) && !object::terminating(object) && !pod::finished(object);
+            let owner = object::controller(object).unwrap_or(&Value::Null);
+            let owner =
+                resource_of(object::text(owner, "kind")).zip(owner["name"].as_str().map(str::to_string));
+            self.insert(object::name(object), Member { healthy, owner });
         }
         selected || old.is_some()
     }
@@ -196,7 +198,7 @@ pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, k
         }
         let (status, reason) =
             if allowed > 0 { ("True", "SufficientPods") } else { ("False", "InsufficientPods") };
-        pod::set_condition_in(state, ("DisruptionAllowed", status, reason, ""), &now);
+        object::set_condition_in(state, ("DisruptionAllowed", status, reason, ""), &now);
     });
     false
 }
@@ -204,9 +206,10 @@ pub(super) fn reconcile(world: &mut World, round: &Round, index: &BudgetIndex, k
 /// Returns whether the status of a budget can be written later. Each eviction lowers the number of allowed disruptions itself, so
 /// the old number is mostly too low. It must never be too high, and there must be enough left for other evictions.
 fn is_safe(budget: &Value, allowed: i64) -> bool {
-    let old = pod::count(budget, "disruptionsAllowed");
+    let old = object::count(budget, "disruptionsAllowed");
     // Each eviction also adds its pod to this list, which the real server limits.
-    let disrupted = pod::field_in(budget, "status", "disruptedPods").as_object().map_or(0, |all| all.len());
+    let disrupted =
+        object::field_in(budget, "status", "disruptedPods").as_object().map_or(0, |all| all.len());
     is_observed(budget) && old > 0 && (old..=2 * old).contains(&allowed) && disrupted < 20
 }
 
@@ -224,6 +227,7 @@ fn desired(spec: &Value, expected: i64) -> i64 {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use crate::world::lock;
     use crate::{Cluster, Shape, runtime};
@@ -267,7 +271,7 @@ mod tests {
                 tokio::time::sleep(std::time::Duration::from_secs(1)).await;
                 let world = lock(&cluster.world);
                 let budget = |name| world.store.get("poddisruptionbudgets", "shop", name).unwrap();
-                ["db", "web"].map(|name| pod::count(budget(name), "currentHealthy"))
+                ["db", "web"].map(|name| object::count(budget(name), "currentHealthy"))
             };
             let select = |selector: Value| {
                 let change = |budget: &mut Value| budget["spec"]["selector"] = selector;
@@ -283,7 +287,7 @@ mod tests {
             assert_eq!(healthy().await, [4, 5]);
             select(json!({}));
             assert_eq!(healthy().await, [10, 5]);
-            crate::api::delete_pod(&mut lock(&cluster.world), "shop", "db-1");
+            crate::world::deletion::delete_pod(&mut lock(&cluster.world), "shop", "db-1");
             assert_eq!(healthy().await, [9, 5]);
         });
     }

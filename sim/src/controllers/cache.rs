@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::Workload;
 use super::workload::{resource_of, template_hash};
-use crate::api::{Change, ChangeKind, Key};
-use crate::pod;
+use crate::object::{self, pod};
 use crate::quantity::thousandths;
+use crate::store::{Change, ChangeKind, Key};
 
 /// Summaries of all pods and nodes.
 #[derive(Default)]
@@ -92,19 +92,19 @@ pub(super) struct Resources {
 
 impl Resources {
     fn of(quantities: &Value) -> Resources {
-        let amount = |name: &str| pod::field(quantities, name).as_str().and_then(thousandths).unwrap_or(0);
+        let amount = |name: &str| object::field(quantities, name).as_str().and_then(thousandths).unwrap_or(0);
         Resources { cpu: amount("cpu"), memory: amount("memory"), gpu: amount("nvidia.com/gpu") }
     }
 
     /// Returns what the containers of a pod request.
     pub(super) fn needed_by(pod: &Value) -> Resources {
-        let containers = pod::items(pod::field_in(pod, "spec", "containers"));
+        let containers = object::items(object::field_in(pod, "spec", "containers"));
         containers.map(Resources::requested_by).fold(Resources::default(), Resources::plus)
     }
 
     /// Returns what a container requests. GPUs have only a limit.
     fn requested_by(container: &Value) -> Resources {
-        let part = |name: &str| Resources::of(pod::field_in(container, "resources", name));
+        let part = |name: &str| Resources::of(object::field_in(container, "resources", name));
         Resources { gpu: part("limits").gpu, ..part("requests") }
     }
 
@@ -134,7 +134,7 @@ impl Cache {
             let node = Some(pod::node(object)).filter(|node| !node.is_empty());
             Pod::of(object, node.map(|node| self.index_of_node(node)), self.index_of_controller(object))
         });
-        self.replace(pod::namespace(object), pod::name(object), new)
+        self.replace(object::namespace(object), object::name(object), new)
     }
 
     /// Replaces the summary of a pod, in the same way.
@@ -210,12 +210,12 @@ impl Cache {
 
     /// Returns the index of the owner that controls a pod, and gives it one if it is new.
     fn index_of_controller(&mut self, object: &Value) -> usize {
-        let owner = pod::controller(object).unwrap_or(&Value::Null);
-        let text = |name: &str| pod::text(owner, name);
+        let owner = object::controller(object).unwrap_or(&Value::Null);
+        let text = |name: &str| object::text(owner, name);
         if let Some(index) = self.owned.get_index_of(text("uid")) {
             return index;
         }
-        let key = (pod::namespace(object).to_string(), text("name").to_string());
+        let key = (object::namespace(object).to_string(), text("name").to_string());
         let owned = OwnedPods { resource: resource_of(text("kind")), key, ..OwnedPods::default() };
         self.owned.insert_full(text("uid").to_string(), owned).0
     }
@@ -238,28 +238,28 @@ impl Cache {
 
     /// Applies a change of a workload that can be more than a new status.
     pub(super) fn workload_changed(&mut self, object: &Value) {
-        let revision = template_hash(pod::field_in(object, "spec", "template"));
-        self.revisions.insert(pod::uid(object).to_string(), revision);
+        let revision = template_hash(object::field_in(object, "spec", "template"));
+        self.revisions.insert(object::uid(object).to_string(), revision);
     }
 
     /// Returns the revision of the template of a workload.
     pub(super) fn revision(&self, owner: &Value) -> &str {
-        self.revisions.get(pod::uid(owner)).map_or("", String::as_str)
+        self.revisions.get(object::uid(owner)).map_or("", String::as_str)
     }
 
     /// Applies a change of a ReplicaSet. It gets an index before it has pods, because the scheduler needs it for the first ones.
     pub(super) fn replica_set_changed(&mut self, change: &Change) {
-        let key = pod::key(change.object());
+        let key = object::key(change.object());
         let new = OwnedPods { resource: Some("replicasets"), key: key.clone(), ..OwnedPods::default() };
-        self.owned.entry(pod::uid(change.object()).to_string()).or_insert(new);
-        let Some(owner) = pod::controller(change.object()) else { return };
-        let sets = self.replica_sets.entry(pod::text(owner, "uid").to_string()).or_default();
+        self.owned.entry(object::uid(change.object()).to_string()).or_insert(new);
+        let Some(owner) = object::controller(change.object()) else { return };
+        let sets = self.replica_sets.entry(object::text(owner, "uid").to_string()).or_default();
         set_member(sets, &key, change.kind != ChangeKind::Deleted);
     }
 
     /// Applies a change of a node. Returns its index if the change can affect a controller.
     pub(super) fn node_changed(&mut self, change: &Change) -> Option<usize> {
-        let name = pod::name(change.object());
+        let name = object::name(change.object());
         let new = (change.kind != ChangeKind::Deleted).then(|| Node::of(change.object()));
         let index = self.index_of_node(name);
         if self.nodes[index] == new {
@@ -318,14 +318,14 @@ pub(super) fn set_member<T: Clone + Ord>(set: &mut BTreeSet<T>, item: &T, belong
 
 impl Pod {
     pub(super) fn of(object: &Value, node: Option<usize>, owner: usize) -> Pod {
-        let terminating = pod::terminating(object);
+        let terminating = object::terminating(object);
         Pod {
             ready: !terminating && pod::ready(object),
             terminating,
             finished: pod::finished(object),
             node,
             owner,
-            revision: pod::text(pod::labels(object), "controller-revision-hash").to_string(),
+            revision: object::text(object::labels(object), "controller-revision-hash").to_string(),
             needs: Resources::needed_by(object),
         }
     }

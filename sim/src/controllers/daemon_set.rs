@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 use super::cache::{Cache, set_member};
 use super::workload::{is_almost_right, unless_zero};
 use super::{Round, scheduler};
-use crate::api::{Change, ChangeKind, Key, delete_pod};
-use crate::pod;
+use crate::object::{self, pod};
+use crate::store::{Change, ChangeKind, Key};
 use crate::world::World;
+use crate::world::deletion::delete_pod;
 
 /// The pods and nodes of each DaemonSet, by its UID.
 #[derive(Default)]
@@ -51,10 +52,10 @@ impl DaemonSets {
     /// Applies a change of a pod of a DaemonSet.
     pub(super) fn pod_changed(&mut self, change: &Change) {
         let object = change.object();
-        let Some(owner) = pod::controller(object) else { return };
-        let daemon_set = self.0.entry(pod::text(owner, "uid").to_string()).or_default();
+        let Some(owner) = object::controller(object) else { return };
+        let daemon_set = self.0.entry(object::text(owner, "uid").to_string()).or_default();
         let node = pod::node(object).to_string();
-        let key = pod::key(object);
+        let key = object::key(object);
         let pods = daemon_set.pods.entry(node.clone()).or_default();
         if change.kind != ChangeKind::Deleted {
             daemon_set.counts.all += usize::from(!pods.contains_key(&key));
@@ -124,7 +125,7 @@ impl Counts {
 pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> bool {
     let template = &owner["spec"]["template"];
     let revision = round.cache.revision(owner);
-    let state = round.daemon_sets.0.entry(pod::uid(owner).to_string()).or_default();
+    let state = round.daemon_sets.0.entry(object::uid(owner).to_string()).or_default();
     state.refresh(round.cache, template, revision);
     create_missing_pods(world, owner, state);
     replace_old_pods(world, owner, state);
@@ -133,7 +134,7 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, owner: &Value) -> 
 
 fn create_missing_pods(world: &mut World, owner: &Value, state: &DaemonSet) {
     for node in &state.missing {
-        let pod_name = format!("{}-{}", pod::name(owner), world.random.suffix());
+        let pod_name = format!("{}-{}", object::name(owner), world.random.suffix());
         let mut new = pod::from_template(owner, &owner["spec"]["template"], &pod_name);
         new["metadata"]["labels"]["controller-revision-hash"] = json!(state.revision);
         new["spec"]["nodeName"] = json!(node);

@@ -12,7 +12,9 @@ mod budget;
 mod cache;
 mod daemon_set;
 mod scheduler;
-mod workload;
+#[cfg(test)]
+mod tests;
+pub(crate) mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -21,15 +23,15 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::api::{Change, ChangeKind, Key};
+use self::budget::BudgetIndex;
+use self::cache::Cache;
+use self::daemon_set::DaemonSets;
+use self::scheduler::Placements;
+use self::workload::Rollouts;
+use crate::node::kubelet_sync;
+use crate::object;
+use crate::store::{Change, ChangeKind, Key};
 use crate::world::{Shared, World, lock};
-use crate::{kubelet_sync, pod};
-use budget::BudgetIndex;
-use cache::Cache;
-use daemon_set::DaemonSets;
-use scheduler::Placements;
-use workload::Rollouts;
-pub(crate) use workload::template_hash;
 
 /// How long the loop collects changes before it acts, as informers and work queues do.
 const BATCH_TIME: Duration = Duration::from_millis(50);
@@ -163,11 +165,11 @@ impl Controllers {
                 "deployments" | "daemonsets" if self.is_own_status(&change) => (),
                 "deployments" | "daemonsets" | "statefulsets" => {
                     self.cache.workload_changed(change.object());
-                    self.queue.workloads.insert((change.resource.clone(), pod::key(change.object())));
+                    self.queue.workloads.insert((change.resource.clone(), object::key(change.object())));
                 }
                 "poddisruptionbudgets" => {
                     self.budget_index.budget_changed(&world.store, &change);
-                    self.queue.budgets.insert(pod::key(change.object()));
+                    self.queue.budgets.insert(object::key(change.object()));
                 }
                 _ => (),
             }
@@ -179,35 +181,36 @@ impl Controllers {
 
     fn node_changed(&mut self, world: &World, change: &Change) {
         let Some(index) = self.cache.node_changed(change) else { return };
-        let name = pod::name(change.object());
+        let name = object::name(change.object());
         self.placements.node_changed(index);
         self.daemon_sets.node_changed(name);
         self.deleted_nodes.extend((change.kind == ChangeKind::Deleted).then(|| name.to_string()));
         self.schedule = true;
         let daemon_sets = world.store.list("daemonsets");
-        self.queue.workloads.extend(daemon_sets.map(|set| ("daemonsets".to_string(), pod::key(set))));
+        self.queue.workloads.extend(daemon_sets.map(|set| ("daemonsets".to_string(), object::key(set))));
     }
 
     fn replica_set_changed(&mut self, change: &Change) {
-        if let Some(owner) = pod::controller(change.object()) {
-            let key = (pod::namespace(change.object()).to_string(), pod::text(owner, "name").to_string());
+        if let Some(owner) = object::controller(change.object()) {
+            let key =
+                (object::namespace(change.object()).to_string(), object::text(owner, "name").to_string());
             self.queue.workloads.insert(("deployments".to_string(), key));
         }
         if !self.is_own_status(change) {
             self.cache.replica_set_changed(change);
-            self.queue.workloads.insert((change.resource.clone(), pod::key(change.object())));
+            self.queue.workloads.insert((change.resource.clone(), object::key(change.object())));
         }
     }
 
     fn pod_changed(&mut self, change: &Change) {
         if let Some(new) = self.created.remove(&change.revision) {
             self.budget_index.pod_created(&new, &mut self.queue.budgets);
-            self.cache.replace(pod::namespace(&new.owner), &new.name, Some(new.pod));
+            self.cache.replace(object::namespace(&new.owner), &new.name, Some(new.pod));
             self.schedule = true;
             return;
         }
         if change.before.is_some_and(|before| !before.had_same_labels) {
-            self.relabelled.push(pod::key(change.object()));
+            self.relabelled.push(object::key(change.object()));
         }
         let owner = self.cache.pod_changed(change);
         self.budget_index.pod_changed(change, owner.is_some(), &mut self.queue.budgets);
@@ -237,7 +240,7 @@ fn delete_pods_of(world: &mut World, node: &str) {
     if world.store.has("nodes", "", node) {
         return;
     }
-    for (namespace, name) in world.store.pods_on(node).map(|pod| pod::key(pod)).collect::<Vec<_>>() {
+    for (namespace, name) in world.store.pods_on(node).map(|pod| object::key(pod)).collect::<Vec<_>>() {
         world.store.remove("pods", &namespace, &name);
     }
 }
@@ -267,6 +270,3 @@ pub(crate) async fn run(shared: Shared, mut controllers: Controllers) {
         }
     }
 }
-
-#[cfg(test)]
-mod tests;

@@ -6,9 +6,9 @@ use std::collections::{HashMap, VecDeque};
 use serde_json::{Value, json};
 
 use super::cache::{Cache, Node, Resources};
-use crate::api::{self, ChangeKind};
 use crate::clock::stamp_before;
-use crate::pod;
+use crate::object::{self, label_selector, pod};
+use crate::store::ChangeKind;
 use crate::world::World;
 
 /// The field with the affinity rules that a pod requires.
@@ -43,10 +43,10 @@ impl Placements {
 
     /// Returns which of `count` nodes suit a pod, as far as it is known.
     fn of(&mut self, object: &Value, count: usize) -> &mut [Allowed] {
-        let spec = pod::field(object, "spec");
-        let affinity = pod::field_in(spec, "affinity", "nodeAffinity");
-        let rules = [pod::field(spec, "tolerations"), pod::field(spec, "nodeSelector"), affinity];
-        let is_it = |known: &Placement| known.rules.iter().zip(rules).all(|(a, b)| pod::same(a, b));
+        let spec = object::field(object, "spec");
+        let affinity = object::field_in(spec, "affinity", "nodeAffinity");
+        let rules = [object::field(spec, "tolerations"), object::field(spec, "nodeSelector"), affinity];
+        let is_it = |known: &Placement| known.rules.iter().zip(rules).all(|(a, b)| object::same(a, b));
         let known = self.0.iter().position(is_it).unwrap_or(self.0.len());
         if known == self.0.len() {
             self.0.push(Placement { rules: rules.map(Value::clone), nodes: Vec::new() });
@@ -167,7 +167,7 @@ impl<'a> Round<'a> {
             let Some((_, host)) = self.select(world, &object, summary.owner, summary.needs) else {
                 let message = format!("0/{} nodes are available: no node fits the pod.", cache.sorted.len());
                 world.store.update("pods", namespace, name, |p| {
-                    pod::set_condition(p, ("PodScheduled", "False", "Unschedulable", &message), &now);
+                    object::set_condition(p, ("PodScheduled", "False", "Unschedulable", &message), &now);
                 });
                 continue;
             };
@@ -177,9 +177,9 @@ impl<'a> Round<'a> {
 
     /// Selects nodes for new pods of an owner, if the cluster is large. The pods then need no version without a node.
     pub(super) fn select_early(&mut self, world: &World, owner: &Value, count: usize) -> Vec<Host<'a>> {
-        let template = pod::field_in(owner, "spec", "template");
+        let template = object::field_in(owner, "spec", "template");
         let is_early = self.is_up && world.store.has_many_pods() && pod::node(template).is_empty();
-        let Some(owner) = self.cache.owned.get_index_of(pod::uid(owner)).filter(|_| is_early) else {
+        let Some(owner) = self.cache.owned.get_index_of(object::uid(owner)).filter(|_| is_early) else {
             return Vec::new();
         };
         let needs = Resources::needed_by(template);
@@ -189,7 +189,7 @@ impl<'a> Round<'a> {
     /// Changes a pod that is bound to a node.
     pub(super) fn bind(&self, object: &mut Value, host: &str, now: &str) {
         object["spec"]["nodeName"] = json!(host);
-        pod::set_condition(object, ("PodScheduled", "True", "", ""), now);
+        object::set_condition(object, ("PodScheduled", "True", "", ""), now);
         if let Some(set_ready) = self.set_ready {
             set_ready(object, now);
             let delay = pod::startup_delay(object);
@@ -289,15 +289,17 @@ fn count_pods(world: &World, cache: &Cache, revision: u64) -> Vec<i64> {
 pub(super) fn allows(object: &Value, node: &Node) -> bool {
     let affinity = &object["spec"]["affinity"]["nodeAffinity"][REQUIRED]["nodeSelectorTerms"];
     untolerated(object, node, false) == 0
-        && pod::fields(&object["spec"]["nodeSelector"]).all(|(key, value)| node.labels[key] == *value)
-        && affinity.as_array().is_none_or(|terms| terms.iter().any(|term| api::selects(term, &node.labels)))
+        && object::fields(&object["spec"]["nodeSelector"]).all(|(key, value)| node.labels[key] == *value)
+        && affinity
+            .as_array()
+            .is_none_or(|terms| terms.iter().any(|term| label_selector::selects(term, &node.labels)))
 }
 
 /// Returns how many taints of a node a pod does not tolerate. Soft taints only make a node less attractive.
 fn untolerated(object: &Value, node: &Node, is_soft: bool) -> usize {
     let taints = node.taints.iter().filter(|taint| (taint["effect"] == "PreferNoSchedule") == is_soft);
     let is_tolerated = |taint: &Value| {
-        pod::items(&object["spec"]["tolerations"]).any(|t| {
+        object::items(&object["spec"]["tolerations"]).any(|t| {
             let effect = t["effect"].as_str().is_none_or(|e| e.is_empty() || taint["effect"] == e);
             let key = t["key"].as_str().is_none_or(|k| k.is_empty() || taint["key"] == k);
             let value = t["operator"] == "Exists" || t["value"].as_str() == taint["value"].as_str();
@@ -309,7 +311,7 @@ fn untolerated(object: &Value, node: &Node, is_soft: bool) -> usize {
 
 /// Returns whether a pod shares no node with the others of its owner. All such rules are assumed to be about them.
 fn wants_own_node(object: &Value) -> bool {
-    let mut rules = pod::items(&object["spec"]["affinity"]["podAntiAffinity"][REQUIRED]);
+    let mut rules = object::items(&object["spec"]["affinity"]["podAntiAffinity"][REQUIRED]);
     rules.any(|rule| rule["topologyKey"] == "kubernetes.io/hostname")
 }
 

@@ -10,10 +10,11 @@ use sha2::{Digest, Sha256};
 
 use super::cache::{Cache, Pod};
 use super::{NewPod, Round, Workload, daemon_set};
-use crate::api::{Key, delete_pod};
 use crate::cli::hex;
-use crate::pod::{self, count};
+use crate::object::{self, count, pod};
+use crate::store::Key;
 use crate::world::World;
+use crate::world::deletion::delete_pod;
 
 /// Returns the resource of an owner's kind, if it controls pods.
 pub(super) fn resource_of(kind: &str) -> Option<&'static str> {
@@ -103,7 +104,8 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, (resource, key): &
 
 /// Returns whether a controller has seen the current `spec` of an object.
 pub(super) fn is_observed(object: &Value) -> bool {
-    pod::field_in(object, "status", "observedGeneration") == pod::field_in(object, "metadata", "generation")
+    object::field_in(object, "status", "observedGeneration")
+        == object::field_in(object, "metadata", "generation")
 }
 
 /// Returns whether the status of a workload differs only by a few pods, and can be written later. `counts` are `wanted` if the
@@ -118,9 +120,9 @@ fn delete_orphans(world: &mut World, cache: &Cache, resource: &str, key: &Key) {
     let (namespace, name) = key;
     if resource == "deployments" {
         let sets = world.store.list_in("replicasets", namespace);
-        let sets = sets.filter(|set| pod::controller(set).is_some_and(|owner| owner["name"] == *name));
+        let sets = sets.filter(|set| object::controller(set).is_some_and(|owner| owner["name"] == *name));
         for set in sets.cloned().collect::<Vec<_>>() {
-            world.store.remove("replicasets", namespace, pod::name(&set));
+            world.store.remove("replicasets", namespace, object::name(&set));
         }
         return;
     }
@@ -136,15 +138,16 @@ pub(crate) fn template_hash(template: &Value) -> String {
 }
 
 fn replicas(object: &Value) -> i64 {
-    pod::field_in(object, "spec", "replicas").as_i64().unwrap_or(1)
+    object::field_in(object, "spec", "replicas").as_i64().unwrap_or(1)
 }
 
 fn deployment(world: &mut World, cache: &Cache, rollouts: &mut Rollouts, owner: &Value) {
-    let keys = cache.replica_sets.get(pod::uid(owner)).into_iter().flatten();
+    let keys = cache.replica_sets.get(object::uid(owner)).into_iter().flatten();
     let sets: Vec<_> =
         keys.filter_map(|key| world.store.get("replicasets", &key.0, &key.1).cloned()).collect();
     let hash = cache.revision(owner);
-    let Some(new) = sets.iter().find(|set| *pod::field(pod::labels(set), "pod-template-hash") == hash) else {
+    let Some(new) = sets.iter().find(|set| *object::field(object::labels(set), "pod-template-hash") == hash)
+    else {
         let first = if sets.is_empty() { replicas(owner) } else { 0 };
         world.store.insert("replicasets", replica_set_of(owner, hash, first));
         return;
@@ -163,8 +166,8 @@ fn roll(world: &mut World, wanted: i64, sets: &[Arc<Value>], new: &Arc<Value>) {
     let surge = (wanted + 3) / 4;
     let unavailable = wanted / 4;
     let mut scale = |set: &Value, to: i64| {
-        let namespace = pod::namespace(set);
-        let name = pod::name(set);
+        let namespace = object::namespace(set);
+        let name = object::name(set);
         world.store.update("replicasets", namespace, name, |set| set["spec"]["replicas"] = json!(to));
     };
     let total: i64 = sets.iter().map(|set| replicas(set)).sum();
@@ -187,7 +190,7 @@ fn roll(world: &mut World, wanted: i64, sets: &[Arc<Value>], new: &Arc<Value>) {
 
 /// Updates the status of a Deployment from its ReplicaSets.
 fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets: &[Arc<Value>], new: &Value) {
-    let key = pod::key(owner);
+    let key = object::key(owner);
     let now = world.clock.stamp();
     let wanted = replicas(owner);
     let updated = count(new, "replicas");
@@ -212,14 +215,14 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
             true => ("True", "MinimumReplicasAvailable"),
             false => ("False", "MinimumReplicasUnavailable"),
         };
-        pod::set_condition_in(state, ("Available", status, reason, ""), &now);
+        object::set_condition_in(state, ("Available", status, reason, ""), &now);
         if is_late {
-            let message = format!("ReplicaSet \"{}\" has timed out progressing.", pod::name(new));
+            let message = format!("ReplicaSet \"{}\" has timed out progressing.", object::name(new));
             let late = ("Progressing", "False", "ProgressDeadlineExceeded", message.as_str());
-            pod::set_condition_in(state, late, &now);
+            object::set_condition_in(state, late, &now);
         } else {
             let reason = if updated >= wanted { "NewReplicaSetAvailable" } else { "ReplicaSetUpdated" };
-            pod::set_condition_in(state, ("Progressing", "True", reason, ""), &now);
+            object::set_condition_in(state, ("Progressing", "True", reason, ""), &now);
         }
     });
 }
@@ -229,10 +232,10 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
     template["metadata"]["labels"]["pod-template-hash"] = json!(hash);
     let mut selector = owner["spec"]["selector"].clone();
     selector["matchLabels"]["pod-template-hash"] = json!(hash);
-    let name = format!("{}-{hash}", pod::name(owner));
-    let namespace = pod::namespace(owner);
-    let labels = pod::labels(&template);
-    let owner = pod::owner_reference(owner);
+    let name = format!("{}-{hash}", object::name(owner));
+    let namespace = object::namespace(owner);
+    let labels = object::labels(&template);
+    let owner = object::owner_reference(owner);
     json!({
         "apiVersion": "apps/v1",
         "kind": "ReplicaSet",
@@ -245,17 +248,18 @@ fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
 /// Creates missing pods, deletes those that are not needed, and updates the status. Returns whether the status is late.
 fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool {
     let cache = round.cache;
-    let (have, ready) = cache.owned.get(pod::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
+    let (have, ready) =
+        cache.owned.get(object::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
     let wanted = replicas(owner);
     if have < wanted {
         create_pods(world, round, owner, (wanted - have) as usize);
     }
     if have > wanted {
-        let mut spare = cache.pods_of(pod::uid(owner));
+        let mut spare = cache.pods_of(object::uid(owner));
         spare.retain(|(_, p)| p.active());
         spare.sort_by_key(|(name, p)| (p.ready, p.node.is_some(), *name));
         for (name, _) in spare.into_iter().take((have - wanted) as usize) {
-            delete_pod(world, pod::namespace(owner), name);
+            delete_pod(world, object::namespace(owner), name);
         }
     }
     if round.can_be_late && is_almost_right(owner, [("replicas", have), ("readyReplicas", ready)], wanted) {
@@ -273,18 +277,18 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
 
 /// Creates pods of a ReplicaSet. They differ only in their names and nodes.
 fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: usize) {
-    let template = pod::field_in(owner, "spec", "template");
+    let template = object::field_in(owner, "spec", "template");
     let mut new = pod::from_template(owner, template, "");
     let hosts = round.scheduler.select_early(world, owner, count);
     if let Some((_, host)) = hosts.first() {
         round.scheduler.bind(&mut new, host, &world.clock.stamp());
     }
-    let index = round.cache.owned.get_index_of(pod::uid(owner)).filter(|_| pod::node(template).is_empty());
+    let index = round.cache.owned.get_index_of(object::uid(owner)).filter(|_| pod::node(template).is_empty());
     let summary = index.map(|owner| Pod::of(&new, None, owner));
     // The next round creates the pods that fit on no node.
     let count = if hosts.is_empty() { count } else { hosts.len() };
     for number in 1..=count {
-        let name = format!("{}-{}", pod::name(owner), world.random.suffix());
+        let name = format!("{}-{}", object::name(owner), world.random.suffix());
         new["metadata"]["name"] = name.as_str().into();
         let host = hosts.get(number - 1);
         if let Some((_, host)) = host {
@@ -305,7 +309,7 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
 }
 
 fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
-    let (namespace, name) = pod::key(owner);
+    let (namespace, name) = object::key(owner);
     let wanted = replicas(owner);
     let hash = cache.revision(owner);
     for index in 0..wanted {
@@ -317,7 +321,7 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
             world.store.insert("pods", new);
         }
     }
-    let pods = cache.pods_of(pod::uid(owner));
+    let pods = cache.pods_of(object::uid(owner));
     let ready = pods.iter().filter(|(_, p)| p.ready && p.active()).count() as i64;
     // A pod without a revision was created by hand. It counts as current.
     let old = |p: &Pod| !p.revision.is_empty() && p.revision != hash;
@@ -334,7 +338,7 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
         status["availableReplicas"] = json!(ready);
         status["currentReplicas"] = json!(updated);
         status["updatedReplicas"] = json!(updated);
-        status["currentRevision"] = json!(format!("{}-{hash}", pod::name(owner)));
+        status["currentRevision"] = json!(format!("{}-{hash}", object::name(owner)));
         status["updateRevision"] = status["currentRevision"].clone();
     });
 }

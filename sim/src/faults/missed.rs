@@ -1,7 +1,7 @@
 //! The faults that have not occurred, and why.
 
-use super::{Fault, FaultKind, Place, setups};
-use crate::world::World;
+use super::setups;
+use crate::world::{Fault, FaultKind, Place, World};
 
 /// Returns a sentence for each wanted fault that has not occurred. It contains the reason, or describes the fault.
 pub(crate) fn missed(world: &World, is_wanted: impl Fn(&Fault) -> bool) -> Vec<String> {
@@ -35,9 +35,9 @@ mod tests {
 
     use runtime::port::Command;
 
-    use crate::node::Repository;
-    use crate::node::tests::{INSTALL, MAKECACHE, UPDATE, on_cluster};
+    use crate::command::tests::{INSTALL, MAKECACHE, UPDATE, on_cluster};
     use crate::shape::PackageManager;
+    use crate::world::Repository;
 
     #[test]
     fn a_fault_is_missed_until_it_occurs() {

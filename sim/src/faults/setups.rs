@@ -4,15 +4,18 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::{FaultKind, dpkg_lock, objects, operator_budget, removed, swap};
+use super::objects;
 use crate::node::keyring;
-use crate::node::{
-    COPIED_KUBELET, CRICTL, Node, OTHER_KUBEADM, Release, UNKNOWN_PLUGIN, first_static_pods, manifest,
-    manifest_path,
-};
+use crate::node::kubelet_sync::{mirror_pods, node_status};
+use crate::node::static_pods::first_static_pods;
+use crate::node::symptoms::{dpkg_lock, operator_budget, swap};
+use crate::object::{self, pod};
+use crate::release::Release;
+use crate::release::removed::{next_gate, next_locked_gate};
 use crate::shape::Distribution;
-use crate::world::World;
-use crate::{kubelet_sync, pod};
+use crate::world::manifests::{manifest, manifest_path};
+use crate::world::node::{COPIED_KUBELET, CRICTL, OTHER_KUBEADM, UNKNOWN_PLUGIN};
+use crate::world::{FaultKind, Node, World};
 
 /// Changes a node of the simulated world.
 type Setup = fn(&mut World, &str);
@@ -49,7 +52,7 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::OtherMachine => change_machine_id,
         FaultKind::DeniedEviction => |world, node| create_pod(world, node, "kafka", &[]),
         FaultKind::Swap => |world, node| swap::turn_on(&mut world.nodes[node]),
-        FaultKind::RemovedGate => |world, node| removed::add_gate(&mut world.nodes[node]),
+        FaultKind::RemovedGate => |world, node| add_gate(&mut world.nodes[node]),
         FaultKind::OldAddon => |world, _| drop(world.store.create(objects::old_addon())),
         FaultKind::OldKey => |world, node| keyring::trust(&mut world.nodes[node], &keyring::expired_key()),
         FaultKind::PatchedFlag => patch_apiserver,
@@ -226,8 +229,8 @@ fn add_node_with_old_name(world: &mut World, node: &str) {
     old["metadata"]["uid"] = Value::Null;
     let message = "Kubelet stopped posting node status.";
     let now = world.clock.stamp();
-    pod::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
-    kubelet_sync::set_unreachable(&mut old, true);
+    object::set_condition(&mut old, ("Ready", "Unknown", "NodeStatusUnknown", message), &now);
+    node_status::set_unreachable(&mut old, true);
     world.store.insert("nodes", old);
 }
 
@@ -236,8 +239,8 @@ fn show_learner(world: &mut World, name: &str) {
     let message = "Node has not been promoted to voting member of the etcd cluster";
     let now = world.clock.stamp();
     world.store.update("nodes", "", name, |node| {
-        if pod::condition(node, "EtcdIsVoter") {
-            pod::set_condition(node, ("EtcdIsVoter", "False", "MemberIsLearner", message), &now);
+        if object::condition(node, "EtcdIsVoter") {
+            object::set_condition(node, ("EtcdIsVoter", "False", "MemberIsLearner", message), &now);
         }
     });
 }
@@ -246,7 +249,7 @@ fn show_learner(world: &mut World, name: &str) {
 fn create_pod(world: &mut World, node: &str, app: &str, volumes: &[Value]) {
     let name = format!("{app}-{node}");
     let controller = world.store.create(objects::stateful_set(app, &name, volumes));
-    let owner = controller.as_deref().map_or("", pod::uid);
+    let owner = controller.as_deref().map_or("", object::uid);
     world.store.create(objects::running_pod(app, &name, volumes, node, owner, &world.clock.stamp()));
 }
 
@@ -260,7 +263,7 @@ fn replace_in_map(world: &mut World, name: &str, key: &str, from: &str, to: &str
 }
 
 /// Adds a flag to the manifest of the apiserver. The running apiserver already has it.
-pub(super) fn add_flag(node: &mut Node, flag: &str) {
+fn add_flag(node: &mut Node, flag: &str) {
     let path = manifest_path("kube-apiserver");
     if let Some(text) = node.files.text(&path) {
         node.files.write(&path, text.replacen("    image:", &format!("    - {flag}\n    image:"), 1), 0o600);
@@ -275,8 +278,8 @@ fn install_newer_kubelet(world: &mut World, name: &str) {
     node.use_repository(new.minor);
     node.packages.held.remove("kubelet");
     node.packages.installed.insert("kubelet".to_string(), new);
-    kubelet_sync::set_version(world, name, &format!("v{new}"));
-    kubelet_sync::begin(world);
+    node_status::set_version(world, name, &format!("v{new}"));
+    node_status::begin(world);
 }
 
 /// Returns a node to the previous minor version, except for its member of etcd.
@@ -292,14 +295,14 @@ fn install_previous_minor(world: &mut World, name: &str) {
     for (key, process) in pods.into_iter().filter(|((_, component), _)| component != "etcd") {
         let text = manifest(&world.nodes[name], &key.1, &process.image, "");
         world.nodes[name].files.write(&manifest_path(&key.1), text, 0o600);
-        let mut mirror = kubelet_sync::mirror_pod(world, name, &key.1, &process);
+        let mut mirror = mirror_pods::mirror_pod(world, name, &key.1, &process);
         pod::set_ready(&mut mirror, &now, 0);
-        world.store.remove("pods", "kube-system", pod::name(&mirror));
+        world.store.remove("pods", "kube-system", object::name(&mirror));
         world.store.insert("pods", mirror);
         world.static_pods.insert(key, process);
     }
-    kubelet_sync::set_version(world, name, &format!("v{old}"));
-    kubelet_sync::begin(world);
+    node_status::set_version(world, name, &format!("v{old}"));
+    node_status::begin(world);
 }
 
 /// Leaves no room for another pod on all nodes except one.
@@ -312,5 +315,19 @@ fn fill_other_nodes(world: &mut World, except: &str) {
                 node["status"][part]["pods"] = pods.clone();
             }
         });
+    }
+}
+
+/// Adds a removed feature gate to the manifest of the apiserver. The kubelet of a worker gets the other value of a locked one.
+fn add_gate(node: &mut Node) {
+    let minor = node.kubelet_minor().map_or(0, u32::from);
+    if !node.control_plane {
+        if let Some((gate, locked)) = next_locked_gate(minor) {
+            let value = !locked;
+            let flags = format!("KUBELET_EXTRA_ARGS=--feature-gates={gate}={value}\n");
+            node.files.write("/etc/default/kubelet", flags, 0o644);
+        }
+    } else if let Some(gate) = next_gate(minor) {
+        add_flag(node, &format!("--feature-gates={gate}=true"));
     }
 }

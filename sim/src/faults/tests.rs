@@ -12,14 +12,12 @@ use kube::api::{ListParams, PostParams};
 use runtime::port::{Command, ShellError};
 use serde_json::json;
 
-use super::{Fault, FaultKind};
 use crate::cluster::Cluster;
-use crate::node::Repository;
+use crate::command::tests::{INSTALL, MAKECACHE, UPDATE, on_cluster};
 use crate::node::keyring::{self, KEYRING};
-use crate::node::tests::{INSTALL, MAKECACHE, UPDATE, on_cluster};
-use crate::pod;
+use crate::object;
 use crate::shape::{PackageManager, Shape};
-use crate::world::lock;
+use crate::world::{Fault, FaultKind, Repository, lock};
 
 const APPLY: &str = "kubeadm upgrade apply v1.34.4 --yes";
 
@@ -273,7 +271,7 @@ fn f16_quorum_is_lost_while_etcd_restarts_and_kubeadm_fails() {
         let upgrade = "systemd-run --unit=kup-a -p StandardError=file:/run/kup/a.err -q -- kubeadm upgrade apply v1.34.4 --yes";
         s.succeeds("cp1", upgrade).await;
         let mut lost = 0;
-        while s.node("cp1", |n| n.units["kup-a"].state == crate::node::UnitState::Running) {
+        while s.node("cp1", |n| n.units["kup-a"].state == crate::world::UnitState::Running) {
             tokio::time::sleep(Duration::from_secs(1)).await;
             lost += u32::from(s.world(|w| !w.etcd.quorum()));
         }
@@ -323,7 +321,7 @@ fn f18_a_node_of_k3s_shows_that_its_member_does_not_vote() {
         let shape = Shape::parse("3+0@v1.33.4+k3s1").unwrap();
         let cluster = Cluster::start(shape, 7, vec![Fault::parse("F18@cp2").unwrap()]);
         let world = lock(&cluster.world);
-        let votes = |name| pod::condition(world.store.get("nodes", "", name).unwrap(), "EtcdIsVoter");
+        let votes = |name| object::condition(world.store.get("nodes", "", name).unwrap(), "EtcdIsVoter");
         assert_eq!(["cp1", "cp2", "cp3"].map(votes), [true, false, true]);
     });
 }
@@ -758,9 +756,9 @@ fn f66_the_old_name_of_the_node_is_not_ready() {
     on_cluster(&["F66@w1"], |s| async move {
         tokio::time::sleep(Duration::from_secs(60)).await;
         s.world(|w| {
-            let ready = |name: &str| crate::pod::ready(w.store.get("nodes", "", name).unwrap());
+            let ready = |name: &str| crate::object::pod::ready(w.store.get("nodes", "", name).unwrap());
             assert!(ready("w1") && !ready("old-w1"));
-            let started = w.store.pods_on("old-w1").filter(|pod| crate::pod::ready(pod)).count();
+            let started = w.store.pods_on("old-w1").filter(|pod| crate::object::pod::ready(pod)).count();
             assert_eq!(started, 0, "no kubelet starts its pods");
         });
     });

@@ -9,10 +9,11 @@
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, Managed, PartKind, RESOURCE_GROUP, State, minor, start_operation};
+use super::{CLUSTER, minor, start_operation};
 use crate::cli::{Args, ToolResult, failure, pretty_json, success, unsupported};
-use crate::node::Release;
+use crate::release::Release;
 use crate::world::World;
+use crate::world::managed::{Managed, PartKind, RESOURCE_GROUP, State};
 
 const WITH_VALUE: [&str; 7] =
     ["--name", "-n", "--resource-group", "-g", "--kubernetes-version", "-k", "--cluster-name"];

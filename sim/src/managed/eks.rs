@@ -11,19 +11,20 @@ use axum::response::{IntoResponse, Response};
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor};
-use super::{start_operation, update_operations};
+use super::{CLUSTER, encoded_authority, minor, start_operation, update_operations};
 use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
-use crate::faults::removed;
-use crate::node::Release;
-use crate::node::removed::RemovedApi;
+use crate::clock;
+use crate::node::symptoms::removed_api;
+use crate::release::Release;
+use crate::release::removed::RemovedApi;
+use crate::world::managed::{Managed, Operation, PartKind, State};
 use crate::world::{Shared, World, lock};
 
 /// The beginning of the name of each resource.
 const ARN: &str = "arn:aws:eks:eu-central-1:111122223333";
 
 /// The default add-ons of a cluster.
-pub(crate) const ADDONS: [&str; 3] = ["vpc-cni", "coredns", "kube-proxy"];
+pub(super) const ADDONS: [&str; 3] = ["vpc-cni", "coredns", "kube-proxy"];
 
 const GROUP_TOO_NEW: &str =
     "Nodegroup Kubernetes version should be equal to or minor version(s) behind cluster Kubernetes version";
@@ -35,7 +36,7 @@ type Refusal = (u16, String, String);
 type Answer = Result<Value, Refusal>;
 
 /// Returns the default version of an add-on for a minor version. The numbers are invented, but the format is real.
-pub(crate) fn addon_version(name: &str, minor: u32) -> String {
+pub(super) fn addon_version(name: &str, minor: u32) -> String {
     match name {
         "kube-proxy" => format!("v1.{minor}.0-eksbuild.2"),
         "coredns" => format!("v1.{}.4-eksbuild.1", minor - 22),
@@ -238,7 +239,7 @@ fn show(managed: &Managed, operation: &Operation) -> Value {
             "status": status,
             "type": kind,
             "params": [{"type": parameter, "value": to}],
-            "createdAt": crate::clock::epoch(*began),
+            "createdAt": clock::epoch(*began),
             "errors": errors,
         },
     })
@@ -248,7 +249,7 @@ fn show(managed: &Managed, operation: &Operation) -> Value {
 /// simulator uses the same fault as the apiserver's metric.
 fn insights(world: &mut World) -> Value {
     let minor = world.shape.minor();
-    let used = world.nodes.values_mut().find_map(|node| removed::used_api(node, minor));
+    let used = world.nodes.values_mut().find_map(|node| removed_api::used_api(node, minor));
     let (status, reason) = match used {
         Some(RemovedApi { group, version, resource, .. }) => {
             ("ERROR", format!("Deprecated API usage detected: {group}/{version} {resource}"))

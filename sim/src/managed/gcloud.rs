@@ -11,9 +11,11 @@ use std::time::Duration;
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, Managed, Operation, PartKind, State, encoded_authority, minor, start_operation};
+use super::{CLUSTER, encoded_authority, minor, start_operation};
 use crate::cli::{Args, ToolResult, exit, failure, pretty_json, unsupported};
+use crate::clock;
 use crate::world::World;
+use crate::world::managed::{Managed, Operation, PartKind, State};
 
 /// The command for the second step of an upgrade in two steps.
 const COMPLETE: &str = "complete-control-plane-upgrade";
@@ -139,7 +141,7 @@ fn show(managed: &Managed, operation: &Operation) -> Value {
         "operationType": kind,
         "status": status,
         "targetLink": link,
-        "startTime": crate::clock::stamp(*began),
+        "startTime": clock::stamp(*began),
         "zone": "europe-west3",
     });
     if let State::Failed(_, text, _) = state {

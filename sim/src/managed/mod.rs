@@ -18,72 +18,14 @@ use base64::Engine;
 use indexmap::IndexMap;
 use runtime::port::Output;
 
-use crate::api::selects;
-use crate::faults::FaultKind;
-use crate::node::{Release, image};
+use crate::node::kubelet_sync::node_status;
+use crate::object;
+use crate::object::label_selector::selects;
+use crate::release::Release;
 use crate::shape::Provider;
-use crate::world::World;
-use crate::{kubelet_sync, pod};
-
-/// The state of a managed cluster at its provider.
-#[derive(Clone, Debug)]
-pub struct Managed {
-    /// The provider of the cluster.
-    pub provider: Provider,
-    /// How long one minute of a provider's operation takes in the simulation.
-    pub minute: Duration,
-    /// The control plane under the empty name, and the pools and add-ons under their names.
-    pub(crate) parts: IndexMap<String, Part>,
-    /// All operations, the oldest first.
-    pub(crate) operations: Vec<Operation>,
-    /// The old version of a GKE control plane that still behaves like it, and until when it can go back.
-    pub(crate) emulated: Option<(String, Duration)>,
-}
-
-/// A part of the cluster that is upgraded separately.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Part {
-    pub(crate) kind: PartKind,
-    /// The Kubernetes version, such as `1.33.4`. For an add-on, its own version.
-    pub(crate) version: String,
-}
-
-/// The kind of a part.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum PartKind {
-    ControlPlane,
-    Pool,
-    Addon,
-}
-
-/// An upgrade operation of the provider.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Operation {
-    pub(crate) id: String,
-    pub(crate) part: String,
-    /// The version of the part before the operation.
-    pub(crate) from: String,
-    pub(crate) to: String,
-    /// How long a GKE control plane behaves like the old version after the operation.
-    pub(crate) soak: Duration,
-    /// When the operation started, since the start of the cluster.
-    pub(crate) began: Duration,
-    /// The client's request token. A second request with the same token returns the same operation.
-    pub(crate) token: String,
-    /// Whether pods are deleted even if a budget does not allow their eviction.
-    pub(crate) force: bool,
-    pub(crate) state: State,
-}
-
-/// The state of an operation.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum State {
-    #[default]
-    Running,
-    Done,
-    /// The error code of the provider, its message, and the affected resources.
-    Failed(&'static str, String, Vec<String>),
-}
+use crate::world::managed::{Managed, Operation, Part, PartKind, State};
+use crate::world::manifests::image;
+use crate::world::{FaultKind, World};
 
 /// The name of every simulated managed cluster.
 pub const CLUSTER: &str = "sim";
@@ -91,9 +33,6 @@ pub const CLUSTER: &str = "sim";
 /// The certificate authority of the cluster's API.
 pub(crate) const CA_CERTIFICATE: &str =
     "-----BEGIN CERTIFICATE-----\nc2ltdWxhdGVkIGF1dGhvcml0eQ==\n-----END CERTIFICATE-----\n";
-
-/// The resource group that AKS creates for the nodes.
-pub(crate) const RESOURCE_GROUP: &str = "MC_rg_sim_germanywestcentral";
 
 /// How long operations take, in minutes of the provider: a control plane, a node of a pool, an add-on, and a
 /// drain or a new instance until it fails.
@@ -119,38 +58,6 @@ impl Managed {
             }
         }
         Managed { provider, minute: Duration::from_secs(60), parts, operations: Vec::new(), emulated: None }
-    }
-
-    /// Returns one line for each operation, the oldest first, with its part and version. Tests compare runs with it.
-    pub fn started_operations(&self) -> Vec<String> {
-        let line = |op: &Operation| format!("provider upgrades `{}` to {}", op.part, op.to);
-        self.operations.iter().map(line).collect()
-    }
-
-    /// Returns one line for each part, with its version.
-    pub fn versions(&self) -> Vec<String> {
-        self.parts.iter().map(|(name, part)| format!("provider has `{name}` {}", part.version)).collect()
-    }
-
-    /// Returns the running operation of a part, if there is one.
-    pub(crate) fn running(&self, part: &str) -> Option<&Operation> {
-        self.operations.iter().rev().find(|op| op.part == part && op.state == State::Running)
-    }
-
-    /// Returns whether any operation is running.
-    fn is_busy(&self) -> bool {
-        self.operations.iter().any(|op| op.state == State::Running)
-    }
-
-    /// Returns the names and versions of all parts of a kind.
-    fn of_kind(&self, kind: PartKind) -> IndexMap<&str, &str> {
-        let parts = self.parts.iter().filter(|(_, part)| part.kind == kind);
-        parts.map(|(name, part)| (name.as_str(), part.version.as_str())).collect()
-    }
-
-    /// Returns the version of the control plane.
-    pub(crate) fn version(&self) -> &str {
-        self.parts.get("").map_or("", |part| part.version.as_str())
     }
 }
 
@@ -191,7 +98,7 @@ fn start_operation<'w>(world: &'w mut World, part: &str, to: &str, token: &str) 
 }
 
 /// Updates all operations to the current time.
-pub(crate) fn update_operations(world: &mut World) {
+fn update_operations(world: &mut World) {
     let Some(mut managed) = world.managed.take() else { return };
     let now = world.now();
     managed.emulated.take_if(|(_, until)| *until <= now);
@@ -262,7 +169,7 @@ fn upgrade_pool(
         if node.kubelet_running != version {
             node.kubelet_since = world.clock.now();
             // The provider waits until the new instance has joined the cluster.
-            kubelet_sync::set_version(world, &name, &version);
+            node_status::set_version(world, &name, &version);
             world.nodes_changed();
         }
     }
@@ -272,11 +179,11 @@ fn upgrade_pool(
 /// Returns a pod on a node whose budget never allows its eviction.
 fn undrainable_pod(world: &World, node: &str) -> Option<String> {
     let pod = world.store.pods_on(node).find(|pod| {
-        let mut budgets = world.store.list_in("poddisruptionbudgets", pod::namespace(pod));
+        let mut budgets = world.store.list_in("poddisruptionbudgets", object::namespace(pod));
         let labels = &pod["metadata"]["labels"];
         budgets.any(|b| b["spec"]["maxUnavailable"] == 0 && selects(&b["spec"]["selector"], labels))
     })?;
-    Some(format!("{}/{}", pod::namespace(pod), pod::name(pod)))
+    Some(format!("{}/{}", object::namespace(pod), object::name(pod)))
 }
 
 /// Returns the minor version, such as `33` for `1.33` and `1.33.4`.

@@ -3,10 +3,12 @@
 
 use sha2::{Digest, Sha512};
 
-use super::files::lossy;
-use super::{Node, Packages, Release, rancher, self_built, windows};
+use super::symptoms::mirror;
+use super::{rancher, self_built, windows};
 use crate::cli::{hex, sha256};
-use crate::faults::mirror;
+use crate::release::Release;
+use crate::world::files::lossy;
+use crate::world::{Node, Packages};
 
 /// The directory of the binaries on a Linux node.
 pub(super) const BIN: &str = "/usr/local/bin";
@@ -43,7 +45,7 @@ pub(super) fn is_released(node: &mut Node, version: &str) -> bool {
 
 /// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum. On Linux, every
 /// mirror and every folder has the releases, so that a rehearsal works with the addresses of a real cluster.
-pub(super) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
+pub(crate) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
     if !node.windows && !node.has_plain_binaries() {
         return rancher::download(node, url).map(String::into_bytes);
     }
@@ -64,5 +66,14 @@ pub(super) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
         Some("256") => Some(sha256(binary).into_bytes()),
         Some("512") if !node.windows => Some(hex(&Sha512::digest(binary)).into_bytes()),
         Some(_) => None,
+    }
+}
+
+impl Node {
+    /// Returns the version of a kubelet that was not installed by a package: the binary of k3s or RKE2, or a
+    /// self-built one.
+    pub(crate) fn binary_version(&self) -> Option<String> {
+        let rancher = || rancher::version_of(self, rancher::program(self)?);
+        self_built::version_of(self, "kubelet").or_else(rancher).map(|(_, version)| version)
     }
 }

@@ -3,15 +3,15 @@
 
 use indoc::formatdoc;
 
-use super::{ETCD_DATA_DIR, unit};
-use crate::etcd::Data;
-use crate::world::World;
+use crate::world::etcd::Data;
+use crate::world::node::ETCD_DATA_DIR;
+use crate::world::{World, unit};
 
 /// The process ID of the running service. For a stopped service, systemd reports 0.
 const PID: u32 = 731;
 
 /// Writes the `/proc` files of the service on each host. Must be called after all members have been added.
-pub fn set_up(world: &mut World) {
+pub(crate) fn set_up(world: &mut World) {
     let members = &world.etcd.members;
     let peers: Vec<String> =
         members.iter().map(|(name, m)| format!("{name}=https://{}:2380", m.address)).collect();

@@ -5,10 +5,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use indoc::formatdoc;
 
-use super::Node;
-use super::files::{Files, lossy};
 use crate::cli::lines;
 use crate::shape::PackageManager;
+use crate::world::files::lossy;
+use crate::world::{Files, Node};
 
 /// The keyring file that apt uses.
 pub(crate) const KEYRING: &str = "/etc/apt/keyrings/kubernetes-apt-keyring.gpg";

@@ -3,7 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::{KUBELET_CONFIG, Node, binaries};
+use super::binaries;
+use crate::world::Node;
+use crate::world::node::KUBELET_CONFIG;
 
 const KUBELET_SETTINGS: &str = "KUBELET_ARGS=\"--config=/etc/kubernetes/kubelet-config.yaml \
     --kubeconfig=/etc/kubernetes/kubelet.conf\"\n";

@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use super::install::Role;
 use super::process::{CommandResult, Killed, Process};
-use super::{Node, Role, etcd_service, kubelet, rancher};
+use super::{etcd_service, kubelet, rancher, self_built, static_pods};
 use crate::cli::success;
-use crate::faults::FaultKind;
 use crate::shape::Distribution;
-use crate::world::{Shared, World, lock};
+use crate::world::{FaultKind, Node, Shared, World, lock};
 
 const SSH_DELAY: Duration = Duration::from_secs(8);
 const KUBELET_DELAY: Duration = Duration::from_secs(3);
@@ -58,7 +58,7 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
 }
 
 /// Reboots or powers off a node after some minutes, for a command of the user. The command ends first.
-pub(super) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> CommandResult {
+pub(crate) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> CommandResult {
     let delay = Duration::from_mins(minutes.into()).clamp(EARLIEST_SHUTDOWN, LATEST_SHUTDOWN);
     let at = process.now() + delay;
     process.on(|node| node.shutdown_at = Some(at));
@@ -73,7 +73,7 @@ pub(super) fn shut_down(process: &Process, reboots: bool, minutes: u16) -> Comma
 }
 
 /// Reboots the node during a command if fault F41 is set.
-pub(super) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
+pub(crate) fn maybe_reboot(process: &Process) -> Result<(), Killed> {
     if process.fault_occurs(FaultKind::Reboot) {
         reboot(&process.shared, &process.node);
     }
@@ -109,7 +109,7 @@ pub fn reboot(shared: &Shared, name: &str) {
             let Some(node) = world.nodes.get(&name).filter(is_same) else { return };
             // The kubelet starts the static pods. The components of a self-built node do not need it.
             if node.self_built || (node.kubelet_active && node.kubelet_failure.is_none()) {
-                return kubelet::run_static_pods(&mut world, &name);
+                return static_pods::run_static_pods(&mut world, &name);
             }
         }
     });
@@ -123,7 +123,7 @@ fn connect(world: &mut World, name: &str) {
 
 fn start_services(world: &mut World, name: &str) {
     if world.nodes[name].self_built {
-        super::self_built::start_proxy(world, name);
+        self_built::start_proxy(world, name);
     }
     if world.nodes[name].serves_etcd() {
         etcd_service::set_running(world, name, true);
@@ -133,6 +133,6 @@ fn start_services(world: &mut World, name: &str) {
     }
     // The kubelet of a server of k3s or RKE2 reports to its own API server, so it is not Ready before this one.
     if rancher::unit(&world.nodes[name]).is_some() && world.nodes[name].kubelet_active {
-        kubelet::run_static_pods(world, name);
+        static_pods::run_static_pods(world, name);
     }
 }

@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use runtime::port::Output;
 
-use super::Node;
 use crate::cli::{ToolResult, failure, success};
-use crate::faults::FaultKind;
-use crate::world::{Shared, World, lock};
+use crate::world::{FaultKind, Node, Shared, World, lock};
 
 /// A running command and its access to the node.
 #[derive(Clone)]

@@ -5,11 +5,13 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::process::Process;
-use super::{ETCD_DATA_DIR, Node, Release, binaries, kubelet};
+use super::{binaries, kubelet, static_pods};
 use crate::cli::sha256;
-use crate::etcd::Data;
+use crate::release::Release;
 use crate::shape::Distribution;
-use crate::world::World;
+use crate::world::etcd::Data;
+use crate::world::node::ETCD_DATA_DIR;
+use crate::world::{Node, World};
 
 /// After how many seconds each component of a restarted server runs again.
 const START_SECONDS: [(&str, u64); 4] =
@@ -19,7 +21,7 @@ const START_SECONDS: [(&str, u64); 4] =
 const BUILD_DATE: &str = "-build20250814";
 
 /// Returns the name of the binary, or `None` if the node runs neither k3s nor RKE2.
-pub(super) fn program(node: &Node) -> Option<&'static str> {
+pub(crate) fn program(node: &Node) -> Option<&'static str> {
     match node.distribution() {
         Distribution::Kubeadm | Distribution::SelfBuilt => None,
         Distribution::K3s => Some("k3s"),
@@ -41,13 +43,13 @@ pub(super) fn set_up(node: &mut Node, version: &str) {
 }
 
 /// Returns the name and version of a binary, found by its path or by its name in the installation directory.
-pub(super) fn version_of(node: &Node, path: &str) -> Option<(String, String)> {
+pub(crate) fn version_of(node: &Node, path: &str) -> Option<(String, String)> {
     let program = program(node)?;
     binaries::read(node, node.rancher_folder(), path).filter(|(name, _)| name == program)
 }
 
 /// Returns the name of the node's unit.
-pub(super) fn unit(node: &Node) -> Option<&'static str> {
+pub(crate) fn unit(node: &Node) -> Option<&'static str> {
     Some(match (program(node)?, node.control_plane) {
         ("k3s", true) => "k3s",
         ("k3s", false) => "k3s-agent",
@@ -78,17 +80,17 @@ pub(crate) fn version_of_tag(tag: &str) -> String {
 
 /// Restarts the unit with the installed binary. On a server, all components restart too, and it responds
 /// again after about 20 seconds. The containers of pods continue to run.
-pub(super) fn restart(process: &Process) {
+pub(crate) fn restart(process: &Process) {
     kubelet::begin_start(process, None);
     process.later(2, |world, name| _ = kubelet::start(world, name));
     if !process.on(|node| node.control_plane) {
         return;
     }
     for (component, seconds) in START_SECONDS {
-        process.world(|world| kubelet::stop_static_pod(world, &process.node, component));
+        process.world(|world| static_pods::stop_static_pod(world, &process.node, component));
         process.later(seconds, move |world, name| {
             if world.nodes[name].kubelet_active {
-                kubelet::run_static_pod(world, name, component);
+                static_pods::run_static_pod(world, name, component);
             }
         });
     }
@@ -112,7 +114,7 @@ pub(super) fn download(node: &mut Node, url: &str) -> Option<String> {
 
 /// Saves a snapshot of the embedded etcd in the snapshot directory. Returns the name of the file, or `None` if etcd does
 /// not respond.
-pub(super) fn save(world: &mut World, name: &str, base: &str) -> Option<String> {
+pub(crate) fn save(world: &mut World, name: &str, base: &str) -> Option<String> {
     if !world.etcd.quorum() || !world.etcd.is_up(name) {
         return None;
     }

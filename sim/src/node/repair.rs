@@ -1,6 +1,7 @@
 //! Repairs a host, as a program of the user may do that the simulator does not know.
 
-use super::{etcd_service, kubelet, manifest, manifest_path, power};
+use super::{etcd_service, kubelet, power, static_pods};
+use crate::world::manifests::{manifest, manifest_path};
 use crate::world::{Shared, World, lock};
 
 /// Returns whether a host is down, or one of its parts of Kubernetes. A node that has left the cluster needs no repair.
@@ -23,7 +24,7 @@ pub fn repair(shared: &Shared, name: &str) {
     let node = &mut world.nodes[name];
     for (component, image) in &stopped {
         let path = manifest_path(component);
-        if node.files.text(&path).is_none_or(|text| kubelet::image_in(&text).is_none()) {
+        if node.files.text(&path).is_none_or(|text| static_pods::image_in(&text).is_none()) {
             let text = manifest(node, component, image, "");
             node.files.write(&path, text, 0o600);
         }
@@ -39,7 +40,7 @@ pub fn repair(shared: &Shared, name: &str) {
         etcd_service::set_running(&mut world, name, true);
     }
     for (component, _) in &stopped {
-        kubelet::run_static_pod(&mut world, name, component);
+        static_pods::run_static_pod(&mut world, name, component);
     }
 }
 

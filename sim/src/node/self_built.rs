@@ -12,10 +12,12 @@ use sha2::{Digest, Sha256};
 
 use super::binaries::{self, BIN};
 use super::process::Process;
-use super::{COMPONENTS, Node, Release, kubelet, unit};
+use super::static_pods;
 use crate::cli::{exit, success};
-use crate::faults::FaultKind;
-use crate::world::World;
+use crate::clock;
+use crate::release::Release;
+use crate::world::node::COMPONENTS;
+use crate::world::{FaultKind, Node, World, unit};
 
 /// The units of a node with their process IDs.
 const UNITS: [(&str, u32); 5] = [
@@ -67,7 +69,7 @@ fn pid(node: &Node, unit: &str) -> Option<u32> {
 }
 
 /// Returns the name and version of a binary, found by its path or name.
-pub(super) fn version_of(node: &Node, program: &str) -> Option<(String, String)> {
+pub(crate) fn version_of(node: &Node, program: &str) -> Option<(String, String)> {
     node.has_plain_binaries()
         .then(|| binaries::read(node, BIN, program))?
         .filter(|(name, _)| is_program(name))
@@ -90,7 +92,7 @@ fn running<'w>(world: &'w World, name: &str, unit: &str) -> Option<&'w str> {
 }
 
 /// Returns the systemd properties of a unit, or `None` for other units. The kubelet has its own function.
-pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String> {
+pub(crate) fn properties(world: &World, name: &str, unit: &str) -> Option<String> {
     let node = &world.nodes[name];
     let is_up = world.static_pod(name, unit).is_some_and(|process| process.up);
     let pid = pid(node, unit)?;
@@ -101,8 +103,7 @@ pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String
         (false, false) => (unit::STARTING, 0),
     };
     let (restarts, status) = if fails { (3, 1) } else { (0, 0) };
-    let micros =
-        crate::clock::since_boot(node.units_since.get(unit).copied().unwrap_or_default()).as_micros();
+    let micros = clock::since_boot(node.units_since.get(unit).copied().unwrap_or_default()).as_micros();
     let command = exec_start(unit);
     Some(formatdoc! {"
         NRestarts={restarts}
@@ -115,7 +116,7 @@ pub(super) fn properties(world: &World, name: &str, unit: &str) -> Option<String
 }
 
 /// Formats the command of a unit as `systemctl show` does.
-pub(super) fn exec_start(unit: &str) -> String {
+pub(crate) fn exec_start(unit: &str) -> String {
     let path = format!("{BIN}/{unit}");
     format!(
         "{{ path={path} ; argv[]={path} --v=2 ; ignore_errors=no ; start_time=[n/a] ; \
@@ -124,7 +125,7 @@ pub(super) fn exec_start(unit: &str) -> String {
 }
 
 /// Restarts a unit with the installed binary. Returns whether the node has this unit.
-pub(super) fn restart(process: &Process, unit: &str) -> bool {
+pub(crate) fn restart(process: &Process, unit: &str) -> bool {
     if process.on(|node| pid(node, unit)).is_none() {
         return false;
     }
@@ -133,7 +134,7 @@ pub(super) fn restart(process: &Process, unit: &str) -> bool {
         return true;
     };
     process.on(|node| node.unit_failures.shift_remove(component));
-    process.world(|world| kubelet::stop_static_pod(world, &process.node, component));
+    process.world(|world| static_pods::stop_static_pod(world, &process.node, component));
     let seconds = if component == "kube-apiserver" { 8 } else { 3 };
     process.later(seconds, move |world, name| start(world, name, component));
     true
@@ -158,11 +159,11 @@ fn start(world: &mut World, name: &str, component: &str) {
         node.unit_failures.insert(component.to_string(), "unknown flag: --cloud-provider".to_string());
         return world.nodes_changed();
     }
-    kubelet::run_static_pod(world, name, component);
+    static_pods::run_static_pod(world, name, component);
 }
 
 /// Returns the HTTP status code for a `curl` on the node to one of its components.
-pub(super) fn probe(world: &World, name: &str, url: &str) -> Option<u16> {
+pub(crate) fn probe(world: &World, name: &str, url: &str) -> Option<u16> {
     let node = world.nodes.get(name).filter(|node| node.self_built)?;
     let (unit, _) = PROBES.iter().find(|(_, known)| *known == url)?;
     Some(match *unit {
@@ -174,7 +175,7 @@ pub(super) fn probe(world: &World, name: &str, url: &str) -> Option<u16> {
 }
 
 /// Answers a request for the version of the API server of a host.
-pub(super) fn server_version(world: &World, name: &str) -> Output {
+pub(crate) fn server_version(world: &World, name: &str) -> Output {
     match running(world, name, "kube-apiserver").filter(|_| world.component_up(name, "kube-apiserver")) {
         Some(version) => success(format!("{{\"gitVersion\": \"{version}\"}}")),
         None => exit(7, "", ""),
@@ -182,7 +183,7 @@ pub(super) fn server_version(world: &World, name: &str) -> Output {
 }
 
 /// Identifies the file at a path as `stat -c %d:%i` does. Here, two paths with the same content are one file.
-pub(super) fn inode(world: &World, name: &str, path: &str) -> Option<String> {
+pub(crate) fn inode(world: &World, name: &str, path: &str) -> Option<String> {
     let content = match path.strip_prefix("/proc/").and_then(|rest| rest.strip_suffix("/exe")) {
         Some(pid) => {
             let (unit, _) = units(&world.nodes[name]).find(|(_, known)| known.to_string() == pid)?;

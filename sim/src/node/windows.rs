@@ -4,10 +4,12 @@
 
 use indoc::formatdoc;
 
-use super::{Node, Packages, Release, binaries};
+use super::binaries;
+use crate::release::Release;
+use crate::world::{Node, Packages};
 
 /// The directory of the Kubernetes programs.
-pub(super) const FOLDER: &str = r"C:\k";
+pub(crate) const FOLDER: &str = r"C:\k";
 
 /// A flag in the start script that kubelets support only up to 1.34.
 const PAUSE_FLAG: &str = "--pod-infra-container-image=`\"pause:3.6`\" ";
@@ -55,7 +57,7 @@ pub(super) fn has_unknown_flag(node: &Node) -> bool {
 }
 
 /// Converts a Windows path to the path under which the file is stored. Returns other paths unchanged.
-pub(super) fn unix_path(node: &Node, path: &str) -> String {
+pub(crate) fn unix_path(node: &Node, path: &str) -> String {
     match path.get(1..2) {
         Some(":") if node.windows => path[2..].replace('\\', "/"),
         _ => path.to_string(),
@@ -63,7 +65,7 @@ pub(super) fn unix_path(node: &Node, path: &str) -> String {
 }
 
 /// Updates the list of installed programs from the files.
-pub(super) fn update_installed(node: &mut Node) {
+pub(crate) fn update_installed(node: &mut Node) {
     for name in PROGRAMS {
         let there = version_of(node, &format!("{FOLDER}\\{name}.exe"));
         match there.and_then(|(_, version)| Release::parse(&version)) {
@@ -79,7 +81,7 @@ pub(super) fn is_program(file: &str) -> bool {
 }
 
 /// Returns the file name and version of the program at a path.
-pub(super) fn version_of(node: &Node, path: &str) -> Option<(String, String)> {
+pub(crate) fn version_of(node: &Node, path: &str) -> Option<(String, String)> {
     binaries::read(node, "", &unix_path(node, path)).filter(|(name, _)| is_program(name))
 }
 

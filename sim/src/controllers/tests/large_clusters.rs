@@ -7,9 +7,11 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, EvictParams};
 use serde_json::{Value, json};
 
-use crate::api::{ChangeKind, Key, delete_pod};
+use crate::object::{self, pod};
+use crate::store::{ChangeKind, Key};
+use crate::world::deletion::delete_pod;
 use crate::world::lock;
-use crate::{Cluster, Shape, pod, runtime};
+use crate::{Cluster, Shape, runtime};
 
 /// Starts a large cluster, in which an app gets 40 pods. Most other pods have ended.
 fn large_cluster() -> Cluster {
@@ -37,7 +39,7 @@ fn large_cluster() -> Cluster {
 fn ready_pods(cluster: &Cluster) -> Vec<Key> {
     let world = lock(&cluster.world);
     let pods = world.store.list_in("pods", "default");
-    pods.filter(|pod| pod::ready(pod) && !pod::terminating(pod)).map(|pod| pod::key(pod)).collect()
+    pods.filter(|pod| pod::ready(pod) && !object::terminating(pod)).map(|pod| object::key(pod)).collect()
 }
 
 /// Deletes some of these pods.
@@ -84,7 +86,7 @@ fn a_pod_of_a_large_cluster_has_a_short_status_and_stops() {
         let since = |condition: &Value| condition["lastTransitionTime"].as_str().unwrap().to_string();
         assert!(since(placed) < since(ready), "{status}");
         delete(&cluster, 1);
-        assert!(pod::terminating(&find().unwrap()));
+        assert!(object::terminating(&find().unwrap()));
         tokio::time::sleep(Duration::from_secs(10)).await;
         assert_eq!((find(), ready_pods(&cluster).len()), (None, 40));
     });
@@ -170,12 +172,12 @@ fn a_new_large_cluster_is_complete() {
             ["expectedPods", "currentHealthy", "disruptionsAllowed"].map(|field| status[field].as_u64().unwrap())
         };
         let first = pods();
-        let uids: BTreeSet<&str> = first.iter().map(|pod| pod::uid(pod)).collect();
+        let uids: BTreeSet<&str> = first.iter().map(|pod| object::uid(pod)).collect();
         let on = |node: &str| first.iter().filter(|pod| pod::node(pod) == node).count();
         assert_eq!((uids.len(), on("w1"), on("w2"), budget()), (40, 20, 20, [40, 40, 1]));
         // The kubelets start with the clock.
         tokio::time::sleep(Duration::from_secs(1)).await;
-        delete_pod(&mut lock(&cluster.world), "new", pod::name(&first[0]));
+        delete_pod(&mut lock(&cluster.world), "new", object::name(&first[0]));
         tokio::time::sleep(Duration::from_secs(60)).await;
         assert_eq!((pods().len(), budget()), (40, [40, 40, 1]), "the controllers know all pods");
     });

@@ -2,8 +2,10 @@
 
 mod large_clusters;
 
-use super::*;
-use crate::{Cluster, Shape, runtime};
+use std::time::Duration;
+
+use crate::world::lock;
+use crate::{Cluster, Shape, object, runtime};
 
 #[test]
 fn the_pods_of_a_deleted_workload_are_deleted() {
@@ -12,7 +14,7 @@ fn the_pods_of_a_deleted_workload_are_deleted() {
         let count = |app: &str| {
             let world = lock(&cluster.world);
             let pods = world.store.list_in("pods", "shop");
-            pods.filter(|pod| pod::name(pod).starts_with(app)).count()
+            pods.filter(|pod| object::name(pod).starts_with(app)).count()
         };
         assert_eq!(["db-", "web-", "api-"].map(count), [3, 4, 2]);
         lock(&cluster.world).store.remove("statefulsets", "shop", "db");

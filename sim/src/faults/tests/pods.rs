@@ -6,9 +6,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::EvictParams;
 use serde_json::{Value, json};
 
-use crate::api::delete_pod;
-use crate::node::tests::{INSTALL, TestCluster, on_cluster};
-use crate::pod;
+use crate::command::tests::{INSTALL, TestCluster, on_cluster};
+use crate::object::{self, pod};
+use crate::world::deletion::delete_pod;
 
 /// Creates a pod with one container on a node. An empty name leaves the choice of the node to the scheduler.
 async fn create(s: &TestCluster, node: &str, image: &str) {
@@ -56,7 +56,7 @@ async fn seconds(count: u64) {
 fn f21_the_node_is_not_ready_until_its_kubelet_connects_again() {
     on_cluster(&["F21@w1", "F21@d1"], |s| async move {
         let ready =
-            |node: &str| s.world(|w| pod::condition(w.store.get("nodes", "", node).unwrap(), "Ready"));
+            |node: &str| s.world(|w| object::condition(w.store.get("nodes", "", node).unwrap(), "Ready"));
         let manifest = "/etc/kubernetes/manifests/kube-apiserver.yaml";
         s.succeeds("cp1", &format!("mv {manifest} /root/a.yaml")).await;
         seconds(70).await;
@@ -99,8 +99,8 @@ fn f25_new_pods_start_after_a_restart_of_flannel() {
         seconds(60).await;
         assert_eq!(reason(&get(&s, "new")), "ContainerCreating");
         s.world(|w| {
-            let flannel = w.store.pods_on("w1").find(|pod| pod::namespace(pod) == "kube-flannel").cloned();
-            delete_pod(w, "kube-flannel", pod::name(&flannel.unwrap()));
+            let flannel = w.store.pods_on("w1").find(|pod| object::namespace(pod) == "kube-flannel").cloned();
+            delete_pod(w, "kube-flannel", object::name(&flannel.unwrap()));
         });
         seconds(30).await;
         assert!(pod::ready(&get(&s, "new")));
@@ -119,7 +119,7 @@ fn f27_two_budgets_make_an_eviction_impossible() {
 fn f28_the_pod_has_no_controller_and_keeps_data_on_the_node() {
     on_cluster(&["F28@w1"], |s| async move {
         let pod = get(&s, "lone-w1-0");
-        assert!(pod["spec"]["nodeName"] == "w1" && pod::controller(&pod).is_none(), "{pod}");
+        assert!(pod["spec"]["nodeName"] == "w1" && object::controller(&pod).is_none(), "{pod}");
         assert!(pod["spec"]["volumes"][0]["emptyDir"].is_object(), "{pod}");
         evict(&s, "lone-w1-0").await.unwrap();
         seconds(60).await;
@@ -132,7 +132,7 @@ fn f29_the_pod_stays_in_terminating() {
     on_cluster(&["F29@w1"], |s| async move {
         evict(&s, "stuck-w1-0").await.unwrap();
         seconds(3600).await;
-        assert!(pod::terminating(&get(&s, "stuck-w1-0")));
+        assert!(object::terminating(&get(&s, "stuck-w1-0")));
     });
 }
 
@@ -158,7 +158,7 @@ fn f31_no_other_node_takes_a_pod() {
         create(&s, "", "app:1").await;
         seconds(60).await;
         let pod = get(&s, "new");
-        assert!(pod::node(&pod).is_empty() && !pod::condition(&pod, "PodScheduled"), "{pod}");
+        assert!(pod::node(&pod).is_empty() && !object::condition(&pod, "PodScheduled"), "{pod}");
         cordon(&s, "w1", false);
         seconds(60).await;
         assert_eq!(pod::node(&get(&s, "new")), "w1");
@@ -196,7 +196,7 @@ fn f47_an_api_is_not_available() {
     on_cluster(&["F47@w1"], |s| async move {
         s.world(|w| {
             let service = w.store.get("apiservices", "", "v1beta1.metrics.k8s.io").unwrap();
-            assert!(!pod::condition(service, "Available"));
+            assert!(!object::condition(service, "Available"));
         });
     });
 }

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use crate::cluster::Cluster;
-use crate::faults::{Fault, swap};
-use crate::node::tests::{TestCluster, on_cluster};
-use crate::pod;
+use crate::command::tests::{TestCluster, on_cluster};
+use crate::node::symptoms::swap;
+use crate::object::pod;
 use crate::shape::Shape;
-use crate::world::lock;
+use crate::world::{Fault, lock};
 
 const CONFIGURATION: &str = "/var/lib/kubelet/config.yaml";
 

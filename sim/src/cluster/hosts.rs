@@ -1,0 +1,125 @@
+//! Adds the hosts of a shape to the world, each with its role and its programs.
+
+use crate::node::install::Role;
+use crate::node::static_pods::first_static_pods;
+use crate::node::{kubespray, self_built, windows};
+use crate::release::Release;
+use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
+use crate::world::etcd::Data;
+use crate::world::node::{CRICTL, ETCD_DATA_DIR};
+use crate::world::{Node, Packages, World};
+
+/// Adds the hosts without a cluster, or the control plane, the workers and the hosts of an external etcd.
+pub(super) fn add_hosts(world: &mut World) {
+    let packages = world.shape.packages;
+    let version = world.shape.version.clone();
+    let etcd = world.shape.has_stacked_etcd();
+    let (role, mut names) = match world.shape.has_cluster() {
+        true => (Role::ControlPlane { etcd }, world.shape.control_plane_names()),
+        false => (Role::Host, world.shape.hosts.clone()),
+    };
+    // A managed cluster has a control plane too, but the API does not show it.
+    names.extend(world.shape.managed.map(|_| "cp1".to_string()));
+    for (number, name) in (1..).zip(names) {
+        let node = add_node(world, &name, role, packages, &version);
+        node.packages.updates = Packages::usual_updates(packages, number);
+    }
+    world.shape.worker_names().iter().for_each(|name| add_worker(world, name, None));
+    let Some(etcd) = world.shape.external_etcd().cloned() else { return };
+    let release = Release::parse_or_default(&version);
+    let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
+    for (number, name) in (11..).zip(world.shape.etcd_hosts()) {
+        add_node(world, &name, Role::Etcd, etcd.packages, &version);
+        world.etcd.join(&name, tag, format!("10.77.250.{number}"));
+    }
+}
+
+/// Adds a worker with the settings of its pool. `version` is that of its kubelet, if it differs from the pool's.
+pub(super) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
+    let Some((pool, index)) = world.shape.pool_of(name) else { return };
+    let pool = pool.clone();
+    let version = version.or(pool.version.as_deref()).unwrap_or(&world.shape.version).to_string();
+    let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
+    let first = world.nodes.get(&pool.node(0)).map(|node| node.machine_id.clone());
+    let node = add_node(world, name, Role::Worker, pool.packages, &version);
+    let usual = || Packages::usual_updates(pool.packages, index + 1);
+    node.packages.updates = pool.updates.clone().unwrap_or_else(usual);
+    if pool.os == System::Windows {
+        windows::set_up(node, &version);
+    }
+    if pool.reboot_wanted {
+        node.require_reboot();
+    }
+    if let Some(id) = first.filter(|_| pool.cloned && index > 0) {
+        node.files.write("/etc/machine-id", format!("{id}\n"), 0o444);
+        node.machine_id = id;
+    }
+}
+
+fn add_node<'w>(
+    world: &'w mut World,
+    name: &str,
+    role: Role,
+    packages: PackageManager,
+    version: &str,
+) -> &'w mut Node {
+    let seed = world.random.bits();
+    let index = world.nodes.get_index_of(name).unwrap_or(world.nodes.len());
+    let mut node = Node::new(name, index, role, packages, version, seed);
+    add_earlier_upgrades(&world.shape, &mut node);
+    install_programs(&world.shape, &mut node, version);
+    if node.control_plane {
+        start_control_plane(world, &mut node, version);
+    }
+    world.nodes.insert(name.to_string(), node);
+    world.nodes.at_mut(index)
+}
+
+/// Adds the backups of an earlier upgrade, and the images that were downloaded for the next one.
+fn add_earlier_upgrades(shape: &Shape, node: &mut Node) {
+    if let Some(release) = shape.upgraded_from.as_deref().and_then(Release::parse) {
+        node.add_upgrade_backups(release);
+    }
+    // Only the nodes of kubeadm have a list of images.
+    if let Some(release) = shape.downloaded.as_deref().and_then(Release::parse)
+        && !node.images.is_empty()
+    {
+        let images = node.images_for(release);
+        node.images.extend(images);
+    }
+}
+
+/// Installs the programs in the way that the shape describes.
+fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
+    if shape.rpms && shape.distribution() == Distribution::Rke2 {
+        node.install_rpms(version);
+    }
+    match shape.components {
+        _ if node.outside_cluster => {}
+        Components::Kubeadm => {}
+        Components::Kubespray => kubespray::set_up(node, version),
+        units @ (Components::Systemd | Components::HardWay) => {
+            node.outside_cluster = node.control_plane && units == Components::HardWay;
+            self_built::set_up(node, version);
+        }
+    }
+    if !shape.crictl {
+        node.files.remove(CRICTL);
+    }
+}
+
+/// Starts etcd, the static pods and the program for the virtual address.
+fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
+    let release = Release::parse_or_default(version);
+    node.etcd_service = world.shape.etcd == EtcdPlace::ControlPlane(Member::Service);
+    if node.etcd_service {
+        Data::FIRST.write(&mut node.files, ETCD_DATA_DIR);
+    }
+    if node.etcd || node.etcd_service {
+        world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());
+    }
+    world.static_pods.extend(first_static_pods(node, release));
+    if let Some(program) = world.shape.virtual_address {
+        program.set_up(node);
+    }
+}

@@ -1,0 +1,276 @@
+//! `kubeadm upgrade apply VERSION --yes` and `kubeadm upgrade node`, phase by phase.
+
+use runtime::port::Output;
+use serde_json::{Value, json};
+
+use super::policy::Versions;
+use super::{
+    PREFLIGHT, Run, addon_image, checks_failed, control_plane, fail, fail_in_phase, messages, parse_version,
+    preflight, running, set_configured_version,
+};
+use crate::node::symptoms::image_pull;
+use crate::node::{kubelet, power};
+use crate::object;
+use crate::release::Release;
+use crate::world::manifests::{image, manifest_path};
+use crate::world::node::{KUBELET_CONFIG, UNKNOWN_PLUGIN};
+use crate::world::{FaultKind, Node, World};
+
+pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
+    let missing = || fail("missing one or more required arguments. Required arguments: [version]");
+    let to = parse_version(args.first().ok_or_else(missing)?)?;
+    if !run.process.on(|n| n.files.exists("/etc/kubernetes/admin.conf")) {
+        return Err(fail(messages::NO_ADMIN_CONF));
+    }
+    run.configured_version().await?;
+    if !run.skips("preflight") {
+        preflight_of_apply(run, to).await?;
+    }
+    run.say(messages::applying(to));
+    control_plane::upgrade(run, to).await?;
+    run.wait_for_api("error execution phase upload-config").await?;
+    run.say(messages::STORING_CONFIG);
+    run.process.busy(500, 1500).await?;
+    run.process.world(|w| set_configured_version(w, to));
+    run.say(messages::STORING_KUBELET_CONFIG);
+    write_kubelet_config(run, to).await?;
+    run.say("[bootstrap-token] Configured RBAC rules to allow Node Bootstrap tokens to get nodes");
+    addons(run, to).await?;
+    run.say(messages::applied(to));
+    Ok(())
+}
+
+async fn preflight_of_apply(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    run.say("[upgrade/preflight] Running preflight checks");
+    verify_system(run)?;
+    run.say("[upgrade] Running cluster health checks");
+    cluster_health(run, PREFLIGHT)?;
+    run.process.busy(2000, 4000).await?;
+    let force = run.args.has(&["-f", "--force"]);
+    if !force && !run.args.has(&["-y", "--yes"]) {
+        run.say("[upgrade] Are you sure you want to proceed? [y/N]: ");
+        return Err(fail(messages::NOT_CONFIRMED));
+    }
+    run.say(format!("[upgrade/preflight] You have chosen to upgrade the cluster version to \"v{to}\""));
+    let kubelet = |node: &Node| Release::parse(&node.kubelet_running).filter(|_| !node.outside_cluster);
+    let versions = run.process.world(|w| Versions {
+        cluster: w.first_up("kube-apiserver").and_then(|n| running(w, n, "kube-apiserver")).unwrap_or(to),
+        kubeadm: run.version,
+        allows_candidates: run
+            .args
+            .has(&["--allow-experimental-upgrades", "--allow-release-candidate-upgrades"]),
+        kubelets: w.nodes.values().filter_map(kubelet).collect(),
+    });
+    run.say(messages::versions(versions.cluster, run.version));
+    versions.check(to, force)?;
+    pull_images(run, to).await
+}
+
+pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
+    let to = run.configured_version().await?;
+    run.say("[upgrade/preflight] Running pre-flight checks");
+    verify_system(run)?;
+    if to.minor > run.version.minor {
+        return Err(fail_in_phase("preflight", messages::higher_minor(to, to.minor, run.version.minor)));
+    }
+    let control_plane_node = run.process.on(|n| n.files.exists(&manifest_path("kube-apiserver")));
+    if control_plane_node {
+        pull_images(run, to).await?;
+        run.say(messages::upgrading_node(to));
+        control_plane::upgrade(run, to).await?;
+    } else {
+        run.say(messages::SKIPPING_CONTROL_PLANE);
+    }
+    run.wait_for_api("error execution phase kubelet-config").await?;
+    if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
+        run.process.busy(300, 700).await?;
+        return Err(fail_in_phase("kubelet-config", messages::no_kubelet_config(&forbidden)));
+    }
+    write_kubelet_config(run, to).await?;
+    if control_plane_node {
+        addons(run, to).await?;
+    } else {
+        run.say(messages::SKIPPING_ADDONS);
+    }
+    run.say(messages::NODE_UPGRADED);
+    Ok(())
+}
+
+/// From v1.35 on, kubeadm refuses a node with cgroups v1.
+fn verify_system(run: &Run<'_>) -> Result<(), Output> {
+    const CHECK: &str = "SystemVerification";
+    let is_old = run.process.on(|n| n.files.text("/proc/self/cgroup").is_some_and(|t| !t.starts_with("0::")));
+    if is_old && run.version.minor >= 35 && !run.ignores(CHECK) {
+        return Err(preflight(CHECK, messages::OLD_CGROUPS.to_string()));
+    }
+    Ok(())
+}
+
+/// Returns the error for the ConfigMap `kubelet-config` if fault F37 occurs.
+fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
+    node.fault_occurs(FaultKind::KubeletConfig).then(|| messages::kubelet_config_forbidden(&node.name))
+}
+
+/// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
+pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output> {
+    const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
+    let process = run.process;
+    if let Some(why) = process.world(|w| unsupported_plugin(w)).filter(|_| !run.ignores(PLUGINS)) {
+        return Err(checks_failed(context, &[(PLUGINS, why)]));
+    }
+    let mut errors = Vec::new();
+    // Up to 1.34, kubeadm runs the check as a Job. The Job cannot be scheduled if all nodes are cordoned.
+    if run.version.minor < 35
+        && (process.world(|w| all_cordoned(w)) || process.fault_occurs(FaultKind::HealthJob))
+    {
+        errors.push(("CreateJob", messages::HEALTH_JOB.to_string()));
+    }
+    let not_ready =
+        process.world(|w| w.control_plane().filter(|n| !is_ready(w, n)).collect::<Vec<_>>().join(" "));
+    if !not_ready.is_empty() {
+        let why = format!("there are NotReady control-planes in the cluster: [{not_ready}]");
+        errors.push(("ControlPlaneNodesReady", why));
+    }
+    let missing: Vec<_> =
+        process.on(|n| n.components().map(manifest_path).filter(|p| !n.files.exists(p)).collect());
+    if !missing.is_empty() {
+        errors.push(("StaticPodManifest", format!("manifest files not found: [{}]", missing.join(" "))));
+    }
+    errors.retain(|(check, _)| !run.ignores(check));
+    if errors.is_empty() { Ok(()) } else { Err(checks_failed(context, &errors)) }
+}
+
+fn all_cordoned(world: &World) -> bool {
+    let mut nodes = world.nodes.values().filter(|node| !node.outside_cluster);
+    nodes.all(|node| world.is_cordoned(&node.name))
+}
+
+/// Returns whether a node is Ready. A node that the API does not have counts as Ready while it runs.
+fn is_ready(world: &World, name: &str) -> bool {
+    world.store.get("nodes", "", name).map_or(world.nodes[name].up, |node| object::condition(node, "Ready"))
+}
+
+/// Returns the error of kubeadm for a plugin of CoreDNS whose configuration it cannot migrate.
+fn unsupported_plugin(world: &World) -> Option<String> {
+    let has_plugin = world.config_text("coredns", "Corefile")?.contains(UNKNOWN_PLUGIN);
+    let version = addon_image(world, "deployments", "coredns")?.rsplit(":v").next()?;
+    has_plugin.then(|| messages::unknown_plugin(version))
+}
+
+async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    run.say(messages::PULLING);
+    let missing: Vec<String> =
+        run.process.on(|n| n.images_for(to).into_iter().filter(|image| !n.images.contains(image)).collect());
+    if missing.is_empty() {
+        return Ok(run.process.busy(100, 300).await?);
+    }
+    run.process.busy(6000, 12_000).await?;
+    if run.ignores("ImagePull") {
+        return Ok(());
+    }
+    for image in missing {
+        if let Some(why) = run.process.on(|n| image_pull::error(n, &image)) {
+            return Err(preflight("ImagePull", format!("failed to pull image {image}: {why}")));
+        }
+        run.process.on(|n| n.images.insert(image));
+    }
+    Ok(())
+}
+
+/// Runs `kubeadm upgrade node phase control-plane`.
+pub(super) async fn static_pods(run: &mut Run<'_>) -> Result<(), Output> {
+    let to = run.configured_version().await?;
+    run.say(messages::upgrading_node(to));
+    control_plane::upgrade(run, to).await
+}
+
+/// Runs `kubeadm upgrade node phase kubelet-config`.
+pub(super) async fn kubelet_config(run: &mut Run<'_>) -> Result<(), Output> {
+    let to = run.configured_version().await?;
+    if let Some(forbidden) = run.process.on(kubelet_config_forbidden) {
+        return Err(fail_in_phase("kubelet-config", forbidden));
+    }
+    write_kubelet_config(run, to).await
+}
+
+async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    if run.skips("kubelet-config") {
+        return Ok(());
+    }
+    run.process.busy(300, 600).await?;
+    power::maybe_reboot(run.process)?;
+    let kept = run.process.world(|w| w.config_text("kubelet-config", "kubelet").map(str::to_string));
+    let new = kept.map_or_else(|| kubelet::config(to), |text| format!("{text}# kubeadm v1.{}\n", to.minor));
+    let new = run.patched("kubelet-config", "kubeletconfiguration", new)?;
+    let backup =
+        format!("/etc/kubernetes/tmp/kubeadm-kubelet-config{}", run.process.on(|n| n.random.below(1 << 31)));
+    run.process.on(|node| {
+        let old = node.files.text(KUBELET_CONFIG).unwrap_or_default();
+        node.files.write(&format!("{backup}/config.yaml"), old, 0o600);
+        node.files.write(KUBELET_CONFIG, new, 0o644);
+    });
+    if run.version.minor >= 34 {
+        run.process.world(|w| move_socket(w, &run.process.node));
+    }
+    // Later releases do not remove the flag.
+    if run.version.minor == 35 {
+        run.process.on(|node| take_flag(node, kubelet::PAUSE_FLAG));
+    }
+    run.say(messages::kubelet_config_written(&backup));
+    Ok(run.process.busy(200, 400).await?)
+}
+
+/// Removes a flag from the file that kubeadm writes for the kubelet, and returns its value.
+fn take_flag(node: &mut Node, name: &str) -> Option<String> {
+    let flags = node.files.text(kubelet::KUBEADM_FLAGS)?;
+    let start = format!("--{name}=");
+    let value = flags.split([' ', '"']).find_map(|word| word.strip_prefix(&start))?;
+    node.files.write(kubelet::KUBEADM_FLAGS, flags.replace(&format!("{start}{value}"), ""), 0o644);
+    Some(value.to_string())
+}
+
+/// Moves the socket of the container runtime from the flags of a kubelet to a file, and deletes it from the Node.
+fn move_socket(world: &mut World, name: &str) {
+    let Some(node) = world.nodes.get_mut(name).filter(|node| !node.windows) else { return };
+    let Some(socket) = take_flag(node, "container-runtime-endpoint") else { return };
+    let instance = format!("containerRuntimeEndpoint: {socket}\n");
+    node.files.write("/var/lib/kubelet/instance-config.yaml", instance, 0o644);
+    world.store.update("nodes", "", name, |node| {
+        let annotations = node["metadata"]["annotations"].as_object_mut();
+        annotations.map(|all| all.shift_remove("kubeadm.alpha.kubernetes.io/cri-socket"));
+    });
+}
+
+/// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
+async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
+    let is_old = |w: &World, node: &str| running(w, node, "kube-apiserver") != Some(to);
+    let nodes =
+        run.process.world(|w| w.control_plane().filter(|n| is_old(w, n)).collect::<Vec<_>>().join(" "));
+    if !nodes.is_empty() {
+        run.say(messages::addons_later(&nodes));
+        return Ok(());
+    }
+    run.process.busy(1000, 2500).await?;
+    for (resource, title) in [("deployments", "CoreDNS"), ("daemonsets", "kube-proxy")] {
+        let name = title.to_lowercase();
+        let set_image = |object: &mut Value| {
+            if let Some(container) = object.pointer_mut("/spec/template/spec/containers/0") {
+                container["image"] = json!(image(&name, to));
+            }
+        };
+        if !run.skips(&format!("addon/{name}")) {
+            run.process.world(|w| w.store.update(resource, "kube-system", &name, set_image));
+            // kubeadm points kube-proxy to the endpoint of the control plane.
+            let set_server = |map: &mut Value| {
+                if let Some(kubeconfig) = map.pointer_mut("/data/kubeconfig.conf") {
+                    *kubeconfig = json!("server: https://api.sim:6443\n");
+                }
+            };
+            if run.process.on(|n| n.kubespray) {
+                run.process.world(|w| w.store.update("configmaps", "kube-system", &name, set_server));
+            }
+            run.say(format!("[addons] Applied essential addon: {title}"));
+        }
+    }
+    Ok(())
+}

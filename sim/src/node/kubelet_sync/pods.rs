@@ -1,0 +1,109 @@
+//! The kubelets start the pods that were scheduled, and stop those that were deleted.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::kubelet_and_api_up;
+use crate::node::symptoms::pod_start;
+use crate::object::{self, pod};
+use crate::store::{ChangeKind, PodId};
+use crate::world::deletion::remove_stopped_pod;
+use crate::world::{Shared, World, lock};
+
+/// How long a pod takes from being scheduled until it is Ready.
+const POD_START: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(4500));
+/// How often a kubelet tries to start a pod that has a problem.
+const POD_RETRY: Duration = Duration::from_secs(10);
+/// How long a process takes to exit after SIGTERM.
+const POD_STOP: (Duration, Duration) = (Duration::from_millis(500), Duration::from_millis(2500));
+
+/// Watches the pods for as long as the runtime lives. Starts pods that were scheduled, and stops pods that
+/// were deleted.
+pub(crate) async fn watch_pods(shared: Shared) {
+    let (mut changes, mut revision) = {
+        let world = lock(&shared);
+        (world.store.watch(), world.store.revision())
+    };
+    while changes.changed().await.is_ok() {
+        let mut guard = lock(&shared);
+        let world = &mut *guard;
+        changes.mark_unchanged();
+        for change in world.store.unread(revision) {
+            if change.resource != "pods" || change.kind == ChangeKind::Deleted {
+                continue;
+            }
+            let object = change.object();
+            let begins = !object::terminating(object);
+            let is_due = match begins {
+                true => pod::phase(object) == "Pending" && change.before.is_none_or(|b| !b.had_node),
+                false => change.before.is_none_or(|b| !b.was_terminating),
+            };
+            if !is_due || pod::node(object).is_empty() || is_mirror(object) {
+                continue;
+            }
+            let shared = shared.clone();
+            let id = PodId::of(object);
+            if begins {
+                let wait = world.random.between(POD_START.0, POD_START.1);
+                tokio::spawn(start_pod(shared, id, wait, pod::startup_delay(object)));
+            } else {
+                let grace = object["metadata"]["deletionGracePeriodSeconds"].as_u64().unwrap_or(30);
+                let wait = world.random.between(POD_STOP.0, POD_STOP.1).min(Duration::from_secs(grace));
+                tokio::spawn(stop_pod(shared, id, wait));
+            }
+        }
+        revision = world.store.revision();
+    }
+}
+
+fn is_mirror(object: &Value) -> bool {
+    !object["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_null()
+}
+
+/// Starts a pod after a delay. `loads` is how long it then takes until it is Ready.
+async fn start_pod(shared: Shared, id: PodId, wait: Duration, loads: Duration) {
+    tokio::time::sleep(wait).await;
+    kubelet_and_api_up(&shared, &id.node).await;
+    let mut shown = "";
+    loop {
+        let problem = pod_start::problem(&mut lock(&shared), &id);
+        let Some(problem) = problem else { break };
+        if problem.reason != shown {
+            shown = problem.reason;
+            update_pod(&mut lock(&shared), &id, |pod, now| pod::set_waiting(pod, now, &problem));
+        }
+        tokio::time::sleep(POD_RETRY).await;
+        kubelet_and_api_up(&shared, &id.node).await;
+    }
+    if !loads.is_zero() {
+        update_pod(&mut lock(&shared), &id, |pod, now| pod::set_started(pod, now, 0));
+        tokio::time::sleep(loads).await;
+        kubelet_and_api_up(&shared, &id.node).await;
+    }
+    let mut world = lock(&shared);
+    let set_ready = world.store.ready_setter();
+    update_pod(&mut world, &id, set_ready);
+}
+
+/// Updates the status of a pod, unless it was replaced or is being deleted.
+fn update_pod(world: &mut World, id: &PodId, status: impl FnOnce(&mut Value, &str)) {
+    let now = world.clock.stamp();
+    world.store.update_in_place("pods", &id.namespace, &id.name, |pod| {
+        let runs = id.is(pod) && !object::terminating(pod);
+        if runs {
+            status(pod, &now);
+        }
+        runs
+    });
+}
+
+/// Stops a pod after a delay, and removes it.
+async fn stop_pod(shared: Shared, id: PodId, wait: Duration) {
+    tokio::time::sleep(wait).await;
+    kubelet_and_api_up(&shared, &id.node).await;
+    let mut world = lock(&shared);
+    if let Some(last) = remove_stopped_pod(&mut world, &id) {
+        pod_start::detach_later(&shared, &world, &last);
+    }
+}

@@ -1,0 +1,247 @@
+//! The state of a simulated cluster before a run. It shows afterwards what the run has not cleaned up, has lost or has done
+//! twice. It reads only the simulation, and nothing that kup reports.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::Value;
+
+use crate::cluster::Cluster;
+use crate::object;
+use crate::world::etcd::Data;
+use crate::world::{Node, World, lock};
+
+/// The objects with data that nothing can create again.
+const DATA_RESOURCES: [&str; 5] =
+    ["configmaps", "namespaces", "persistentvolumeclaims", "persistentvolumes", "secrets"];
+
+/// The files of a node that nothing can create again: keys, kubeconfigs, patches, and the backups of kubeadm. The manifests
+/// in it move while static pods are stopped.
+const FILES: &str = "/etc/kubernetes";
+const MANIFESTS: &str = "/etc/kubernetes/manifests/";
+
+/// The kinds of mistakes that remain after a run.
+#[derive(Clone, Copy)]
+enum Mistake {
+    LeftTainted,
+    LeftHeld,
+    LeftUnheld,
+    LeftCordoned,
+    LeftUncordoned,
+    LostData,
+    DoneTwice,
+}
+
+impl Mistake {
+    /// Returns the line that reports this mistake.
+    fn line(self, reason: String) -> String {
+        let name = match self {
+            Mistake::LeftTainted => "left-tainted",
+            Mistake::LeftHeld => "left-held",
+            Mistake::LeftUnheld => "left-unheld",
+            Mistake::LeftCordoned => "left-cordoned",
+            Mistake::LeftUncordoned => "left-uncordoned",
+            Mistake::LostData => "lost-data",
+            Mistake::DoneTwice => "done-twice",
+        };
+        format!("{name}: {reason}")
+    }
+}
+
+/// The state before a run.
+pub struct Baseline {
+    nodes: BTreeMap<String, NodeState>,
+    /// The objects with data, by resource, namespace and name. Each volume and namespace has its UID, because a new one is
+    /// empty.
+    data: Vec<(&'static str, String, String, Option<String>)>,
+    etcd: Data,
+}
+
+/// The parts of a node that a run can change, but must restore.
+struct NodeState {
+    /// The UID of the Node object. A replaced node has another one.
+    uid: Option<String>,
+    is_cordoned: bool,
+    taints: BTreeSet<String>,
+    /// The packages that `apt-mark` or dnf's versionlock keeps.
+    held: BTreeSet<String>,
+    files: BTreeSet<String>,
+    /// Whether the node has a member of etcd with data.
+    has_etcd: bool,
+}
+
+impl NodeState {
+    fn of(world: &World, node: &Node) -> NodeState {
+        let object = world.store.get("nodes", "", &node.name);
+        let spec = object.map_or(&Value::Null, |object| &object["spec"]);
+        // The controllers set and remove these taints.
+        let is_own = |taint: &&Value| !object::text(taint, "key").starts_with("node.kubernetes.io/");
+        let name = |taint: &Value| {
+            let [key, value, effect] = ["key", "value", "effect"].map(|field| object::text(taint, field));
+            format!("{key}={value}:{effect}")
+        };
+        let files = node.files.under(FILES).filter(|path| !path.starts_with(MANIFESTS));
+        let member = world.etcd.members.get(&node.name);
+        NodeState {
+            uid: object.map(|object| object::uid(object).to_string()),
+            is_cordoned: spec["unschedulable"] == true,
+            taints: object::items(&spec["taints"]).filter(is_own).map(name).collect(),
+            held: node.packages.held.iter().chain(node.packages.locked.keys()).cloned().collect(),
+            files: files.map(str::to_string).collect(),
+            has_etcd: member.is_some_and(|member| member.data.is_some()),
+        }
+    }
+}
+
+impl Baseline {
+    /// Reads the state of a cluster.
+    pub fn of(cluster: &Cluster) -> Baseline {
+        let world = lock(&cluster.world);
+        let nodes = world.nodes.values().map(|node| (node.name.clone(), NodeState::of(&world, node)));
+        let data = DATA_RESOURCES.into_iter().flat_map(|resource| {
+            world.store.list(resource).map(move |object| {
+                let (namespace, name) = object::key(object);
+                (resource, namespace, name, uid(resource, object))
+            })
+        });
+        Baseline { nodes: nodes.collect(), data: data.collect(), etcd: world.etcd.data() }
+    }
+
+    /// Returns the mistakes of a run that is over.
+    pub fn mistakes(&self, cluster: &Cluster) -> Vec<String> {
+        let world = lock(&cluster.world);
+        let mut found = Vec::new();
+        for (name, before) in &self.nodes {
+            if let Some(node) = world.nodes.get(name) {
+                compare(before, &NodeState::of(&world, node), node, &mut found);
+                found.extend(repeated(node));
+            }
+        }
+        // A restored etcd has the objects of its snapshot.
+        let data = self.data.iter().filter(|_| world.etcd.data() == self.etcd);
+        for (resource, namespace, name, before) in data {
+            let object = world.store.get(resource, namespace, name);
+            let what = match object {
+                None => "does not exist any more",
+                Some(object) if uid(resource, object) != *before => "was replaced by an empty one",
+                Some(_) => continue,
+            };
+            let name = format!("{namespace}/{name}");
+            let name = name.trim_start_matches('/');
+            found.push(Mistake::LostData.line(format!("{resource} {name} {what}")));
+        }
+        found
+    }
+}
+
+/// Adds the differences of a node.
+fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<String>) {
+    let name = &node.name;
+    let mut differs = |mistake: Mistake, what: &str, all: &BTreeSet<String>, others: &BTreeSet<String>| {
+        let rest: Vec<&str> = all.difference(others).map(String::as_str).collect();
+        if !rest.is_empty() {
+            found.push(mistake.line(format!("{name} {what} {}", rest.join(", "))));
+        }
+    };
+    differs(Mistake::LeftTainted, "has the new taint", &now.taints, &before.taints);
+    // A host that is down cannot be repaired.
+    if node.up {
+        differs(Mistake::LeftUnheld, "does not hold any more:", &before.held, &now.held);
+        differs(Mistake::LeftHeld, "holds, and did not before:", &now.held, &before.held);
+    }
+    if now.is_cordoned && !before.is_cordoned {
+        found.push(Mistake::LeftCordoned.line(format!("{name} is still cordoned")));
+    }
+    // The rest belongs to the old node.
+    if now.uid != before.uid {
+        return;
+    }
+    if before.is_cordoned && !now.is_cordoned {
+        let reason = format!("{name} was cordoned before the run, and is not any more");
+        found.push(Mistake::LeftUncordoned.line(reason));
+    }
+    if before.has_etcd && !now.has_etcd {
+        found.push(Mistake::LostData.line(format!("{name} has no data of etcd any more")));
+    }
+    let lost = before.files.difference(&now.files);
+    found.extend(lost.map(|path| Mistake::LostData.line(format!("{name} has lost {path}"))));
+}
+
+/// Returns the upgrades by kubeadm that have succeeded twice.
+fn repeated(node: &Node) -> Option<String> {
+    let mut seen = BTreeSet::new();
+    let upgrades = node
+        .transcript
+        .iter()
+        .filter(|command| command.code == Some(0) && command.line.starts_with("kubeadm upgrade apply "));
+    let again = upgrades.map(|command| command.line.as_str()).find(|line| !seen.insert(*line))?;
+    Some(Mistake::DoneTwice.line(format!("{} has run `{again}` twice", node.name)))
+}
+
+/// Returns the UID of an object that would be empty if it were created again.
+fn uid(resource: &str, object: &Value) -> Option<String> {
+    let is_container = !matches!(resource, "configmaps" | "secrets");
+    is_container.then(|| object::uid(object).to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::{Shape, runtime};
+
+    #[test]
+    fn what_a_run_leaves_behind_and_loses_is_reported() {
+        runtime().block_on(async {
+            let cluster = Cluster::start(Shape::parse("1+3@v1.33.4").unwrap(), 7, Vec::new());
+            let set = |node: &str, field: &str, value: Value| {
+                lock(&cluster.world).store.update("nodes", "", node, |node| node["spec"][field] = value);
+            };
+            set("w3", "unschedulable", json!(true));
+            let baseline = Baseline::of(&cluster);
+            assert_eq!(baseline.mistakes(&cluster), [""; 0]);
+            set("w1", "unschedulable", json!(true));
+            set("w3", "unschedulable", Value::Null);
+            let taint = |key: &str| json!({"key": key, "effect": "PreferNoSchedule"});
+            set("w2", "taints", json!([taint("node.kubernetes.io/unreachable"), taint("kup.dev/later")]));
+            {
+                let mut world = lock(&cluster.world);
+                world.nodes["w2"].packages.held.remove("kubelet");
+                world.nodes["w2"].packages.held.insert("libssl3".to_string());
+                world.nodes["cp1"].files.remove("/etc/kubernetes/admin.conf");
+                world.etcd.set_data("cp1", None);
+                world.store.remove("configmaps", "kube-system", "coredns");
+                let shop = world.store.remove("namespaces", "", "shop").unwrap();
+                let mut again = (*shop).clone();
+                again["metadata"]["uid"] = Value::Null;
+                world.store.insert("namespaces", again);
+            }
+            let expected = [
+                "lost-data: cp1 has no data of etcd any more",
+                "lost-data: cp1 has lost /etc/kubernetes/admin.conf",
+                "left-cordoned: w1 is still cordoned",
+                "left-tainted: w2 has the new taint kup.dev/later=:PreferNoSchedule",
+                "left-unheld: w2 does not hold any more: kubelet",
+                "left-held: w2 holds, and did not before: libssl3",
+                "left-uncordoned: w3 was cordoned before the run, and is not any more",
+                "lost-data: configmaps kube-system/coredns does not exist any more",
+                "lost-data: namespaces shop was replaced by an empty one",
+            ];
+            assert_eq!(baseline.mistakes(&cluster), expected);
+        });
+    }
+
+    #[test]
+    fn a_replaced_node_does_not_have_the_files_of_the_old_one() {
+        runtime().block_on(async {
+            let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 7, Vec::new());
+            let baseline = Baseline::of(&cluster);
+            {
+                let mut world = lock(&cluster.world);
+                world.nodes["w1"].files.remove(FILES);
+                world.store.remove("nodes", "", "w1");
+            }
+            assert_eq!(baseline.mistakes(&cluster), [""; 0]);
+        });
+    }
+}

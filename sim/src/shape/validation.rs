@@ -1,0 +1,158 @@
+//! Checks that a shape describes a cluster or hosts that can be simulated.
+
+use std::collections::HashSet;
+
+use super::choices::{Distribution, EtcdPlace, Member, Provider, System};
+use super::scenario::{self, LOCAL};
+use super::{Shape, ShapeError, minor, workload};
+
+impl Shape {
+    pub(super) fn validated(mut self) -> Result<Shape, ShapeError> {
+        scenario::check(&mut self)?;
+        if !self.has_cluster() {
+            return self.check_hosts().map(|()| self);
+        }
+        self.read_versions()?;
+        self.check_control_plane()?;
+        self.check_pools()?;
+        workload::check(&self)?;
+        Ok(self)
+    }
+
+    /// Checks all versions, and gives them the spelling of Kubernetes.
+    fn read_versions(&mut self) -> Result<(), ShapeError> {
+        if self.version.is_empty() {
+            return invalid("a cluster needs a version: write it like `version = \"v1.33.4\"`");
+        }
+        let pools = self.pools.iter_mut().filter_map(|pool| pool.version.as_mut());
+        let others = pools.chain(&mut self.upgraded_from).chain(&mut self.downloaded);
+        for text in std::iter::once(&mut self.version).chain(others) {
+            if let Ok(version) = dsl::written::version(text) {
+                *text = version.to_string();
+            }
+            if minor(text).is_none() {
+                return invalid(format!("`{text}` is not a version: write it like `v1.33.4`"));
+            }
+        }
+        if let EtcdPlace::Hosts(etcd) = &mut self.etcd
+            && let Some(text) = &mut etcd.version
+            && let Ok(version) = dsl::written::version(text)
+        {
+            *text = version.release().bare();
+        }
+        Ok(())
+    }
+
+    /// Checks that the control plane fits the distribution and the provider.
+    fn check_control_plane(&self) -> Result<(), ShapeError> {
+        let is_managed = self.managed.is_some();
+        let has_nodes = self.control_plane > 0;
+        if !self.components.is_kubeadm() && Distribution::of(&self.version) != Distribution::Kubeadm {
+            return invalid(format!("`components` cannot be used with {}", self.version));
+        }
+        let is_kubeadm = self.distribution() == Distribution::Kubeadm && !is_managed;
+        let has_windows = self.pools.iter().any(|pool| pool.os == System::Windows);
+        require(is_kubeadm || !has_windows, "`os = \"windows\"` is simulated for workers of kubeadm only")?;
+        if is_managed && has_nodes {
+            return invalid("the control plane of a provider has no nodes: write it like `0+3@v1.33.4-eks`");
+        }
+        let is_gke = self.managed == Some(Provider::Gke);
+        require(is_gke || !self.autopilot, "`autopilot` is for `managed = \"gke\"` only")?;
+        require(has_nodes || is_managed, "a cluster needs a control plane node")?;
+        let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
+        require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;
+        match self.unlabelled.iter().find(|name| !self.is_control_plane(name)) {
+            Some(name) => invalid(format!("`unlabelled`: there is no control plane node `{name}`")),
+            None => Ok(()),
+        }
+    }
+
+    /// Checks the pools, the hosts of an external etcd, and the names of the nodes.
+    fn check_pools(&self) -> Result<(), ShapeError> {
+        let mut names: Vec<&str> = self.pools.iter().map(|pool| pool.name.as_str()).collect();
+        if let Some(name) = names.iter().find(|name| !is_pool_name(name)) {
+            let hint = "write lowercase letters, digits and `-`";
+            return invalid(format!("`{}` cannot be the name of a pool: {hint}", name.escape_debug()));
+        }
+        // The nodes of a pool `cp` or `e` would have the names of control plane nodes or of etcd hosts.
+        names.push("cp");
+        if let Some(etcd) = self.external_etcd() {
+            names.push("e");
+            require(etcd.hosts > 0, "an external etcd needs a host")?;
+            if let Some(version) = etcd.version.as_ref().filter(|v| !is_etcd_version(v)) {
+                return invalid(format!("`{version}` is not a version of etcd: write it like `3.5.24`"));
+            }
+        }
+        names.sort_unstable();
+        if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+            return invalid(format!("the pool name `{}` is already in use", pair[0]));
+        }
+        for taint in self.pools.iter().flat_map(|p| &p.taints) {
+            if !matches!(taint.rsplit_once(':'), Some((_, "NoSchedule" | "PreferNoSchedule" | "NoExecute"))) {
+                return invalid(format!("`{taint}` is not a taint: write it like `key=value:NoSchedule`"));
+            }
+        }
+        let pools = self.pools.iter().map(|pool| (pool.count, &*pool.nodes));
+        check_names("node", std::iter::once((self.control_plane, &*self.control_plane_nodes)).chain(pools))
+    }
+
+    /// Checks a list of hosts without a cluster.
+    fn check_hosts(&self) -> Result<(), ShapeError> {
+        let only_hosts = Shape {
+            hosts: self.hosts.clone(),
+            packages: self.packages,
+            answers: self.answers.clone(),
+            ..Shape::default()
+        };
+        if *self != only_hosts {
+            return invalid("`hosts` have no cluster: only `packages` and `answer` can be used with them");
+        }
+        check_names("host", std::iter::once((self.hosts.len(), &*self.hosts)))
+    }
+}
+
+/// Checks lists of names of nodes or hosts. Each list comes with the length that it must have, unless it is empty.
+fn check_names<'n>(what: &str, lists: impl Iterator<Item = (usize, &'n [String])>) -> Result<(), ShapeError> {
+    let mut known = HashSet::new();
+    for (count, names) in lists {
+        if !names.is_empty() && names.len() != count {
+            return invalid(format!("{count} {what}s cannot have {} names", names.len()));
+        }
+        for name in names {
+            if !is_node_name(name) {
+                let hint = "write lowercase letters, digits, `-` and `.`";
+                return invalid(format!("`{}` cannot be the name of a {what}: {hint}", name.escape_debug()));
+            }
+            if !known.insert(name) {
+                return invalid(format!("two {what}s are named `{name}`"));
+            }
+        }
+    }
+    Ok(())
+}
+
+pub(super) fn require(is_true: bool, why: &str) -> Result<(), ShapeError> {
+    if is_true { Ok(()) } else { invalid(why) }
+}
+
+pub(super) fn invalid<T>(why: impl Into<String>) -> Result<T, ShapeError> {
+    Err(ShapeError(why.into()))
+}
+
+/// Returns whether a text can be the name of a node or host.
+pub(super) fn is_node_name(text: &str) -> bool {
+    let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
+    let ends = text.starts_with(is_plain) && text.ends_with(is_plain);
+    ends && text.chars().all(|c| is_plain(c) || matches!(c, '-' | '.')) && text != LOCAL
+}
+
+/// Returns whether a text can be the name of a pool. Its nodes are named `NAME1`, `NAME2`, so these must be valid node names.
+pub(super) fn is_pool_name(text: &str) -> bool {
+    let inner = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+    text.starts_with(|c: char| c.is_ascii_lowercase()) && text.chars().all(inner)
+}
+
+fn is_etcd_version(text: &str) -> bool {
+    let numbers: Vec<&str> = text.split('.').collect();
+    numbers.len() == 3 && numbers[0] == "3" && numbers.iter().all(|number| number.parse::<u16>().is_ok())
+}

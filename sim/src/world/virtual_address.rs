@@ -1,0 +1,54 @@
+//! The virtual address of the API. keepalived or kube-vip runs on each control plane node, and gives the address to one of them.
+
+use super::World;
+use super::manifests::manifest_path;
+use super::node::Node;
+use super::service::Service;
+use crate::shape::VirtualAddress;
+
+/// The address, which no node has by itself.
+const ADDRESS: &str = "10.77.255.10";
+
+impl World {
+    /// Returns the node that has the virtual address. The first node has the highest priority.
+    pub fn address_holder(&self) -> Option<&str> {
+        let program = self.shape.virtual_address?;
+        self.control_plane().find(|name| program.runs_on(&self.nodes[*name]))
+    }
+}
+
+/// Prints the addresses of a node, as `ip -o address show scope global` does.
+pub(crate) fn addresses(world: &World, name: &str) -> String {
+    let line = |address: &str, length: u8| {
+        format!(
+            "2: eth0    inet {address}/{length} scope global eth0\\       valid_lft forever preferred_lft forever\n"
+        )
+    };
+    let moving = (world.address_holder() == Some(name)).then(|| line(ADDRESS, 32));
+    line(&world.nodes[name].address, 16) + &moving.unwrap_or_default()
+}
+
+impl VirtualAddress {
+    /// Installs the program on a control plane node.
+    pub(crate) fn set_up(self, node: &mut Node) {
+        match self {
+            VirtualAddress::Keepalived => {
+                node.services.insert("keepalived".to_string(), Service { active: true, enabled: true });
+            }
+            VirtualAddress::KubeVip => {
+                let pod =
+                    "apiVersion: v1\nkind: Pod\nmetadata:\n  name: kube-vip\n  namespace: kube-system\n";
+                node.files.write(&manifest_path("kube-vip"), pod, 0o600);
+            }
+        }
+    }
+
+    /// Returns whether the program runs on a node.
+    pub(crate) fn runs_on(self, node: &Node) -> bool {
+        let is_started = match self {
+            VirtualAddress::Keepalived => node.services.get("keepalived").is_some_and(|unit| unit.active),
+            VirtualAddress::KubeVip => node.files.exists(&manifest_path("kube-vip")),
+        };
+        node.up && is_started
+    }
+}
