@@ -4,6 +4,7 @@
 use crate::binaries::load_balancer;
 use crate::components::component::{health_problem, named, path_of, state};
 use crate::host::binary::version_of;
+use crate::host::unit_log::with_journal;
 use crate::host::{freshness, systemd};
 use crate::verb::*;
 
@@ -54,8 +55,7 @@ impl Action for RestartComponent {
         let loops = i64::try_from(is.restarts).unwrap_or(i64::MAX) - read_number(Some(handle));
         if loops > 0 || is.unit.starts_with("failed") {
             let looping = format!("the {name} of {} does not stay up: {}", host.name, is.unit);
-            let failure =
-                systemd::with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
+            let failure = with_journal(&host, Failure::transient(looping.clone()), host.unit(name)).await;
             if failure.class == Class::Final || loops >= MOST_RESTARTS || is.unit.starts_with("failed") {
                 load_balancer::come_back(cx, &host, name).await?;
                 return Err(failure);

@@ -24,6 +24,7 @@ pub(crate) mod quote;
 pub mod rancher;
 mod search_path;
 pub mod systemd;
+pub(crate) mod unit_log;
 pub mod windows;
 
 /// The folder for kup's files on a node. It is not in /run, because a reboot empties that folder.

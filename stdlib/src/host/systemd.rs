@@ -6,6 +6,7 @@ use crate::basics::*;
 use crate::host::binary::exec_words;
 use crate::host::flags::{self, Flags};
 use crate::host::quote::quoted_if_needed;
+use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure};
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
@@ -57,23 +58,6 @@ pub async fn restart(host: &Host, unit: &str, options: &[&str]) -> Result<()> {
     }
     let failure = failure::classify(&format!("systemctl restart {unit}"), &output);
     Err(with_journal(host, failure, unit).await)
-}
-
-/// Adds the last lines of a unit's journal, and their meaning if it is known.
-pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> Failure {
-    let command = Command::read(["journalctl", "-u", unit, "-n", "40", "--no-pager", "-o", "cat"]).as_root();
-    let Ok(output) = host.shell.run(&command).await else { return failure };
-    let journal = output.stdout;
-    let failure = match failure::known(&journal) {
-        Some(known) if known.class == Class::Final => Failure {
-            class: Class::Final,
-            message: format!("{}: {}", failure.message, known.message),
-            hint: known.hint_for(unit),
-            ..failure
-        },
-        _ => failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name)),
-    };
-    failure.with_output(failure::tail(&journal))
 }
 
 /// Returns the flags of a unit, from the output of `systemctl show`. If its command has variables, only its process knows them.

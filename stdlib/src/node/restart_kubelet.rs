@@ -11,6 +11,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use crate::api::LiveNode;
 use crate::health::node::LEASES;
 use crate::host::binary::{of_unit, version_of};
+use crate::host::unit_log::with_journal;
 use crate::host::{freshness, systemd};
 use crate::node::service::graceful_stop;
 use crate::verb::*;
@@ -218,7 +219,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
     }
     if !active || loops > 0 {
         let looping = format!("the {name} of {} does not stay up: {}", host.name, unit.state);
-        let failure = systemd::with_journal(host, Failure::transient(looping.clone()), name).await;
+        let failure = with_journal(host, Failure::transient(looping.clone()), name).await;
         if (!active && failure.class == Class::Final)
             || loops >= MOST_RESTARTS
             || unit.state.starts_with("failed")
@@ -451,7 +452,7 @@ mod tests {
             .ends("systemctl is-active kubelet", 3, "activating\n", "")
             .says(SHOW, loops)
             .says(
-                "journalctl -u kubelet -n 40 --no-pager -o cat",
+                "journalctl -u kubelet -n 1000 --no-pager -o cat",
                 "E1121 \"command failed\" err=\"failed to parse kubelet flag: unknown flag: --container-runtime\"\n",
             );
         fixture.cluster.node("n1", "v1.33.4", false);

@@ -1,0 +1,93 @@
+//! Finds the cause of a failed systemd unit in its journal.
+
+use crate::basics::*;
+use crate::host::{Host, failure};
+
+/// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
+const LINES_TO_READ: &str = "1000";
+/// Earlier lines of a process often have errors that it has survived.
+const LINES_TO_JUDGE: usize = 40;
+
+/// Adds the last lines of the unit's failed process, its last error, and their meaning if it is known.
+pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> Failure {
+    let command = Command::read(["journalctl", "-u", unit, "-n", LINES_TO_READ, "--no-pager", "-o", "cat"]);
+    match host.shell.run(&command.as_root()).await {
+        Ok(output) => {
+            let failure = failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name));
+            explain(failure, unit, &output.stdout)
+        }
+        Err(_) => failure,
+    }
+}
+
+fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
+    let lines: Vec<&str> = journal.lines().collect();
+    let exit = last_exit(&lines);
+    let end = exit.map_or(lines.len(), |exit| exit + 1);
+    let lines = &lines[end.saturating_sub(LINES_TO_JUDGE)..end];
+    let text = lines.join("\n");
+    if let Some(known) = failure::known(&text).filter(|known| known.class == Class::Final) {
+        failure.class = Class::Final;
+        failure.message += &format!(": {}", known.message);
+        failure.hint = known.hint_for(unit);
+    }
+    if exit.is_some()
+        && let Some(error) = lines.iter().rev().find_map(|line| error_of(line))
+    {
+        failure.message += &format!("; its last error: {}", failure::printable(error));
+    }
+    failure.with_output(failure::tail(&text))
+}
+
+/// Returns the line at which the last process has failed. A failure before the last orderly stop is too old to be the cause.
+fn last_exit(lines: &[&str]) -> Option<usize> {
+    let exit = lines.iter().rposition(|line| line.contains(".service: Main process exited"))?;
+    let is_old = lines[exit..].iter().any(|line| line.starts_with("Stopping "));
+    (!is_old).then_some(exit)
+}
+
+/// Returns the text of a line that reports an error, without its time and its source file.
+fn error_of(line: &str) -> Option<&str> {
+    // Kubernetes writes `E1228 17:16:08.702603 1217 kubelet.go:1850] TEXT`.
+    let date = line.strip_prefix(['E', 'F']).and_then(|rest| rest.get(..4));
+    if date.is_some_and(|date| date.bytes().all(|byte| byte.is_ascii_digit())) {
+        return line.split_once("] ").map(|(_, text)| text);
+    }
+    // k3s and RKE2 write `time="..." level=fatal msg=TEXT`.
+    let fatal = line.split_once("level=fatal msg=").map(|(_, text)| text);
+    fatal.or_else(|| line.strip_prefix("Error: ")).or_else(|| line.strip_prefix("panic: "))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXIT: &str = "kubelet.service: Main process exited, code=exited, status=1/FAILURE\n";
+
+    /// Explains a journal in which a process has printed `error` and failed, and a later one has printed much.
+    fn explained(error: &str, between: &str) -> Failure {
+        let next =
+            "E1228 17:17:26.105048    1845 kubelet.go:3596] \"Unable to register mirror pod\"\n".repeat(300);
+        explain(Failure::transient("no kubelet"), "kubelet", &format!("{error}\n{EXIT}{between}\n{next}"))
+    }
+
+    #[test]
+    fn the_cause_comes_from_the_failed_process_and_not_from_the_next_one() {
+        for error in [
+            "E1228 17:17:15.1    1217 kubelet.go:1850] \"Failed to start ContainerManager\"",
+            "time=\"2026-12-28T17:17:15Z\" level=fatal msg=\"Failed to start ContainerManager\"",
+            "Error: \"Failed to start ContainerManager\"\nUsage:",
+        ] {
+            let failure =
+                explained(error, "kubelet.service: Scheduled restart job, restart counter is at 5.");
+            assert_eq!(failure.message, "no kubelet; its last error: \"Failed to start ContainerManager\"");
+            assert!(!failure.output.contains("mirror pod"), "{}", failure.output);
+        }
+    }
+
+    #[test]
+    fn a_failure_before_an_orderly_stop_is_not_the_cause() {
+        let failure = explained("Error: unknown flag: --old", "Stopping kubelet.service...");
+        assert_eq!((failure.class, failure.message.as_str()), (Class::Transient, "no kubelet"));
+    }
+}
