@@ -89,7 +89,7 @@ struct Here;
 
 impl Loader for Here {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let module = kup::library::module(path);
+        let module = operations::library::module(path);
         let read = || std::fs::read_to_string(path).map_err(|e| LoadError::Io(e.to_string()));
         module.map_or_else(read, |text| Ok(text.to_string()))
     }

@@ -1,29 +1,28 @@
-//! The `kup` command: parses the command line, runs a command, and converts errors to messages and exit
-//! codes. All output of kup is printed by this package.
+//! The `kup` command: parses the command line, calls the crate `operations`, and shows the results. All output of kup is
+//! printed by this crate.
 
 mod cli;
 mod commands;
 mod doc;
-mod fleet;
-pub mod library;
 mod lsp;
 mod mcp;
-mod package;
-pub mod plan;
-mod record;
-mod rehearsal;
 mod report;
 mod run;
+mod style;
+mod terminal;
 
 use std::io::{self, Write};
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::process::ExitCode;
 
 use clap::Parser;
+use operations::{Exit, escape};
 use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::args::{Args, Command, FleetAction};
-use crate::cli::{Cli, Console, Exit, console, escape, usage};
+use crate::cli::{Cli, usage};
+use crate::terminal::{Console, console};
 
 /// Runs the command of this process.
 pub fn start() -> ExitCode {
@@ -51,13 +50,12 @@ pub fn start() -> ExitCode {
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
-    let Args { mut global, command } = args;
-    global.cluster = command.cluster();
-    let cli = Cli { console: Console::new(&global), global };
+    let Args { global, command } = args;
+    let cli = Cli::new(&global, global.options(&command));
     report_panics();
     allow_many_files();
     let executes = executes_a_run(&command);
-    let exit = match std::panic::catch_unwind(|| commands::perform(&cli, command)) {
+    let exit = match catch_unwind(AssertUnwindSafe(|| commands::perform(&cli, command))) {
         Ok(Ok(exit)) => exit,
         Ok(Err(error)) => {
             cli.console.error(&error);
@@ -75,7 +73,7 @@ pub fn start() -> ExitCode {
 /// because the journal has all events.
 fn executes_a_run(command: &Command) -> bool {
     if let Command::Upgrade(args) = command {
-        return !args.dry_run && !args.markdown && args.run.args.clone().with_version().file.is_some();
+        return !args.dry_run && !args.markdown && args.run.args.options().with_version().file.is_some();
     }
     matches!(
         command,

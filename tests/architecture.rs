@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use crate::support::repository;
 
 /// The folders of the crates. `src` is the crate `kup`.
-const CRATES: [&str; 7] = ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "src"];
+const CRATES: [&str; 8] = ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "operations", "src"];
 
 /// The only dependencies of the scheduler and the plan. None of them needs an async runtime, a network or a clock.
 const ENGINE: [&str; 5] = ["dsl", "indexmap", "petgraph", "ring", "serde"];
@@ -91,8 +91,9 @@ fn no_module_uses_a_forbidden_name() {
 /// The header of a verb has all that the engine must know. Only the plans of older versions need a table of names.
 #[test]
 fn the_engine_knows_no_verb_by_name() {
-    let names: Vec<String> = kup::library::actions().names().map(|verb| format!("\"{verb}\"")).collect();
-    let mut lines = ["engine/src/", "src/plan/planning.rs"].map(code).concat();
+    let names: Vec<String> =
+        operations::library::actions().names().map(|verb| format!("\"{verb}\"")).collect();
+    let mut lines = ["engine/src/", "operations/src/plan/planning.rs"].map(code).concat();
     lines.retain(|(file, _, line)| {
         !file.ends_with("plan/old_plans.rs") && names.iter().any(|name| line.contains(name))
     });

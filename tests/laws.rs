@@ -30,7 +30,7 @@ impl Loader for Text<'_> {
         if path == "book.kup" {
             return Ok(self.0.to_string());
         }
-        kup::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
+        operations::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
     }
 }
 

@@ -65,7 +65,7 @@ impl Loader for Text {
         if path == "p.kup" {
             return Ok(self.0.clone());
         }
-        kup::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
+        operations::library::module(path).map(str::to_string).ok_or(LoadError::NotFound)
     }
 }
 

@@ -13,7 +13,7 @@ use engine::scheduler::{Input, Scheduler};
 use http::{Request, Response, StatusCode};
 use indexmap::IndexMap;
 use kube::client::Body;
-use kup::library::access::{Access, Right, access};
+use operations::library::access::{Access, Right, access};
 use runtime::driver::{self, Run};
 use runtime::journal::{Journal, Keys};
 use runtime::lock::Lock;
@@ -310,7 +310,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
         inventory: inventory.clone(),
         secrets: secrets(),
     };
-    let (plan, _) = driver::forecast(plan, &kup::library::actions(), &session).await;
+    let (plan, _) = driver::forecast(plan, &operations::library::actions(), &session).await;
     if plan.steps.iter().any(|step| step.action == "drain") {
         stdlib::drain_forecast::read(&looking).await.unwrap();
     }
@@ -325,7 +325,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
     let run = Run {
         scheduler: &mut scheduler,
         journal: &mut Journal::forgotten(Keys::new(&plan)),
-        actions: kup::library::actions(),
+        actions: operations::library::actions(),
         session,
     };
     let outcome = driver::drive(run, wanted, &mut sink).await.unwrap();

@@ -23,7 +23,7 @@ while IFS= read -r path; do
     editors/*) commands+=(language:: tools::editors:: tools::treesitter::) ;;
     playbooks/*) commands+=(cli::upgrade:: cli::test::the_shipped spelled_out::) ;;
     stdlib/providers/*) crates+=(kup-providers) ;;
-    dsl/* | engine/* | runtime/* | sim/* | stdlib/*) crates+=("kup-${path%%/*}") ;;
+    dsl/* | engine/* | operations/* | runtime/* | sim/* | stdlib/*) crates+=("kup-${path%%/*}") ;;
     src/*) crates+=(kup) ;;
     Cargo.*) crates+=(kup-dsl) ;;
   esac

@@ -4,18 +4,13 @@ use std::path::PathBuf;
 use std::str::FromStr;
 
 use clap::builder::Resettable::Reset;
-use clap::{Arg, Args as _, Parser, Subcommand, ValueEnum};
+use clap::{Arg, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use dsl::written::Release;
-use serde::{Deserialize, Serialize};
-use serde_json::{Value as Json, json};
+use operations::Exit;
+use operations::options::sim::DEFAULT_SHAPE;
+use operations::options::{GlobalOptions, RunOptions};
 
-use crate::cli::compile;
-use crate::cli::{Exit, shell_word, usage};
-use crate::run::simulation::with_path;
-
-/// The cluster that `--sim` simulates when it is given without a shape.
-pub(crate) const DEFAULT_SHAPE: &str = "3+5@v1.33.4";
+use crate::cli::usage;
 
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
@@ -27,7 +22,7 @@ pub(crate) const FLEET: &str = "fleet.toml";
 pub(crate) struct Args {
     /// Options of every command.
     #[command(flatten)]
-    pub(crate) global: Global,
+    pub(crate) global: GlobalArgs,
     /// The command.
     #[command(subcommand)]
     pub(crate) command: Command,
@@ -39,10 +34,9 @@ fn whole_number<N: FromStr>(text: &str) -> Result<N, &'static str> {
 }
 
 /// Options of every command.
-#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
-#[serde(default)]
+#[derive(Clone, Debug, Default, clap::Args)]
 #[command(next_help_heading = "Global options")]
-pub(crate) struct Global {
+pub(crate) struct GlobalArgs {
     /// When to color the output; auto means on a terminal, unless NO_COLOR is set.
     #[arg(long, global = true, value_enum, default_value_t = Color::Auto, value_name = "WHEN")]
     pub(crate) color: Color,
@@ -79,14 +73,27 @@ pub(crate) struct Global {
     /// Keeps the run in Secrets of this namespace, for all machines; see `kup doc run-in-a-job`.
     #[arg(long, global = true, value_name = "NAMESPACE")]
     pub(crate) journal: Option<String>,
-    /// The options of this command that choose the cluster of a new run, for the commands in hints.
-    #[arg(skip)]
-    #[serde(skip)]
-    pub(crate) cluster: String,
+}
+
+impl GlobalArgs {
+    /// Returns the options for the operations of a command.
+    pub(crate) fn options(&self, command: &Command) -> GlobalOptions {
+        GlobalOptions {
+            kubeconfig: self.kubeconfig.clone(),
+            context: self.context.clone(),
+            ssh_config: self.ssh_config.clone(),
+            ask_sudo_password: self.ask_sudo_password,
+            sudo_password: self.sudo_password.clone(),
+            notify: self.notify.clone(),
+            state_dir: self.state_dir.clone(),
+            journal: self.journal.clone(),
+            cluster: command.cluster(),
+        }
+    }
 }
 
 /// When to color the output. The members have no comments, because clap would print them.
-#[derive(Clone, Copy, Debug, Default, ValueEnum, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
 pub(crate) enum Color {
     #[default]
     Auto,
@@ -285,7 +292,7 @@ pub(crate) enum Command {
         name: Option<String>,
     },
     /// Updates packages; first shows what changes in their files and in your plans.
-    Update(crate::commands::update::UpdateArgs),
+    Update(UpdateArgs),
     /// Removes a package from lib/ and kup.lock.
     Remove {
         /// The package.
@@ -371,12 +378,14 @@ pub(crate) enum Command {
 
 impl Command {
     /// Returns the options that choose the cluster of a new run, if the command has them.
-    pub(crate) fn cluster(&self) -> String {
+    fn cluster(&self) -> String {
         match self {
-            Command::Plan { args, .. } | Command::Run(RunCommand { args, .. }) => args.cluster(),
-            Command::Upgrade(args) => args.run.args.clone().with_version().cluster(),
-            Command::Rehearse(args) => args.run.cluster(),
-            Command::Capture { sim, .. } => RunArgs { sim: sim.clone(), ..RunArgs::default() }.cluster(),
+            Command::Plan { args, .. } | Command::Run(RunCommand { args, .. }) => args.options().cluster(),
+            Command::Upgrade(args) => args.run.args.options().with_version().cluster(),
+            Command::Rehearse(args) => args.run.options().cluster(),
+            Command::Capture { sim, .. } => {
+                RunOptions { sim: sim.clone(), ..RunOptions::default() }.cluster()
+            }
             _ => String::new(),
         }
     }
@@ -562,6 +571,16 @@ pub(crate) enum FaultCount {
     Two,
 }
 
+impl FaultCount {
+    pub(crate) fn number(self) -> u64 {
+        match self {
+            FaultCount::Zero => 0,
+            FaultCount::One => 1,
+            FaultCount::Two => 2,
+        }
+    }
+}
+
 /// Adapts an option of `kup run` to `kup rehearse`, which always simulates, and chooses the faults itself.
 fn for_rehearsal(arg: Arg) -> Arg {
     let shape = "The cluster: a file from `kup capture`, or CONTROL_PLANES+WORKERS@VERSION [default: a copy of the cluster of the kubeconfig]";
@@ -659,16 +678,14 @@ pub(crate) enum FleetAction {
     },
 }
 
-/// A playbook with its parameters and its cluster. A proposed command has the options in this order.
-#[derive(Clone, Debug, Default, clap::Args, Serialize, Deserialize)]
-#[serde(default)]
+/// A playbook with its parameters and its cluster.
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct RunArgs {
     /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
     #[arg(value_name = "FILE", required_unless_present = "sim")]
     pub(crate) file: Option<PathBuf>,
     /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
     #[arg(long, value_name = "FILE")]
-    #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(crate) with: Vec<PathBuf>,
     /// Sets a parameter of the playbook. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE")]
@@ -719,79 +736,70 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
-    /// Corrects `--sim FILE.kup`: clap reads the playbook as the shape of `--sim`.
-    pub(crate) fn corrected(self) -> RunArgs {
-        self.with_file_from_sim(|shape| shape.ends_with(".kup"))
-    }
-
-    /// Corrects `kup upgrade --sim VERSION` in the same way.
-    pub(crate) fn with_version(self) -> RunArgs {
-        self.with_file_from_sim(|shape| Release::read(shape).is_ok())
-    }
-
-    fn with_file_from_sim(mut self, is_file: fn(&str) -> bool) -> RunArgs {
-        if self.file.is_none() && self.sim.as_deref().is_some_and(is_file) {
-            self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
-        }
-        self
-    }
-
-    /// Returns the command that does something with the same playbook, cluster and options.
-    pub(crate) fn command(&self, verb: &str, global: &Global) -> String {
-        global.complete(&self.words(verb))
-    }
-
-    /// Returns the same command without the options by which it reaches its cluster.
-    pub(crate) fn words(&self, verb: &str) -> String {
-        format!("kup {verb}{}", self.arguments())
-    }
-
-    /// Returns the playbook and the options, each after a space. They come from the definition of the options, so none
-    /// is forgotten.
-    pub(super) fn arguments(&self) -> String {
-        // JSON has only UTF-8.
-        let values =
-            json!(self.clone().corrected().with_paths(|path| path.to_string_lossy().as_ref().into()));
-        let mut words = String::new();
-        for arg in RunArgs::augment_args(clap::Command::new("kup")).get_arguments() {
-            let option = arg.get_long().map_or(String::new(), |long| format!(" --{long}"));
-            let with_value = |value: &str| format!("{option} {}", shell_word(value));
-            let is_one_list = arg.get_value_names().is_some_and(|names| names == ["NODES"]);
-            match &values[arg.get_id().as_str()] {
-                Json::Bool(true) => words += &option,
-                Json::String(text) => words += &with_value(text),
-                Json::Number(number) if number.as_u64() != Some(0) => {
-                    words += &with_value(&number.to_string())
-                }
-                Json::Array(all) if is_one_list && !all.is_empty() => {
-                    words += &with_value(&all.iter().filter_map(Json::as_str).collect::<Vec<_>>().join(","));
-                }
-                Json::Array(all) => words.extend(all.iter().filter_map(Json::as_str).map(with_value)),
-                Json::Null | Json::Bool(false) | Json::Number(_) | Json::Object(_) => {}
-            }
-        }
-        words
-    }
-
-    /// Changes the paths in all options.
-    pub(crate) fn with_paths(self, change: impl Fn(PathBuf) -> PathBuf) -> RunArgs {
-        let in_pair = |pair: String| match pair.split_once('=') {
-            Some((name, path)) => format!("{name}={}", change(path.into()).display()),
-            None => pair,
-        };
-        let of_file =
-            |extension: PathBuf| if compile::is_file(&extension) { change(extension) } else { extension };
-        RunArgs {
-            file: self.file.map(&change),
-            with: self.with.into_iter().map(of_file).collect(),
-            values: self.values.map(&change),
-            set_file: self.set_file.into_iter().map(in_pair).collect(),
-            hosts: self.hosts.map(&change),
-            path: self.path.into_iter().map(&change).collect(),
-            sim: self.sim.map(|shape| with_path(&shape, &change)),
-            ..self
+    /// Returns the options for the operations.
+    pub(crate) fn options(&self) -> RunOptions {
+        let RunArgs {
+            file,
+            with,
+            set,
+            set_file,
+            values,
+            path,
+            without,
+            only,
+            sim,
+            fault,
+            answer,
+            seed,
+            accept,
+            why,
+            hosts,
+            no_cluster,
+            approval_codes,
+        } = self.clone();
+        RunOptions {
+            file,
+            with,
+            set,
+            set_file,
+            values,
+            path,
+            without,
+            only,
+            sim,
+            fault,
+            answer,
+            seed,
+            accept,
+            why,
+            hosts,
+            no_cluster,
+            approval_codes,
         }
     }
+}
+
+/// The options of `kup update`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct UpdateArgs {
+    /// The packages [default: all]. Without `@TAG`, a version tag moves to the newest one, and a branch to its last commit.
+    #[arg(value_name = "NAME@TAG")]
+    pub(crate) packages: Vec<String>,
+    /// Shows what would change, and changes nothing.
+    #[arg(long, conflicts_with_all = ["yes", "accept", "restore"])]
+    pub(crate) dry_run: bool,
+    /// Writes the files in lib/ into kup.lock as they are now; needs no network.
+    #[arg(long, conflicts_with = "restore")]
+    pub(crate) accept: bool,
+    /// Discards changes in lib/, and fetches the commit in kup.lock again.
+    #[arg(long)]
+    pub(crate) restore: bool,
+    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) path: Vec<PathBuf>,
+    /// Does not ask before the change.
+    #[arg(long, short)]
+    pub(crate) yes: bool,
 }
 
 #[cfg(test)]

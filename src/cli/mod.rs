@@ -1,31 +1,52 @@
-//! The command line: arguments, settings, the files of the user, the console and errors.
+//! The command line: its arguments, and the context and the console that result from them.
 
 pub(crate) mod args;
-pub(crate) mod atomic_write;
-pub(crate) mod cluster_kind;
-pub(crate) mod compile;
-pub(crate) mod config;
-pub(crate) mod connection_options;
-pub(crate) mod console;
-pub(crate) mod diagnostics;
-pub(crate) mod diff;
-pub(crate) mod environment;
-pub(crate) mod error;
-pub(crate) mod escape;
-pub(crate) mod exit;
-pub(crate) mod fix;
-pub(crate) mod hint;
-pub(crate) mod loader;
-pub(crate) mod next_command;
-pub(crate) mod shipped;
-pub(crate) mod sudo;
-pub(crate) mod tool_env;
+pub(crate) mod stdin;
 pub(crate) mod usage;
 
+use std::io::IsTerminal;
+use std::sync::Arc;
+
+use anstream::ColorChoice;
+use operations::Context;
+use operations::options::GlobalOptions;
+
+use self::args::{Color, GlobalArgs};
+use crate::style::Style;
+use crate::terminal::Console;
+
 // Almost every command needs these names.
-pub(crate) use args::{Global, RunArgs};
-pub(crate) use config::Cli;
-pub(crate) use console::Console;
-pub(crate) use error::{Error, Result};
-pub(crate) use escape::{one_line, printable, shell_word};
-pub(crate) use exit::Exit;
+
+/// What each command gets: the context for its operations, and the console for their results.
+#[derive(Clone)]
+pub(crate) struct Cli {
+    pub(crate) context: Context,
+    pub(crate) console: Console,
+}
+
+impl Cli {
+    /// Chooses the format from the arguments, and from whether stdout is a terminal.
+    pub(crate) fn new(args: &GlobalArgs, global: GlobalOptions) -> Cli {
+        match args.color {
+            Color::Auto => ColorChoice::Auto,
+            Color::Always => ColorChoice::AlwaysAnsi,
+            Color::Never => ColorChoice::Never,
+        }
+        .write_global();
+        let style = match (args.json, args.plain) {
+            (true, _) => Style::Json,
+            (false, false) if std::io::stdout().is_terminal() => Style::Human,
+            (false, _) => Style::Plain,
+        };
+        Cli::with_style(style, args.quiet, global)
+    }
+
+    /// Creates a console, and a context that reports to it.
+    pub(crate) fn with_style(style: Style, quiet: bool, global: GlobalOptions) -> Cli {
+        let console = Console::new(style, quiet, &global);
+        Cli {
+            context: Context { global, listener: Arc::new(console), passwords: Arc::new(console) },
+            console,
+        }
+    }
+}

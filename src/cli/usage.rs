@@ -2,10 +2,12 @@
 
 use clap::Subcommand;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use operations::library::shipped;
+use operations::playbook::compile;
+use operations::shell_word;
 
 use crate::cli::args::Command;
-use crate::cli::console::{BOLD, RESET};
-use crate::cli::{shell_word, shipped};
+use crate::style::{BOLD, RESET};
 
 /// The groups of `kup --help`, each with its commands. Add a new command here.
 const GROUPS: [(&str, &str); 7] = [
@@ -77,7 +79,7 @@ fn for_option(option: &str, words: &[String]) -> Option<String> {
         return Some("`kup plan` shows what a run would do".to_string());
     }
     let name = option.trim_start_matches('-').replace('-', "_");
-    shipped::all().find(|playbook| playbook.has_param(&name))?;
+    shipped::all().find(|playbook| compile::has_param(playbook, &name))?;
     let joined = words.iter().find_map(|word| word.strip_prefix(option)?.strip_prefix('='));
     let next = words.iter().skip_while(|word| *word != option).nth(1).filter(|word| !word.starts_with('-'));
     let value = joined.or(next.map(String::as_str)).unwrap_or("VALUE");
@@ -86,6 +88,7 @@ fn for_option(option: &str, words: &[String]) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -3,15 +3,18 @@
 use std::fs;
 use std::path::Path;
 
+use operations::files::atomic_write;
+use operations::package::change::Change;
+use operations::package::tables::{self, TABLES, TableLine};
+use operations::package::update::is_added;
+use operations::package::{Project, is_name, source};
+use operations::{Error, Exit, Result, one_line, shell_word};
 use stdlib::tables::Tables;
 
 use super::update::{confirm, finish, review};
-use crate::cli::console::Style;
-use crate::cli::{Console, Error, Exit, Result, atomic_write, one_line, shell_word};
-use crate::package::change::Change;
-use crate::package::tables::{self, TABLES, TableLine};
-use crate::package::{Package, Project, is_name, source};
 use crate::report::typed_line;
+use crate::style::Style;
+use crate::terminal::Console;
 
 /// Adds a package. Without `name`, it gets the last part of its address.
 pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result<Exit> {
@@ -43,26 +46,6 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
         console.say(&one_line(&format!("a playbook imports a module of it with `use lib/{name}/{module}`")));
     }
     Ok(Exit::Done)
-}
-
-/// Returns whether the project has this package. Fails if something else has its name.
-fn is_added(project: &Project, name: &str, wanted: &Package, other_name: &str) -> Result<bool> {
-    match project.packages.get(name) {
-        Some(old) if old.source != wanted.source => {
-            let message = format!("there is already a package `{name}`, from `{}`", old.source);
-            Err(Error::usage(message).hint(other_name).hint(format!("or first: `kup remove {name}`")))
-        }
-        Some(old) if old.reference != wanted.reference => {
-            let update = shell_word(&format!("{name}@{}", wanted.reference.as_deref().unwrap_or("HEAD")));
-            let message = format!("there is already a package `{name}`, at {}", old.version());
-            Err(Error::usage(message).hint(format!("to see what changes: `kup update {update}`")))
-        }
-        None if project.folder(name).symlink_metadata().is_ok() => {
-            let message = format!("`lib/{name}` exists, and is not a package in kup.lock");
-            Err(Error::usage(message).hint(format!("move it away, or {other_name}")))
-        }
-        old => Ok(old.is_some()),
-    }
 }
 
 /// Takes the tables of a folder or a repository as the package `tables`.

@@ -2,16 +2,19 @@
 //! terminal or a code.
 
 use engine::scheduler::Input;
+use operations::identity::{timestamp, whoami};
+use operations::record::control_socket::Request;
+use operations::record::run_record::RunRecord;
+use operations::run::approval::{Codes, answer};
+use operations::run::decision::reason;
+use operations::run::execute::{self, Claim};
+use operations::{Error, Exit, Result, one_line};
 
+use crate::cli::Cli;
 use crate::cli::args::ApproveArgs;
-use crate::cli::config::{timestamp, whoami};
-use crate::cli::console::{RESET, YELLOW};
-use crate::cli::{Cli, Console, Error, Exit, Result, one_line};
-use crate::commands::control::{hand_over, reason};
-use crate::record::run_record::RunRecord;
-use crate::run::approval::{Codes, answer};
-use crate::run::control_socket::Request;
-use crate::run::execute::{self, Claim};
+use crate::commands::control::hand_over;
+use crate::style::{RESET, YELLOW};
+use crate::terminal::Console;
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
 pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
@@ -20,7 +23,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     let console = cli.console;
     let why = reason(args.why.as_deref())?;
     let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
-    let saved = RunRecord::open_unfinished(cli, run, "approve", &options)?;
+    let saved = RunRecord::open_unfinished(&cli.context, run, "approve", &options)?;
     saved.must_not_be_aborted()?;
     saved.must_not_await_rollback()?;
     let name = saved.id();
@@ -66,7 +69,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     }
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    execute::resume(cli, saved, inputs, Claim::Own)
+    execute::resume(&cli.context, cli, saved, inputs, Claim::Own)
 }
 
 /// Prints the approvals that a run waits for.

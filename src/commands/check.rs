@@ -4,16 +4,21 @@
 use std::path::Path;
 
 use dsl::Checked;
+use operations::files::atomic_write;
+use operations::files::loader::{self, PLAYBOOK};
+use operations::package::Project;
+use operations::plan::example_clusters;
+use operations::playbook::compile;
+use operations::playbook::fix::{Change, fix};
+use operations::wording::count;
+use operations::{Error, Exit, Result, one_line, printable};
 
 use crate::cli::args::CheckArgs;
-use crate::cli::console::{GREEN, RESET, Style};
-use crate::cli::diagnostics::{draw, errors, explanation, first_code};
-use crate::cli::fix::{Change, fix};
-use crate::cli::loader::{self, PLAYBOOK, is_stdin, stdin};
-use crate::cli::{Console, Error, Exit, Result, atomic_write, compile, one_line, printable};
-use crate::package::Project;
-use crate::plan::example_clusters;
-use crate::report::{annotations, count, diagnostics_line};
+use crate::cli::stdin::{is_stdin, stdin};
+use crate::report::diagnostics::{draw, errors, explanation, first_code};
+use crate::report::{annotations, diagnostics_line};
+use crate::style::{GREEN, RESET, Style};
+use crate::terminal::Console;
 
 /// Checks playbooks and modules.
 pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {

@@ -7,13 +7,16 @@ use dsl::source::Sources;
 use dsl::span::Span;
 use dsl::value::Minor;
 use dsl::written::Release;
+use operations::playbook::compile;
+use operations::playbook::position::place;
+use operations::wording::count;
+use operations::{Error, Exit, Result, one_line};
 use stdlib::preflight::check_apis::{self, Manifest, RENDER};
 
-use crate::cli::console::{GREEN, RESET, Style};
-use crate::cli::diagnostics::place;
-use crate::cli::loader::is_stdin;
-use crate::cli::{Console, Error, Exit, Result, compile, one_line};
-use crate::report::{count, diagnostics_line};
+use crate::cli::stdin::is_stdin;
+use crate::report::diagnostics_line;
+use crate::style::{GREEN, RESET, Style};
+use crate::terminal::Console;
 
 /// Checks files and folders for the release `to`, or for all releases that kup knows.
 pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit> {

@@ -2,9 +2,10 @@
 
 use clap::CommandFactory;
 use clap_complete::Shell;
+use operations::{Exit, Result};
 
 use crate::cli::args::Args;
-use crate::cli::{Console, Exit, Result};
+use crate::terminal::Console;
 
 /// Prints the script for a shell.
 pub(crate) fn completion(console: Console, shell: Shell) -> Result<Exit> {

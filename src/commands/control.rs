@@ -4,29 +4,31 @@
 
 use engine::law;
 use engine::plan::StepId;
-use engine::scheduler::{Input, Mode, StepState};
+use engine::scheduler::{Input, Mode};
 use engine::stop::StopCause;
+use operations::identity::whoami;
+use operations::record::control_socket::{PAUSED, Request, send};
+use operations::record::key;
+use operations::record::place::Place;
+use operations::record::run_record::RunRecord;
+use operations::record::state::waits_for_a_person;
+use operations::run::decision::{is_idle, must_be_open, open_step, reason};
+use operations::run::execute::{self, Claim};
+use operations::{Error, Exit, Result, one_line};
 
-use crate::cli::config::whoami;
-use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line, shell_word};
-use crate::plan::accept::check_reason;
-use crate::record::key;
-use crate::record::place::Place;
-use crate::record::run_record::RunRecord;
-use crate::report::step_state;
-use crate::run::control_socket::{PAUSED, Request, send};
-use crate::run::execute::{self, Claim};
-use crate::run::stay;
+use crate::cli::Cli;
+use crate::run::next_steps::{print_with_nodes, report_changed_playbook};
+use crate::terminal::Console;
 
 /// Pauses a run: no new steps start, as after the first Ctrl-C. A run with a key needs no process for this, because its Job or
 /// its fleet would start the next one.
 pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let why = reason(why)?;
-    let mut saved = RunRecord::open_unfinished(cli, run, "pause", &[("--why", why.as_str())])?;
+    let mut saved = RunRecord::open_unfinished(&cli.context, run, "pause", &[("--why", why.as_str())])?;
     let cause = StopCause::Person;
     let by = whoami();
     if !saved.has_other_process() {
-        let can_continue = key::key_of(&saved.folder).is_some() && !stay::waits_for_a_person(&saved);
+        let can_continue = key::key_of(&saved.folder).is_some() && !waits_for_a_person(&saved);
         if !can_continue || !saved.append_if_new(Input::Pause { cause, by, why })? {
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
@@ -35,7 +37,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
         return Ok(Exit::Done);
     }
     // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
-    if matches!(saved.place, Place::Elsewhere(_)) && stay::waits_for_a_person(&saved) {
+    if matches!(saved.place, Place::Elsewhere(_)) && waits_for_a_person(&saved) {
         return Err(Error::usage(PAUSED).see_status(saved.id()));
     }
     let only_ends_process =
@@ -52,7 +54,7 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     let console = cli.console;
     let by = whoami();
     let why = reason(Some(why))?;
-    let mut saved = RunRecord::open_unfinished(cli, run, "abort", &[("--why", why.as_str())])?;
+    let mut saved = RunRecord::open_unfinished(&cli.context, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
     let too_late = "it has already ended, or is being rolled back";
     if !saved.has_other_process() && !saved.state().can_go_forward() {
@@ -67,17 +69,8 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     }
     saved.append(Input::Abort { by, why }, too_late)?;
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
-    next_command::print_with_nodes(cli, &saved);
+    print_with_nodes(cli, &saved);
     Ok(Exit::Done)
-}
-
-/// Opens the run of a decision about a step, and finds the step.
-fn open_step(cli: &Cli, verb: &str, step: &str, run: Option<&str>, why: &str) -> Result<(RunRecord, StepId)> {
-    let words = format!("{verb} {}", shell_word(step));
-    let saved = RunRecord::open_unfinished(cli, run, &words, &[("--why", why)])?;
-    saved.must_not_be_aborted()?;
-    saved.must_not_await_rollback()?;
-    find_step(&saved, step).map(|id| (saved, id))
 }
 
 /// Skips a step of a run. In a rollback, the step counts as undone.
@@ -85,7 +78,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     let console = cli.console;
     let by = whoami();
     let why = reason(Some(why))?;
-    let (mut saved, id) = open_step(cli, "skip", step, run, &why)?;
+    let (mut saved, id) = open_step(&cli.context, "skip", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
     let is_undo = saved.state().rollback_started;
     if !is_undo {
@@ -111,7 +104,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
 pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>) -> Result<Exit> {
     let by = whoami();
     let why = reason(why)?;
-    let (mut saved, id) = open_step(cli, "retry", step, run, &why)?;
+    let (mut saved, id) = open_step(&cli.context, "retry", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
     let is_new = saved.state().step(id).attempt == 0;
     if saved.state().rollback_started || is_idle(&saved) {
@@ -129,11 +122,17 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
         cli.console.next(&saved.command("resume"));
         return Ok(Exit::Done);
     }
-    next_command::report_changed_playbook(cli, &saved);
+    report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
         return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
     }
-    execute::resume(cli, saved.with_repaired_files(), vec![Input::Retry { step: id, by, why }], Claim::Own)
+    execute::resume(
+        &cli.context,
+        cli,
+        saved.with_repaired_files(),
+        vec![Input::Retry { step: id, by, why }],
+        Claim::Own,
+    )
 }
 
 /// Sends requests to the process that works on a run, and then prints a text.
@@ -141,59 +140,6 @@ pub(super) fn hand_over(cli: &Cli, run: &RunRecord, requests: &[Request], text: 
     send(run, requests)?;
     cli.console.say(text);
     Ok(Exit::Done)
-}
-
-/// Returns whether no process executes steps of a run.
-fn is_idle(saved: &RunRecord) -> bool {
-    saved.is_stopped() || !saved.is_alive()
-}
-
-/// Reads the reason for a decision. It can be omitted, but it must have a letter.
-pub(super) fn reason(why: Option<&str>) -> Result<String> {
-    let Some(why) = why else { return Ok(String::new()) };
-    check_reason(why)?;
-    Ok(why.trim().to_string())
-}
-
-/// Finds a step by its key, or by the end of its key if only one step matches.
-fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
-    let plan = saved.plan();
-    if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
-        return Ok(id);
-    }
-    let end = format!("/{wanted}");
-    let fits: Vec<StepId> = plan.ids().filter(|id| plan.step(*id).key.ends_with(&end)).collect();
-    match fits.as_slice() {
-        [one] => Ok(*one),
-        [] => {
-            let keys = plan.steps.iter().map(|step| step.key.as_str());
-            let otherwise = format!("`kup show {} --json` has the keys of its steps", saved.id());
-            let error = Error::usage(format!("the run has no step `{wanted}`"));
-            Err(error.did_you_mean(wanted, keys, &otherwise))
-        }
-        many => {
-            let names = many.iter().take(3).map(|id| format!("`{}`", plan.step(*id).key));
-            let names = names.collect::<Vec<_>>().join(", ");
-            Err(Error::usage(format!("`{wanted}` fits {} steps: {names}", many.len()))
-                .hint("give the whole key"))
-        }
-    }
-}
-
-/// Fails if it is too late to skip or retry a step or its undo.
-fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
-    let scheduler = saved.scheduler();
-    if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
-        return Ok(());
-    }
-    let name = saved.id();
-    let key = &saved.plan().step(id).key;
-    if let StepState::Running { .. } = step_state(scheduler, id, false) {
-        let message = format!("`{key}` was running when the run ended, and its outcome is unknown");
-        return Err(Error::usage(message).hint(format!("`kup resume {name}` asks its node first")));
-    }
-    let message = format!("it is too late for `{key}`: it has ended, or the run is being rolled back");
-    Err(Error::usage(message).see_status(name))
 }
 
 /// Warns if later steps depend on this step.

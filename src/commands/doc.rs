@@ -8,14 +8,21 @@ use std::{fs, thread};
 
 use dsl::explanation::explanations;
 use indexmap::IndexSet;
+use operations::library::shipped;
+use operations::options::RunOptions;
+use operations::options::run::is_extension_file;
+use operations::playbook::compile;
+use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster};
+use operations::wording::count;
+use operations::{Error, Exit, Result, printable, shell_word};
 use serde::Serialize;
 
-use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::console::{BOLD, DIM, GREEN, RESET, Style};
-use crate::cli::{Cli, Console, Error, Exit, Result, RunArgs, compile, printable, shell_word, shipped};
+use crate::cli::Cli;
 use crate::doc::pages::{self, Page};
 use crate::doc::{PageLine, Playbook, Reference, Verb, Word, site, terminal};
-use crate::report::{count, line};
+use crate::report::line;
+use crate::style::{BOLD, DIM, GREEN, RESET, Style};
+use crate::terminal::Console;
 
 /// The files for the monitoring of the user, which `guides/monitoring` names.
 const MONITORING: [(&str, &str); 2] = [
@@ -93,7 +100,7 @@ fn print_reference(console: Console, reference: &Reference, name: &str, source: 
         print(console, playbook, || {
             if source { playbook.text.trim_end().to_string() } else { playbook.with_settings() }
         });
-    } else if compile::is_file(Path::new(name)) && Path::new(name).is_file() {
+    } else if is_extension_file(Path::new(name)) && Path::new(name).is_file() {
         print_settings(console, name)?;
     } else if let Some(unknown) = shipped::find(Path::new(name)) {
         unknown?;
@@ -232,7 +239,9 @@ fn kind_of_cluster(cli: &Cli) -> Option<ClusterKind> {
     const TIMEOUT: Duration = Duration::from_secs(2);
     let (sender, answer) = mpsc::channel();
     let cli = cli.clone();
-    thread::spawn(move || sender.send(KnownCluster::read(&cli, &RunArgs::default()).map(|one| one.kind)));
+    thread::spawn(move || {
+        sender.send(KnownCluster::read(&cli.context, &RunOptions::default()).map(|one| one.kind))
+    });
     answer.recv_timeout(TIMEOUT).ok()?.ok()
 }
 

@@ -1,9 +1,10 @@
 //! `kup explain [CODE]`: prints the documentation of a diagnostic code, or lists all codes.
 
 use dsl::explanation::{Explanation, explanations};
+use operations::{Error, Exit, Result};
 
-use crate::cli::console::{BOLD, GREEN, RED, RESET};
-use crate::cli::{Console, Error, Exit, Result};
+use crate::style::{BOLD, GREEN, RED, RESET};
+use crate::terminal::Console;
 
 /// The number of suggestions for an unknown code.
 const MAX_SUGGESTIONS: usize = 3;
@@ -33,7 +34,7 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
 /// Returns whether a text is the name of a finding, such as `disk-space` or `disk-space@w3`.
 fn is_finding(text: &str) -> bool {
     let name = text.split('@').next().unwrap_or_default().trim();
-    crate::library::finding_kinds().iter().any(|kind| kind.name == name)
+    operations::library::finding_kinds().iter().any(|kind| kind.name == name)
 }
 
 /// Returns the most similar codes. Codes with more matching digits come first, and then those with the
@@ -80,6 +81,7 @@ fn page_text(page: &Explanation) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -6,14 +6,18 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use dsl::SyntaxErrors;
+use operations::diff::diff;
+use operations::files::atomic_write;
+use operations::files::loader::{PLAYBOOK, playbooks, read};
+use operations::package::Project;
+use operations::wording::count;
+use operations::{Error, Exit, Result, printable};
 
-use crate::cli::console::{GREEN, RED, RESET, Style};
-use crate::cli::diagnostics::draw;
-use crate::cli::diff::diff;
-use crate::cli::loader::{PLAYBOOK, is_stdin, playbooks, read, stdin};
-use crate::cli::{Console, Error, Exit, Result, atomic_write, printable};
-use crate::package::Project;
-use crate::report::{count, diagnostics_line, formatted_line};
+use crate::cli::stdin::{is_stdin, stdin};
+use crate::report::diagnostics::draw;
+use crate::report::{diagnostics_line, formatted_line};
+use crate::style::{GREEN, RED, RESET, Style};
+use crate::terminal::Console;
 
 /// Formats files and all `.kup` files in folders. With `check`, only reports the files that would change.
 pub(crate) fn fmt(console: Console, paths: &[PathBuf], check: bool) -> Result<Exit> {

@@ -3,8 +3,8 @@
 use std::io::IsTerminal;
 
 use lsp_server::Connection;
+use operations::{Error, Exit, Result};
 
-use crate::cli::{Error, Exit, Result};
 use crate::lsp;
 
 /// Communicates with the editor over stdin and stdout until the editor ends the session.

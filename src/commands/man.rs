@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use clap::CommandFactory;
+use operations::{Error, Exit, Result};
 
 use crate::cli::args::Args;
-use crate::cli::{Error, Exit, Result};
 
 /// Writes the pages to a folder, which is created if necessary.
 pub(crate) fn man(folder: &Path) -> Result<Exit> {
@@ -18,6 +18,7 @@ pub(crate) fn man(folder: &Path) -> Result<Exit> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -4,7 +4,9 @@ use std::ffi::OsString;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 
-use crate::cli::{Cli, Error, Exit, Result};
+use operations::{Error, Exit, Result};
+
+use crate::cli::Cli;
 use crate::mcp;
 use crate::mcp::tools::{Tools, global_options, option};
 
@@ -18,7 +20,7 @@ pub(crate) fn mcp(cli: &Cli, hosts: Option<&Path>, no_cluster: bool, libraries: 
     let mut plan: Vec<OsString> = hosts.map(|file| option("--hosts", file)).into_iter().collect();
     plan.extend(no_cluster.then(|| OsString::from("--no-cluster")));
     let libraries = libraries.iter().map(|folder| option("--path", folder)).collect();
-    let tools = Tools { kup, global: global_options(&cli.global), libraries, plan };
+    let tools = Tools { kup, global: global_options(&cli.context.global), libraries, plan };
     mcp::serve(cli.console, &tools).map_err(|e| Error::cannot("read stdin", &e))?;
     Ok(Exit::Done)
 }

@@ -26,13 +26,15 @@ mod runs;
 mod show;
 mod status;
 mod test;
-pub(crate) mod update;
+mod update;
 mod upgrade;
 mod watch;
 mod why;
 
+use operations::{Exit, Result};
+
+use crate::cli::Cli;
 use crate::cli::args::Command;
-use crate::cli::{Cli, Exit, Result};
 
 /// Runs the command from the command line.
 pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
@@ -49,10 +51,10 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
         Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
         Command::Tables { .. } => add::list_tables(cli.console),
-        Command::Plan { args, markdown, untrusted } => plan::plan(cli, &args, markdown, untrusted),
+        Command::Plan { args, markdown, untrusted } => plan::plan(cli, &args.options(), markdown, untrusted),
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
-        Command::Run(command) => run::run(cli, &command),
+        Command::Run(command) => run::run(cli, &command.into()),
         Command::Resume(args) => resume::resume(cli, &args),
         Command::Rollback { run, why, unreachable, yes } => {
             resume::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)

@@ -1,17 +1,20 @@
 //! `kup new [FILE]`: creates a playbook with a test from a template, and a hosts file if ssh needs one. On a terminal, it
 //! asks what the options do not say. It never overwrites a file.
 
-pub(super) mod hosts_file;
+pub(crate) mod hosts_file;
 
 use std::io::ErrorKind;
 use std::path::Path;
 
+use operations::environment::{Api, Environment};
+use operations::files::atomic_write;
+use operations::{Error, Exit, Result, printable, shell_word};
 use stdlib::hosts::Role;
 use stdlib::inventory::{ClusterListing, list};
 
+use crate::cli::Cli;
 use crate::cli::args::NewArgs;
-use crate::cli::environment::{Api, Environment};
-use crate::cli::{Cli, Console, Error, Exit, Result, atomic_write, printable, shell_word};
+use crate::terminal::Console;
 
 /// The name of the hosts file. It is in the folder of the playbook.
 const HOSTS: &str = "hosts.toml";
@@ -69,7 +72,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     let (hosts_text, next) = match (template, &cluster) {
         (Template::Hosts, _) => {
             let text = own_hosts(console, &args.host)?;
-            (Some(text), cli.global.complete(&format!("kup plan {with_hosts} --no-cluster")))
+            (Some(text), cli.context.global.complete(&format!("kup plan {with_hosts} --no-cluster")))
         }
         (Template::Extension | Template::Upgrade, None) => {
             (None, format!("kup plan {word} --sim --set target={SIMULATED_TARGET}"))
@@ -86,7 +89,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
                 None => ask_ssh(console, cluster)?,
             };
             let args = if text.is_some() || hosts.exists() { &with_hosts } else { &word };
-            (text, cli.global.complete(&format!("kup plan {args}{target}")))
+            (text, cli.context.global.complete(&format!("kup plan {args}{target}")))
         }
     };
     if let Some(text) = &hosts_text {
@@ -177,7 +180,7 @@ pub(super) fn list_nodes(cli: &Cli, is_needed: bool) -> Result<Option<ClusterLis
     let api = if is_needed { Api::Required } else { Api::IfConfigured };
     let environment = Environment::Real { hosts: None, api, passwords: Vec::new() };
     environment.block_on(async {
-        let Some(kube) = environment.connect(cli).await?.kube else { return Ok(None) };
+        let Some(kube) = environment.connect(&cli.context).await?.kube else { return Ok(None) };
         list(&kube).await.map(Some).map_err(Error::of_failure)
     })
 }

@@ -4,9 +4,11 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use crate::library::access::{Access, Right, access};
+use operations::library::access::{Access, Right, access};
+use operations::playbook::compile;
+use operations::{Error, Exit, Result, one_line, shell_word};
 
-use crate::cli::{Console, Error, Exit, Result, compile, diagnostics, one_line, shell_word};
+use crate::terminal::Console;
 
 /// Prints the permissions that a playbook needs.
 pub(crate) fn rbac(
@@ -22,8 +24,8 @@ pub(crate) fn rbac(
             .hint("a name has letters, digits and any of `._-@:`"));
     }
     let checked = compile::read(file, libraries, with)?;
-    diagnostics::print(console, &checked.sources, &checked.diagnostics);
-    let Some(program) = checked.program.or(checked.tried) else { return Err(Error::printed(Exit::Usage)) };
+    console.diagnostics(&checked.sources, &checked.diagnostics);
+    let Some(program) = checked.program.or(checked.tried) else { return Err(Error::reported(Exit::Usage)) };
     let access = access(program.verbs());
     console.result(&manifests(&one_line(&file.display().to_string()), &access, user));
     access.notes.iter().for_each(|note| console.say(&format!("note: {note}")));

@@ -1,29 +1,34 @@
 //! `kup rehearse FILE`: runs a playbook many times on a copy of the cluster, with faults that depend on a seed.
 
-use std::fs::DirBuilder;
-use std::os::unix::fs::DirBuilderExt;
 use std::sync::Mutex;
 
 use clap::ValueEnum;
+use operations::options::sim::{DEFAULT_SHAPE, is_of_run};
+use operations::options::{GlobalOptions, RunOptions};
+use operations::plan::drains::drains_for_estimate;
+use operations::plan::request::RunRequest;
+use operations::plan::timetable::Timetable;
+use operations::plan::verdict::{Reason, Verdict};
+use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
+use operations::rehearsal::{Build, Rehearsals, choose, obstacle, side_by_side};
+use operations::wording::count;
+use operations::{Exit, Result, one_line, printable};
 
-use super::capture::{copy_cluster, no_kubeconfig, print_differences, shape_file};
-use crate::cli::args::{DEFAULT_SHAPE, FaultCount, RehearseArgs};
-use crate::cli::compile::digest;
-use crate::cli::config::short;
-use crate::cli::console::{CYAN, RESET, Style};
-use crate::cli::{Cli, Console, Error, Exit, Global, Result, RunArgs, atomic_write, one_line, printable};
-use crate::plan::output::{Entered, Reason, Timetable, Verdict, drains_for_estimate, print_findings};
-use crate::rehearsal::{Build, Rehearsals, Summary, choose, details, obstacle, side_by_side};
-use crate::report::{EstimateLine, count, typed_line};
-use crate::run::request::RunRequest;
-use crate::run::simulation::is_of_run;
+use super::capture::print_differences;
+use crate::cli::Cli;
+use crate::cli::args::{FaultCount, RehearseArgs};
+use crate::report::rehearsal::{Summary, details};
+use crate::report::{EstimateLine, typed_line};
+use crate::run::findings::{Entered, print_findings};
+use crate::style::{CYAN, RESET, Style};
+use crate::terminal::questions;
 
 /// A command with the simulated cluster that it rehearses.
 struct Job<'j> {
     cli: Cli,
     args: &'j RehearseArgs,
     /// The options of each run. They always have `--sim`, so no proposed command with `--yes` reaches a real cluster.
-    run: RunArgs,
+    run: RunOptions,
     /// The name of the cluster, for people.
     cluster: String,
 }
@@ -31,9 +36,10 @@ struct Job<'j> {
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
 pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
     let (sim, cluster) = choose_cluster(cli, args.run.sim.as_deref())?;
-    let run = RunArgs { seed: None, sim: Some(sim), ..args.run.clone() };
-    let global = Global { cluster: run.cluster(), ..cli.global.clone() };
-    Job { cli: Cli { console: Console::new(&global), global }, args, run, cluster }.perform()
+    let run = RunOptions { seed: None, sim: Some(sim), ..args.run.options() };
+    let global = GlobalOptions { cluster: run.cluster(), ..cli.context.global.clone() };
+    let cli = Cli::with_style(cli.console.style, cli.console.quiet, global);
+    Job { cli, args, run, cluster }.perform()
 }
 
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
@@ -49,9 +55,9 @@ fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
     if let Some(sim) = sim.filter(|sim| !is_of_run(sim)) {
         return Ok(chosen(sim, format!("simulated, {sim}")));
     }
-    let (name, copied) = match copy_cluster(cli, sim)? {
+    let (name, copied) = match copy_cluster(&cli.context, sim)? {
         Ok(copied) => copied,
-        Err(why) if cli.global.kubeconfig.is_some() || cli.global.context.is_some() => {
+        Err(why) if cli.context.global.kubeconfig.is_some() || cli.context.global.context.is_some() => {
             return Err(no_kubeconfig(&why).hint("or rehearse the example cluster: add `--sim`"));
         }
         Err(why) => {
@@ -60,23 +66,11 @@ fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
         }
     };
     let shape = &copied.shape;
-    let file = save_copy(cli, &shape_file(&copied)?)?;
+    let file = save_copy(&cli.context, &shape_file(&copied)?)?;
     let nodes = count(shape.control_plane + shape.workers(), "node");
     let chosen = chosen(&file, format!("a copy of {name}, {nodes}, {}", shape.version));
     print_differences(cli, &copied);
     Ok(chosen)
-}
-
-/// Saves the copy of a cluster next to the runs, so that a seed repeats its run after the cluster has changed. Returns the path.
-fn save_copy(cli: &Cli, text: &str) -> Result<String> {
-    let folder = cli.store()?.root().join("copies");
-    let path = folder.join(format!("{:.12}.toml", digest(text)));
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(&folder);
-    // `replace` needs a file, and another kup can read this one now.
-    made.and_then(|()| std::fs::File::options().append(true).create(true).open(&path))
-        .map_err(|e| Error::of_file(Exit::Environment, "write", &path, &e))?;
-    atomic_write::replace(&path, text)?;
-    Ok(short(path).to_string_lossy().into_owned())
 }
 
 impl Job<'_> {
@@ -84,16 +78,16 @@ impl Job<'_> {
         let cli = &self.cli;
         let console = self.cli.console;
         let args = self.args;
-        let request = RunRequest::read(cli, &self.run)?;
+        let request = RunRequest::read(&cli.context, &self.run)?;
         let simulation = request.environment.simulation().expect("the options have `--sim`");
-        let given = request.values(console)?;
+        let given = questions::parameters(console, &request)?;
         let build = Build::default();
         let ready = Mutex::default();
         let mut rehearsals = Rehearsals { request: &request, simulation, given: &given, build, ready };
         // A check that fails without faults would block all rehearsals.
         let (start, planned) = rehearsals.start(0, Vec::new());
-        let mut planned = planned.map_err(|refusal| request.error(console, refusal))?;
-        simulation.warn_of_unused_answers(console, &planned.plan);
+        let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
+        simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         if obstacle(&planned).is_some() {
             let entered = Entered { name: "rehearse", ..Entered::default() };
             let verdict =
@@ -108,7 +102,7 @@ impl Job<'_> {
             false => sim::runtime().block_on(async {
                 planned.drains = drains_for_estimate(&planned, &start.cluster.ports()).await;
                 // Earlier runs on real machines show how long this one will take on them.
-                Timetable::new(cli, &RunArgs { sim: None, ..self.run.clone() }, &planned)
+                Timetable::new(&cli.context, &RunOptions { sim: None, ..self.run.clone() }, &planned)
             }),
         };
         let verdict = Verdict::of_plan(&planned, &[]);
@@ -129,7 +123,7 @@ impl Job<'_> {
 
     /// Repeats the rehearsal with one seed. Returns its summary and the next command.
     fn one(&self, rehearsals: &Rehearsals<'_>, seed: u64, times: Option<&Timetable>) -> (Summary, String) {
-        let one = rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, self.args.faults));
+        let one = rehearsals.rehearse(seed, self.faults(rehearsals, seed));
         self.cli.console.result_for_people(&details(&one));
         (Summary::new(&[one], times.map(EstimateLine::from)), self.run_command(rehearsals, seed))
     }
@@ -146,8 +140,7 @@ impl Job<'_> {
         let print = |text: &str| cli.console.result_for_people(text);
         let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
         cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));
-        let rehearse =
-            |seed: u64| rehearsals.rehearse(seed, choose(rehearsals.simulation.shape(), seed, *faults));
+        let rehearse = |seed: u64| rehearsals.rehearse(seed, self.faults(rehearsals, seed));
         let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
         if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
             print("one run has no faults; in the others, kup must finish or stop before it does harm:");
@@ -161,7 +154,8 @@ impl Job<'_> {
         let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
         let drill = "`kup doc rehearse` has a drill with a repair";
         summary.prepare.extend(practice.map(|command| format!("look at a pause: `{command}`; {drill}")));
-        let plan = RunArgs { sim: None, answer: Vec::new(), ..self.run.clone() }.command("plan", &cli.global);
+        let plan = RunOptions { sim: None, answer: Vec::new(), ..self.run.clone() }
+            .command("plan", &cli.context.global);
         let has_cluster = rehearsals.simulation.shape().has_cluster();
         let hosts = if has_cluster { "" } else { " --hosts FILE --no-cluster" };
         let check = format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`");
@@ -169,17 +163,22 @@ impl Job<'_> {
         self.print_preparations(&summary.prepare);
         let faults = faults.and_then(|faults| faults.to_possible_value());
         let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
-        let command = self.run.command("rehearse", &cli.global);
+        let command = self.run.command("rehearse", &cli.context.global);
         let next = format!("{command}{faults} --seed {}", summary.remarkable_seed());
         (summary, next)
     }
 
+    /// Returns the faults of the rehearsal with a seed.
+    fn faults(&self, rehearsals: &Rehearsals<'_>, seed: u64) -> Vec<sim::Fault> {
+        choose(rehearsals.simulation.shape(), seed, self.args.faults.map(FaultCount::number))
+    }
+
     /// Returns the command that shows each step of the rehearsal with a seed.
     fn run_command(&self, rehearsals: &Rehearsals<'_>, seed: u64) -> String {
-        let faults = choose(rehearsals.simulation.shape(), seed, self.args.faults);
+        let faults = self.faults(rehearsals, seed);
         let fault = faults.iter().map(ToString::to_string).collect();
-        let same = RunArgs { fault, seed: Some(seed), ..self.run.clone() };
-        format!("{} --yes", same.command("run", &self.cli.global))
+        let same = RunOptions { fault, seed: Some(seed), ..self.run.clone() };
+        format!("{} --yes", same.command("run", &self.cli.context.global))
     }
 
     fn print_preparations(&self, all: &[String]) {

@@ -1,9 +1,12 @@
 //! `kup report [RUN]`: prints an HTML page about a run.
 
-use crate::cli::console::Style;
-use crate::cli::{Cli, Error, Exit, Result, next_command};
-use crate::record::run_record::RunRecord;
+use operations::record::next_command;
+use operations::record::run_record::RunRecord;
+use operations::{Error, Exit, Result};
+
+use crate::cli::Cli;
 use crate::report::{Snapshot, page};
+use crate::style::Style;
 
 /// Prints the page.
 pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
@@ -11,8 +14,8 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         return Err(Error::usage("a report is a page of HTML, and not JSON")
             .hint("`kup show RUN --json` has all that happened"));
     }
-    let saved = RunRecord::open(cli, run)?;
+    let saved = RunRecord::open(&cli.context, run)?;
     let run = Snapshot::new(&saved);
-    cli.console.text(&page(&run, &next_command::for_run(cli, &saved, run.alive), None));
+    cli.console.text(&page(&run, &next_command::for_run(&cli.context, &saved, run.alive), None));
     Ok(Exit::Done)
 }

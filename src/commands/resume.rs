@@ -2,19 +2,22 @@
 
 use engine::event::Outcome;
 use engine::finding::{Accepted, named};
-use engine::inventory::Node;
 use engine::scheduler::{Input, Mode};
+use operations::environment::reachability::Required;
+use operations::identity::whoami;
+use operations::plan::accept;
+use operations::record::control_socket::{Request, send};
+use operations::record::run_record::RunRecord;
+use operations::run::decision::{can_exclude, find_node, must_be_idle, must_keep_work, reason};
+use operations::run::execute::{self, Claim};
+use operations::{Error, Exit, Result, one_line};
 
+use crate::cli::Cli;
 use crate::cli::args::ResumeArgs;
-use crate::cli::config::whoami;
-use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line};
 use crate::commands::approve::print_approvals;
-use crate::commands::control::{hand_over, reason};
-use crate::plan::accept;
-use crate::record::run_record::RunRecord;
-use crate::run::control_socket::{Request, send};
-use crate::run::execute::{self, Claim};
-use crate::run::reachability::Required;
+use crate::commands::control::hand_over;
+use crate::run::next_steps::{report_changed_files, report_changed_playbook};
+use crate::terminal::Console;
 
 /// Continues a run.
 pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
@@ -25,7 +28,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
     let given: Vec<(&str, &str)> = given.collect();
     let why = reason((!why.is_empty()).then(|| why.join("; ")).as_deref())?;
-    let mut saved = RunRecord::open_unfinished(cli, run.as_deref(), "resume", &given)?;
+    let mut saved = RunRecord::open_unfinished(&cli.context, run.as_deref(), "resume", &given)?;
     if !saved.is_paused() {
         must_be_idle(&saved)?;
     }
@@ -38,7 +41,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     without.iter().try_for_each(|node| can_exclude(&saved, node))?;
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
-    next_command::report_changed_playbook(cli, &saved);
+    report_changed_playbook(cli, &saved);
     console.confirm(*yes, &format!("Continue {}?", saved.in_question()))?;
     let mut without = without.clone();
     without.retain(|node| !saved.state().excluded_nodes.contains(node));
@@ -57,7 +60,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
-    execute::resume(cli, saved.with_repaired_files(), inputs, Claim::Own)
+    execute::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
 }
 
 /// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock
@@ -67,7 +70,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
         return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
     }
     let options = [("--force", force.as_deref().unwrap_or_default())];
-    let saved = RunRecord::open_unfinished(cli, run, "takeover", &options)?;
+    let saved = RunRecord::open_unfinished(&cli.context, run, "takeover", &options)?;
     must_be_idle(&saved)?;
     saved.must_be_here("takeover")?;
     if let Some(exit) = exit_if_over(cli.console, &saved)? {
@@ -84,7 +87,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     };
     cli.console.confirm(yes, &question)?;
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    execute::resume(cli, saved, inputs, Claim::TakeOver { force })
+    execute::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
 }
 
 /// Prints the rollback that the run starts when it continues, or else the approvals that it waits for.
@@ -93,51 +96,6 @@ fn print_what_follows(console: Console, saved: &RunRecord) {
         Some(state) => console.alarm(&format!("run {} {state}", saved.id())),
         None => print_approvals(console, saved),
     }
-}
-
-/// Fails if another process is executing the run.
-fn must_be_idle(saved: &RunRecord) -> Result<()> {
-    if saved.is_alive() {
-        let message = format!("another kup works on run {}", saved.id());
-        return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
-    }
-    Ok(())
-}
-
-/// Finds a node that a user has named. Returns `None` if it was left out before the run started.
-fn find_node<'r>(saved: &'r RunRecord, name: &str) -> Result<Option<&'r Node>> {
-    let inventory = &saved.stored.inventory;
-    let node = inventory.nodes.get(name);
-    if node.is_none() && !inventory.excluded.iter().any(|excluded| excluded == name) {
-        let names = inventory.nodes.keys().map(String::as_str);
-        return Err(Error::usage(format!("the run has no node `{name}`")).did_you_mean(name, names, ""));
-    }
-    Ok(node)
-}
-
-/// Fails if the run cannot continue without a node.
-fn can_exclude(saved: &RunRecord, node: &str) -> Result<()> {
-    if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
-        return Ok(());
-    }
-    let hint =
-        format!("to replace a broken one: `kup run std/node-replace --set old={node} --set gone=true`");
-    let error = Error::usage(format!("`{node}` cannot be left out: the other nodes need it"));
-    Err(error.hint(saved.options.complete_hint(&hint)))
-}
-
-/// Fails if the run has nothing to do without these nodes.
-fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<()> {
-    let names: Vec<&str> = without.iter().map(String::as_str).collect();
-    if names.is_empty() || !saved.scheduler().changes_only(&names) {
-        return Ok(());
-    }
-    let run = saved.id();
-    let names = names.join("`, `");
-    let hint =
-        format!("fix the cause, then `kup resume {run}`; or end the run: `kup abort {run} --why TEXT`");
-    let error = Error::usage(format!("`{names}` cannot be left out: the run changes nothing else"));
-    Err(error.hint(saved.options.complete_hint(&hint)))
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
@@ -171,7 +129,7 @@ pub(crate) fn rollback(
 ) -> Result<Exit> {
     let console = cli.console;
     let why = reason(why)?;
-    let saved = RunRecord::open_for_rollback(cli, run)?;
+    let saved = RunRecord::open_for_rollback(&cli.context, run)?;
     unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
     let name = saved.id();
     let scheduler = saved.scheduler();
@@ -187,7 +145,7 @@ pub(crate) fn rollback(
         return Err(Error::new(Exit::Blocked, text).hint("nothing was changed"));
     }
     console.must_be_able_to_ask(yes, "kup status")?;
-    next_command::report_changed_files(cli, &saved);
+    report_changed_files(cli, &saved);
     let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
     console.confirm(yes, &question)?;
     if yes {
@@ -200,5 +158,12 @@ pub(crate) fn rollback(
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
     let required = Required::AllNodes { except: unreachable };
-    execute::resume_if_reachable(cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
+    execute::resume_if_reachable(
+        &cli.context,
+        cli,
+        saved.with_repaired_files(),
+        inputs,
+        Claim::Own,
+        &required,
+    )
 }

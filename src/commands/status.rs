@@ -4,26 +4,28 @@ use engine::finding::Accepted;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
+use operations::plan::accept;
+use operations::plan::estimate::{Durations, about};
+use operations::plan::names::step_name;
+use operations::record::next_command;
+use operations::record::place::Place;
+use operations::record::run_record::RunRecord;
+use operations::record::summary::Attempt;
+use operations::wording::{count, said_by, took, utc_time};
+use operations::{Exit, Result, one_line, printable};
 
-use crate::cli::console::{BOLD, CYAN, RED, RESET, Style, YELLOW};
-use crate::cli::{Cli, Console, Exit, Result, next_command, one_line, printable};
-use crate::plan::accept;
-use crate::plan::estimate::{Durations, about};
-use crate::plan::output::step_name;
-use crate::record::place::Place;
-use crate::record::run_record::RunRecord;
-use crate::report::{
-    Attempt, Snapshot, count, for_people, harm_lines, mode_word, node_lines, said_by, status_line, took,
-    utc_time, warning_lines,
-};
+use crate::cli::Cli;
+use crate::report::{Snapshot, for_people, harm_lines, mode_word, node_lines, status_line, warning_lines};
+use crate::style::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::terminal::Console;
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let saved = RunRecord::open(cli, run)?;
+    let saved = RunRecord::open(&cli.context, run)?;
     let run = Snapshot::new(&saved);
-    let left = run.time_left(|| Durations::before(cli, &saved.folder));
-    let next = next_command::for_run(cli, &saved, run.alive);
+    let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
+    let next = next_command::for_run(&cli.context, &saved, run.alive);
     if console.style == Style::Json {
         console.result(&status_line(&run, left, next));
         return Ok(Exit::Done);

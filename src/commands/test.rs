@@ -3,17 +3,21 @@
 
 use std::path::{Path, PathBuf};
 
-use dsl::playbook_test::{Condition, Expectation, Test};
 use dsl::span::Span;
+use operations::files::atomic_write;
+use operations::files::loader::playbooks;
+use operations::options::{GlobalOptions, RunOptions};
+use operations::playbook::compile;
+use operations::playbook::first_test::no_test;
+use operations::playbook::position::place;
+use operations::rehearsal::playbook_test::{cause_of_error, new_plan, run_test, shape};
+use operations::wording::count;
+use operations::{Exit, Result, one_line, printable};
 
-use crate::cli::console::{GREEN, RED, RESET, Style, YELLOW};
-use crate::cli::diagnostics::{draw, errors, place};
-use crate::cli::loader::playbooks;
-use crate::cli::{
-    Console, Error, Exit, Global, Result, RunArgs, atomic_write, compile, one_line, printable, shipped,
-};
-use crate::rehearsal::playbook_test::{TestRun, run_test, shape, simulation};
-use crate::report::{Miss, count, diagnostics_line, tested_line};
+use crate::report::diagnostics::{draw, errors};
+use crate::report::{Miss, diagnostics_line, tested_line};
+use crate::style::{GREEN, RED, RESET, Style, YELLOW};
+use crate::terminal::Console;
 
 /// Runs the tests of files, and of all `.kup` files in folders. `path` has the folders of libraries.
 pub(crate) fn test(
@@ -30,7 +34,7 @@ pub(crate) fn test(
     }
     let Tally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
-        return Err(shipped::no_test(paths));
+        return Err(no_test(paths));
     }
     let mut parts = vec![format!("{passed} passed")];
     parts.extend((failed > 0).then(|| format!("{failed} failed")));
@@ -80,8 +84,8 @@ impl Tally {
         }
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
-            let args = RunArgs { sim: Some(shape(file, test)), ..RunArgs::default() };
-            let options = Global { cluster: args.cluster(), ..Global::default() };
+            let args = RunOptions { sim: Some(shape(file, test)), ..RunOptions::default() };
+            let options = GlobalOptions { cluster: args.cluster(), ..GlobalOptions::default() };
             let miss = |span: Span, expected: &str, came: String| {
                 let at = place(sources, span);
                 let came = options.complete_hint(&came);
@@ -93,7 +97,7 @@ impl Tally {
                 Err(error) => {
                     let message = error.message.lines().next().unwrap_or_default().to_string();
                     let came = [&[message], error.hints.as_slice()].concat().join("; ");
-                    misses.push(miss(cause(file, test, &error), "a cluster to run on", came));
+                    misses.push(miss(cause_of_error(file, test, &error), "a cluster to run on", came));
                 }
                 Ok(run) => {
                     for expected in &test.expected {
@@ -134,34 +138,6 @@ impl Tally {
         }
         Ok(())
     }
-}
-
-/// Returns the part of the test that caused an error of the simulated cluster: the first fault or node without which
-/// the test does not have this error.
-fn cause(file: &Path, test: &Test, error: &Error) -> Span {
-    let is_cause = |name: &String| {
-        let mut rest = test.clone();
-        rest.faults.retain(|(fault, _)| fault != name);
-        rest.joins.retain(|join| join.node != *name);
-        rest.leaves.retain(|leave| leave.node != *name);
-        rest.answers.retain(|answer| answer.node.as_ref() != Some(name));
-        simulation(file, &rest).err().as_ref() != Some(error)
-    };
-    let faults = test.faults.iter().map(|(fault, span)| (fault, *span));
-    let joins = test.joins.iter().map(|join| (&join.node, join.span));
-    let leaves = test.leaves.iter().map(|leave| (&leave.node, leave.span));
-    let mut parts = faults.chain(joins).chain(leaves);
-    parts.find(|(name, _)| is_cause(name)).map_or(test.shape.1, |(_, span)| span)
-}
-
-/// Returns the replacement for an expected plan, with its quotes and indentation.
-fn new_plan(run: &TestRun, expected: &Expectation) -> Option<(Span, String)> {
-    let Condition::Plan(_, span) = &expected.condition else { return None };
-    // A `"""` in the plan would end the string, because such strings have no escapes.
-    let plan = run.plan_text().filter(|plan| !plan.contains("\"\"\""))?;
-    let line = |l: &str| if l.is_empty() { "\n".to_string() } else { format!("    {l}\n") };
-    let lines: String = plan.trim_end().lines().map(line).collect();
-    Some((*span, format!("\"\"\"\n{lines}  \"\"\"")))
 }
 
 fn print(console: Console, file: &str, line: usize, test: &str, misses: &[Miss]) {

@@ -4,38 +4,19 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use operations::diff::diff;
+use operations::package::change::Change;
+use operations::package::files::{self, Difference};
+use operations::package::update::{accept_files, fetch_locked, fetch_next};
+use operations::package::{Package, Project, tables};
+use operations::wording::count;
+use operations::{Error, Exit, Result, one_line, printable, shell_word};
 use serde_json::json;
 
-use crate::cli::console::Style;
-use crate::cli::diff::diff;
-use crate::cli::{Console, Error, Exit, Result, one_line, printable, shell_word};
-use crate::package::change::Change;
-use crate::package::files::{self, Difference};
-use crate::package::{Package, Project, plans, tables};
-use crate::report::{count, typed_line};
-
-/// The options of `kup update`.
-#[derive(Debug, clap::Args)]
-pub(crate) struct UpdateArgs {
-    /// The packages [default: all]. Without `@TAG`, a version tag moves to the newest one, and a branch to its last commit.
-    #[arg(value_name = "NAME@TAG")]
-    packages: Vec<String>,
-    /// Shows what would change, and changes nothing.
-    #[arg(long, conflicts_with_all = ["yes", "accept", "restore"])]
-    dry_run: bool,
-    /// Writes the files in lib/ into kup.lock as they are now; needs no network.
-    #[arg(long, conflicts_with = "restore")]
-    accept: bool,
-    /// Discards changes in lib/, and fetches the commit in kup.lock again.
-    #[arg(long)]
-    restore: bool,
-    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
-    #[arg(long, value_name = "DIR")]
-    path: Vec<PathBuf>,
-    /// Does not ask before the change.
-    #[arg(long, short)]
-    yes: bool,
-}
+use crate::cli::args::UpdateArgs;
+use crate::report::{package_plans, typed_line};
+use crate::style::Style;
+use crate::terminal::Console;
 
 /// The names of packages, each with the ref that the user has named.
 type Chosen = BTreeMap<String, Option<String>>;
@@ -52,7 +33,9 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
     }
     change.old.verify()?;
     for (name, reference) in chosen {
-        fetch(console, &mut change, &name, reference)?;
+        if !fetch_next(&mut change, &name, reference)? {
+            console.say(&format!("{name} is up to date: {}", change.old.package(&name)?.version()));
+        }
     }
     if change.names().next().is_none() {
         return Ok(Exit::Done);
@@ -94,46 +77,13 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
     Ok(chosen)
 }
 
-/// Fetches the next version of a package. A tag that has moved counts only if the user has named it.
-fn fetch(console: Console, change: &mut Change, name: &str, named: Option<String>) -> Result<()> {
-    let old = change.old.package(name)?.clone();
-    let wanted = Package { reference: named.clone().or(old.reference.clone()), ..old.clone() };
-    let source = change.open(name, &wanted)?;
-    let tag = old.reference.as_deref().filter(|_| named.is_none()).and_then(|tag| source.newest_tag(tag));
-    let reference = tag.map(str::to_string).or(wanted.reference.clone());
-    let new = change.fetch(name, &source, Package { reference, commit: None, ..wanted })?;
-    if new.reference != old.reference {
-        return Ok(());
-    }
-    if new.commit == old.commit && (new.commit.is_some() || new.files == old.files) {
-        console.say(&format!("{name} is up to date: {}", old.version()));
-        change.keep(name);
-    } else if let Some(tag) = tag {
-        let was = old.version();
-        let is = new.version();
-        let word = shell_word(&format!("{name}@{tag}"));
-        return Err(Error::usage(format!("the tag of `{name}` has moved: it was {was}, and is {is}")).hint(
-            format!("nothing was changed; ask its authors why, and look at `kup update {word} --dry-run`"),
-        ));
-    }
-    Ok(())
-}
-
 /// Writes the hashes of the files in `lib/` into the lock file.
 fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit> {
     let mut lines = Vec::new();
     for name in chosen.keys() {
-        let mut package = change.old.package(name)?.clone();
-        let now = files::hashes(&change.old.folder(name))?;
-        for (file, difference) in files::compare(&package.files, &now) {
-            let path = format!("{}/{file}", change.shown(name));
-            if now.get(&file).is_some_and(|hash| hash == files::NOT_A_FILE) {
-                return Err(files::not_a_file(&path));
-            }
+        for (path, difference) in accept_files(&mut change, name)? {
             lines.push(one_line(&format!("accepted: {path} ({})", difference.word())));
-            package.accepted.insert(file);
         }
-        change.new.packages.insert(name.clone(), Package { files: now, ..package });
     }
     change.apply()?;
     if lines.is_empty() {
@@ -147,19 +97,10 @@ fn accept(console: Console, mut change: Change, chosen: &Chosen) -> Result<Exit>
 fn restore(console: Console, mut change: Change, chosen: &Chosen, yes: bool) -> Result<Exit> {
     let mut has_accepted = false;
     for name in chosen.keys() {
-        let old = change.old.package(name)?.clone();
-        if change.old.differences(name)?.is_empty() && old.accepted.is_empty() {
+        if !fetch_locked(&mut change, name)? {
             console.say(&format!("{name}: no file differs from kup.lock"));
-            continue;
         }
-        let source = change.open(name, &old)?;
-        let differences = files::compare(&old.files, &change.fetch(name, &source, old.clone())?.files);
-        if let Some((file, _)) = differences.iter().find(|(file, _)| !old.accepted.contains(file)) {
-            let message =
-                format!("`{}` of `{}` does not have the hash in kup.lock", one_line(file), old.source);
-            return Err(Error::usage(message).hint("restore lib/ and kup.lock from your version control"));
-        }
-        has_accepted |= !old.accepted.is_empty();
+        has_accepted |= !change.old.package(name)?.accepted.is_empty();
     }
     if has_accepted {
         review(console, &change, &[])?;
@@ -179,7 +120,7 @@ pub(crate) fn remove(console: Console, name: &str, yes: bool) -> Result<Exit> {
 /// Prints what changes in the files, and then in the plans.
 pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -> Result<()> {
     let mut files = Vec::new();
-    let mut plans = plans::compare(change, libraries)?;
+    let mut plans = package_plans::compare(change, libraries)?;
     for name in change.names() {
         files.push(describe(change, name)?);
     }
@@ -241,6 +182,6 @@ pub(super) fn finish(console: Console, change: &Change) -> Result<()> {
         console.say(&format!("{}: {}", change.shown(name), state.as_deref().unwrap_or("removed")));
     }
     // The next plan reports a broken table.
-    tables::print(console, &tables::read(&change.new).unwrap_or_default());
+    console.tables(&tables::read(&change.new).unwrap_or_default());
     Ok(())
 }

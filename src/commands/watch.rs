@@ -4,13 +4,17 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use operations::plan::estimate::Durations;
+use operations::random_code::random_code;
+use operations::record::next_command;
+use operations::record::run_record::RunRecord;
+use operations::{Error, Exit, Result};
 use tokio::net::TcpListener;
 
-use crate::cli::{Cli, Error, Exit, Result, next_command};
-use crate::plan::estimate::Durations;
-use crate::record::run_record::RunRecord;
+use crate::cli::Cli;
 use crate::report::{Live, Snapshot, page, reporter};
-use crate::run::random_code::random_code;
+use crate::run::next_steps::print_with_nodes;
+use crate::run::output::print_events;
 use crate::run::watch::{Page, serve};
 
 /// The time between two looks at the journal.
@@ -23,20 +27,20 @@ const KEY_LENGTH: usize = 20;
 /// Prints the events of a run until no process executes it.
 pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let mut saved = RunRecord::open(cli, run)?;
+    let mut saved = RunRecord::open(&cli.context, run)?;
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
-    let mut reporter = reporter(console, &saved, true);
+    let mut reporter = reporter(console.style, &saved, true);
     let mut printed = 0;
     loop {
         let start = Instant::now();
         // Check this before reading the journal, because a process writes the last events before it ends.
         let alive = saved.is_alive();
         saved.read_again()?;
-        reporter.print(console, &saved, printed);
+        print_events(console, &mut *reporter, &saved, printed);
         printed = saved.recorded.events.len();
         if !alive {
-            next_command::print_with_nodes(cli, &saved);
+            print_with_nodes(cli, &saved);
             return Ok(Exit::Done);
         }
         // A long journal takes time to read. This must not slow down the run.
@@ -47,7 +51,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
 /// Serves the page of a run on this machine until the process ends. Without a port, uses a free one.
 pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Result<Exit> {
     let console = cli.console;
-    let saved = RunRecord::open(cli, run)?;
+    let saved = RunRecord::open(&cli.context, run)?;
     let key = random_code(KEY_LENGTH)?;
     saved.must_be_here("watch")?;
     // One thread is enough for a few readers, and leaves the others to the run.
@@ -65,7 +69,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
         console.say("open this page in a browser on this machine; Ctrl-C closes it, and the run continues");
         let cli = cli.clone();
         // An earlier run can be large, so read it only once.
-        let durations = Durations::before(&cli, &saved.folder);
+        let durations = Durations::before(&cli.context, &saved.folder);
         let served = Mutex::new(ServedRun { cli, saved, durations, length: 0 });
         let newest = move |seen: &str| {
             let mut served = served.lock().unwrap_or_else(PoisonError::into_inner);
@@ -104,7 +108,7 @@ impl ServedRun {
 
 fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
     let run = Snapshot::new(saved);
-    let mut next = next_command::for_run(cli, saved, run.alive);
+    let mut next = next_command::for_run(&cli.context, saved, run.alive);
     // An active run can wait for an approval, while its other steps continue.
     if run.alive && next.is_empty() && !saved.state().open_approvals.is_empty() {
         next.push(saved.command("approve"));

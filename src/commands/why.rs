@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 
 use engine::plan::Plan;
+use operations::record::next_command;
+use operations::record::run_record::RunRecord;
+use operations::{Error, Exit, Result, one_line};
 
-use crate::cli::console::{BOLD, CYAN, RESET, Style};
-use crate::cli::{Cli, Console, Error, Exit, Result, next_command, one_line};
-use crate::record::run_record::RunRecord;
+use crate::cli::Cli;
 use crate::report::why::{Cause, Kind};
 use crate::report::{Snapshot, node_lines, why_line};
+use crate::style::{BOLD, CYAN, RESET, Style};
+use crate::terminal::Console;
 
 /// Prints the causes. A single word is a node of the latest run if that run has such a node, and otherwise a
 /// run.
@@ -16,12 +19,12 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     let console = cli.console;
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
     let (saved, node) = match words[..] {
-        [] => (RunRecord::open(cli, None)?, None),
-        [run, node, ..] => (RunRecord::open(cli, Some(run))?, Some(node)),
-        [run] if cli.store()?.get(run).is_some() => (RunRecord::open(cli, Some(run))?, None),
-        [one] => match RunRecord::open(cli, None) {
+        [] => (RunRecord::open(&cli.context, None)?, None),
+        [run, node, ..] => (RunRecord::open(&cli.context, Some(run))?, Some(node)),
+        [run] if cli.context.store()?.get(run).is_some() => (RunRecord::open(&cli.context, Some(run))?, None),
+        [one] => match RunRecord::open(&cli.context, None) {
             Ok(latest) if has_node(&latest.stored.plan, one) => (latest, Some(one)),
-            latest => match RunRecord::open(cli, Some(one)) {
+            latest => match RunRecord::open(&cli.context, Some(one)) {
                 Ok(saved) => (saved, None),
                 // The word is neither a node nor a run. It is most likely a misspelled node.
                 Err(_) => (latest?, Some(one)),
@@ -33,7 +36,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         None => vec![run.explain()],
         Some(node) => run.explain_node(node).ok_or_else(|| unknown_node(&saved, node))?,
     };
-    let commands = next_command::for_run(cli, &saved, run.alive);
+    let commands = next_command::for_run(&cli.context, &saved, run.alive);
     if console.style == Style::Json {
         console.result(&why_line(&run, node, roots, commands));
         return Ok(Exit::Done);

@@ -1,9 +1,10 @@
 //! Links in the pages of the documentation. A page links to files of the repository. In the HTML pages
 //! and in a terminal, these links need other addresses.
 
+use operations::library::shipped;
+
 use super::pages;
 use super::site::{file_of, playbook_file};
-use crate::cli::shipped;
 
 /// Where a link leads.
 #[derive(Debug, PartialEq, Eq)]

@@ -12,10 +12,11 @@ use std::path::Path;
 use dsl::program::{self, Effect, TaskBody};
 use dsl::source::{LoadError, Loader, Sources};
 use dsl::value::{Type, Value};
+use operations::library::shipped;
+use operations::playbook::compile;
 use pulldown_cmark::{CodeBlockKind, Event};
 use serde::{Deserialize, Serialize};
 
-use crate::cli::{compile, shipped};
 use crate::report::VERSION;
 
 /// The complete reference.
@@ -136,7 +137,8 @@ impl From<&dsl::vocabulary::Word> for Word {
 impl Reference {
     /// Builds the reference. A test ensures that everything that is shipped has no errors.
     pub(crate) fn shipped() -> Reference {
-        let modules = crate::library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
+        let modules =
+            operations::library::modules().iter().map(|(name, text)| Module::read(name, text)).collect();
         let mut playbooks: Vec<Playbook> = shipped::all().map(Playbook::read).collect();
         playbooks.sort_by_key(|playbook| shipped::status(playbook.text).is_some());
         Reference { modules, playbooks }
@@ -237,8 +239,9 @@ impl Playbook {
             doc: p.doc.clone(),
         };
         let mut params: Vec<&program::Param> = program.iter().flat_map(|program| &program.params).collect();
-        let is_shipped =
-            |param: &program::Param| crate::library::module(checked.sources.path(param.span.file)).is_some();
+        let is_shipped = |param: &program::Param| {
+            operations::library::module(checked.sources.path(param.span.file)).is_some()
+        };
         let rank = |param: &program::Param| {
             COMMON.iter().position(|name| *name == param.name).unwrap_or(COMMON.len())
         };
@@ -309,6 +312,7 @@ fn effect(effect: Effect) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

@@ -117,7 +117,7 @@ impl Page {
     /// Returns the topic that always leads to this page. `kup doc install` prints the verb with this name.
     pub(crate) fn clear_topic(&self) -> String {
         let header = format!("task {} ", self.topic());
-        let is_verb = crate::library::modules().iter().any(|(_, text)| text.contains(&header));
+        let is_verb = operations::library::modules().iter().any(|(_, text)| text.contains(&header));
         if is_verb { format!("{}.md", self.topic()) } else { self.topic().to_string() }
     }
 

@@ -6,7 +6,7 @@ use dsl::ide::{Analysis, TokenClass};
 
 use super::site::escaped;
 use super::{SHOWN, Shipped};
-use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RESET};
+use crate::style::{BOLD, CYAN, DIM, GREEN, RESET};
 
 thread_local! {
     // The page is reused for all texts.

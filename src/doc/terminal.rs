@@ -9,7 +9,7 @@ use super::code_block;
 use super::links::target;
 use super::pages::Page;
 use super::paint::colored;
-use crate::cli::console::{BOLD, CYAN, DIM, RESET};
+use crate::style::{BOLD, CYAN, DIM, RESET};
 
 /// The number of columns before the text below a heading.
 const INDENT: usize = 2;
@@ -292,6 +292,7 @@ fn column_widths(rows: &[Vec<String>], width: usize) -> Vec<usize> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     /// Returns the text without its colors.

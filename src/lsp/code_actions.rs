@@ -7,13 +7,13 @@ use dsl::span::{FileId, Span};
 use ls_types::{
     CodeAction, CodeActionKind, CodeActionParams, DocumentFormattingParams, TextEdit, WorkspaceEdit,
 };
+use operations::one_line;
+use operations::playbook::compile::Files;
+use operations::playbook::fix::fix;
 
 use super::diagnostic::diagnostic;
 use super::document::Document;
 use super::workspace::Workspace;
-use crate::cli::compile::Files;
-use crate::cli::fix::fix;
-use crate::cli::one_line;
 
 /// The kind of the code action that applies all certain fixes.
 pub(crate) const FIX_ALL: &str = "source.fixAll.kup";
@@ -118,6 +118,7 @@ fn changed(document: &Document, new: &str) -> Option<TextEdit> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

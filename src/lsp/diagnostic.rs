@@ -2,9 +2,9 @@
 
 use dsl::diagnostic::{Diagnostic, Severity};
 use ls_types::{DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag, Location, NumberOrString};
+use operations::options::hint::Hint;
 
 use super::document::Document;
-use crate::cli::hint::Hint;
 
 /// The codes for unused declarations. Editors show them in a faded color.
 const UNUSED: [&str; 3] = ["K0215", "K0216", "K0217"];

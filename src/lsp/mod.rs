@@ -12,13 +12,13 @@ mod workspace;
 use dsl::ide::{RenameError, TokenClass};
 use ls_types::InitializeParams;
 use lsp_server::{Connection, ErrorCode, Message, Notification, ProtocolError, Request, Response};
+use operations::files::paths::cache_dir;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, from_value, json};
 
 use self::module_cache::ModuleCache;
 use self::workspace::Workspace;
-use crate::cli::config::cache_dir;
 
 /// Serves an editor until it ends the session.
 pub(crate) fn serve(connection: &Connection) -> Result<(), ProtocolError> {
@@ -117,6 +117,7 @@ fn reply<P: DeserializeOwned, R: Serialize>(
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

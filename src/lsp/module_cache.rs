@@ -5,9 +5,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ls_types::Uri;
+use operations::files::atomic_write;
 
 use super::uri;
-use crate::cli::atomic_write;
 
 /// The folder with the files of the shipped modules.
 pub(crate) struct ModuleCache {
@@ -25,12 +25,12 @@ impl ModuleCache {
     pub(crate) fn module(&self, path: &str) -> Option<&'static str> {
         let inside = Path::new(path).strip_prefix(self.folder.as_ref()?).ok()?;
         let named = |module: &str| inside == Path::new(module).with_extension("kup");
-        crate::library::modules().iter().map(|(module, _)| *module).find(|module| named(module))
+        operations::library::modules().iter().map(|(module, _)| *module).find(|module| named(module))
     }
 
     /// Writes the file of a module if necessary, and returns its URI.
     pub(crate) fn uri(&self, module: &str) -> Option<Uri> {
-        let text = crate::library::module(module)?;
+        let text = operations::library::module(module)?;
         let file = self.folder.as_ref()?.join(module).with_extension("kup");
         if fs::read_to_string(&file).ok().as_deref() != Some(text) {
             write(&file, text).ok()?;

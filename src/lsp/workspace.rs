@@ -10,14 +10,14 @@ use ls_types::{
     Diagnostic, DidChangeTextDocumentParams, DidCloseTextDocumentParams, DidOpenTextDocumentParams,
     PublishDiagnosticsParams, TextDocumentIdentifier, Uri,
 };
+use operations::package::Project;
+use operations::plan::example_clusters;
+use operations::playbook::compile::Files;
 
 use super::diagnostic::diagnostic;
 use super::document::Document;
 use super::module_cache::ModuleCache;
 use super::uri;
-use crate::cli::compile::Files;
-use crate::package::Project;
-use crate::plan::example_clusters;
 
 /// The size in bytes up to which a playbook is planned after each change, to find broken laws. `kup check` judges larger
 /// ones.

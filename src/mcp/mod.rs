@@ -5,7 +5,6 @@
 //! server accepts both. Source: <https://modelcontextprotocol.io/specification/2026-07-28/basic/versioning>
 
 pub(crate) mod tools;
-pub(crate) mod untrusted;
 
 use std::io::{BufRead, stdin};
 use std::sync::atomic::AtomicBool;
@@ -17,7 +16,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use self::tools::Tools;
-use crate::cli::Console;
+use crate::terminal::Console;
 
 const VERSION: &str = "2026-07-28";
 /// The versions that begin with `initialize`, the newest first.
@@ -152,6 +151,7 @@ fn perform(tools: &Tools, method: &str, params: &Value, stops: &dyn Fn() -> bool
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn ask(message: &str) -> Option<Value> {

@@ -8,11 +8,10 @@ use std::sync::{LazyLock, mpsc};
 use std::thread;
 use std::time::Duration;
 
+use operations::options::GlobalOptions;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
-
-use crate::cli::Global;
 
 /// The content of `tools.toml`.
 #[derive(Deserialize)]
@@ -77,7 +76,7 @@ pub(crate) fn option(name: &str, value: impl AsRef<OsStr>) -> OsString {
 }
 
 /// Returns the global options that reach the same cluster, nodes and runs.
-pub(crate) fn global_options(global: &Global) -> Vec<OsString> {
+pub(crate) fn global_options(global: &GlobalOptions) -> Vec<OsString> {
     let paths = [
         ("--kubeconfig", &global.kubeconfig),
         ("--ssh-config", &global.ssh_config),
@@ -221,6 +220,7 @@ impl Kind {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn words(name: &str, given: Value) -> Result<String, String> {

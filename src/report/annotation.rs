@@ -4,9 +4,8 @@
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
-
-use crate::cli::diagnostics::place;
-use crate::cli::printable;
+use operations::playbook::position::place;
+use operations::printable;
 
 /// Returns one line for each diagnostic. Diagnostics without a position are assigned to `file`.
 pub(crate) fn annotations(file: &str, sources: &Sources, found: &[Diagnostic]) -> Vec<String> {
@@ -53,6 +52,7 @@ fn property(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     #[test]

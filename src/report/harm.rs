@@ -2,10 +2,10 @@
 
 use engine::harm::{API, Harm, Lowest, Outages, WORKLOADS};
 use engine::plan::Plan;
+use operations::one_line;
+use operations::record::summary::{Activity, RunSummary};
+use operations::wording::{count, took};
 use serde::{Deserialize, Serialize};
-
-use super::{Activity, RunSummary, count, took};
-use crate::cli::one_line;
 
 /// The maximum number of workloads in the lines for people. The JSON and the report have all.
 const MOST_WORKLOADS: usize = 5;

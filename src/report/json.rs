@@ -10,17 +10,19 @@ use engine::event::Failure;
 use engine::law::{self, Violation};
 use engine::plan::{Attachment, Plan, Step, StepId, Undo, Work};
 use indexmap::IndexMap;
+use operations::plan::laws;
+use operations::plan::planning::Planned;
+use operations::plan::timetable::Timetable;
+use operations::plan::verdict::Verdict;
+use operations::playbook::fix::Change;
+use operations::playbook::position::{Place, place};
+use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
 use stdlib::drain_forecast::{BetterOrder, DrainForecast};
 
 use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
-use crate::cli::diagnostics::{Place, errors, place};
-use crate::cli::fix::Change;
-use crate::plan::laws;
-use crate::plan::output::{Timetable, Verdict};
-use crate::plan::planning::Planned;
-use crate::record::cluster_name::ClusterName;
+use crate::report::diagnostics::errors;
 
 /// The version of the format, which is part of every line. It increases when a field is removed or changes
 /// its meaning, but not for new fields and types.
@@ -69,7 +71,7 @@ struct PlanLine {
     unjudged: Vec<UnjudgedLine>,
     /// The dated tables that are not built in.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    tables: Vec<crate::package::tables::TableLine>,
+    tables: Vec<operations::package::tables::TableLine>,
     /// The nodes that the run leaves out.
     left_out: Vec<String>,
     /// The only nodes for which an `each` has lanes.
@@ -464,7 +466,7 @@ pub(crate) fn typed_line(kind: &str, fields: &impl Serialize) -> String {
 pub(crate) fn line<T: Serialize>(object: &T) -> String {
     let text = serde_json::to_string(object).expect("mirrors hold nothing that JSON cannot say");
     text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
-        if crate::cli::escape::is_unsafe(c) {
+        if operations::escape::is_unsafe(c) {
             out.push_str(&format!("\\u{:04x}", c as u32));
         } else {
             out.push(c);
@@ -475,9 +477,10 @@ pub(crate) fn line<T: Serialize>(object: &T) -> String {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
     use crate::doc::{PageLine, Playbook, Verb, Word};
-    use crate::rehearsal::Summary;
+    use crate::report::rehearsal::Summary;
     use crate::report::status::{StatusLine, WhyLine};
 
     /// The types must be able to read every example in the documentation and write it again without changes.

@@ -6,14 +6,15 @@ use dsl::value::Value;
 use engine::event::{Event, Failure};
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
+use operations::record::cluster_name::ClusterName;
+use operations::wording::utc_time;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value as Json, json};
 
+use super::Report;
 use super::finding::FindingLine;
 use super::json::{VERSION, line, plain};
 use super::text::node_of_hook;
-use super::{Report, utc_time};
-use crate::record::cluster_name::ClusterName;
 
 /// The reporter for programs.
 #[derive(Debug)]

@@ -10,10 +10,10 @@ use engine::law;
 use engine::plan::{AttachedBlock, Step};
 use engine::scheduler::{Mode, Scheduler, State, StepState};
 use indexmap::IndexMap;
-
-use super::{RunSummary, count, first_of};
-use crate::cli::one_line;
-use crate::record::run_record::RunRecord;
+use operations::one_line;
+use operations::record::run_record::RunRecord;
+use operations::record::summary::RunSummary;
+use operations::wording::{count, first_of};
 
 /// The changes that a rollback has not undone.
 #[derive(Default)]

@@ -4,10 +4,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use engine::plan::StepId;
 use engine::scheduler::{Mode, StepState};
-
-use super::step_state;
-use crate::plan::estimate::{Durations, time_left};
-use crate::record::run_record::RunRecord;
+use operations::plan::estimate::{Durations, time_left};
+use operations::record::run_record::RunRecord;
+use operations::record::state::step_state;
 
 /// A run at one moment.
 pub(crate) struct Snapshot<'a> {

@@ -3,12 +3,13 @@
 use engine::plan::ScopeId;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
+use operations::plan::names::stage;
+use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
 use super::harm::HarmLine;
-use super::{Snapshot, mode_word, stage, typed_line};
-use crate::record::cluster_name::ClusterName;
+use super::{Snapshot, mode_word, typed_line};
 use crate::report::why::Cause;
 
 /// The status of a run.

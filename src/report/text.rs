@@ -7,11 +7,13 @@ use engine::finding::Accepted;
 use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
 use engine::scheduler::Mode;
+use operations::plan::names::stage;
+use operations::record::summary::{RunSummary, change};
+use operations::wording::{clock, local_time, said_by, took, utc_time};
+use operations::{one_line, printable};
 
-use super::summary::{RunSummary, change};
-use super::{Report, clock, for_people, local_time, mode_word, said_by, stage, took, utc_time};
-use crate::cli::console::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
-use crate::cli::{one_line, printable};
+use super::{Report, for_people, mode_word};
+use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// The reporter for people, which is the default, and for logs.
 #[derive(Debug, Default)]

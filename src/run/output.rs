@@ -2,17 +2,23 @@
 
 use std::sync::Arc;
 
+use dsl::value::Value;
 use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
+use operations::plan::accept;
+use operations::plan::estimate::Durations;
+use operations::plan::verdict::{Verdict, only_checks};
+use operations::record::run_record::RunRecord;
+use operations::wording::{count, took};
+use operations::{one_line, printable, shell_word};
 
-use crate::cli::console::{BOLD, GREEN, RED, RESET, Style, YELLOW};
-use crate::cli::{Cli, Console, next_command, one_line, printable};
-use crate::plan::accept;
-use crate::plan::estimate::Durations;
-use crate::plan::output::{Verdict, only_checks};
-use crate::record::run_record::RunRecord;
-use crate::report::{Report, count, harm_lines, reporter, took, warning_lines};
+use crate::cli::Cli;
+use crate::report::plan::verdict::verdict_line;
+use crate::report::{Report, harm_lines, reporter, warning_lines};
+use crate::run::next_steps::{print_how_to_accept, print_with_nodes};
+use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
+use crate::terminal::Console;
 
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
@@ -23,8 +29,6 @@ pub(crate) struct RunOutput {
     changes: usize,
     /// Whether an earlier process of the run has changed something.
     has_changed: bool,
-    /// Whether the run started to make changes.
-    pub(crate) has_begun: bool,
 }
 
 impl RunOutput {
@@ -33,16 +37,15 @@ impl RunOutput {
         let console = cli.console;
         let start = saved.summary().end;
         if console.style == Style::Human && !console.quiet {
-            console.view.open(saved, inventory, || Durations::before(cli, &saved.folder));
+            console.view.open(saved, inventory, || Durations::before(&cli.context, &saved.folder));
         }
         let has_changed = saved.plan().ids().any(|id| saved.state().step(id).changed);
-        let reporter = reporter(console, saved, false);
-        RunOutput { console, reporter, start, changes: 0, has_changed, has_begun: false }
+        let reporter = reporter(console.style, saved, false);
+        RunOutput { console, reporter, start, changes: 0, has_changed }
     }
 
     /// Prints an event. With `--quiet`, only problems and questions are printed.
     pub(crate) fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) {
-        self.has_begun |= matches!(event, Event::WorkFound { .. } | Event::UndoStarted { .. });
         self.changes += usize::from(matches!(event, Event::StepDone { changed: true, .. }));
         let lines = self.reporter.event(plan, at, time, event);
         let is_important = matches!(
@@ -86,7 +89,7 @@ impl RunOutput {
         };
         console.say(&format!("\n{BOLD}run {}{RESET} {text}", printable(saved.id())));
         if only_checks(saved.plan()) {
-            console.say(&Verdict::of_run(saved.plan(), summary).line());
+            console.say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }
         harm_lines(saved.plan(), summary).iter().for_each(|line| console.say(line));
         console.say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
@@ -94,11 +97,12 @@ impl RunOutput {
         for warning in warning_lines(saved).iter().filter(|_| outcome == Outcome::Done) {
             console.say(&format!("{YELLOW}warning{RESET}: {warning}"));
         }
-        next_command::print_with_nodes(cli, saved);
+        print_with_nodes(cli, saved);
         if outcome == Outcome::Paused && saved.state().can_go_forward() {
             let failures = summary.failures().into_iter().map(|(_, failed)| &failed.failure);
-            accept::tell(console, &accept::open(failures), &saved.command("resume"));
+            print_how_to_accept(console, &accept::open(failures), &saved.command("resume"));
         }
+        explain_backups(console, saved);
     }
 }
 
@@ -107,4 +111,26 @@ impl Drop for RunOutput {
         // This restores the terminal after a panic too.
         self.console.view.close();
     }
+}
+
+/// Explains where the backups of a simulated run are, because their paths do not exist on this machine.
+fn explain_backups(console: Console, saved: &RunRecord) {
+    for (_, event) in saved.recorded.events.iter().filter(|_| saved.is_simulated()) {
+        if let Event::StepDone { step, value, .. } = event
+            && saved.plan().step(*step).action == "etcd backup"
+            && let Some(path) = value.get("path").and_then(Value::as_text)
+        {
+            let restore = format!("`kup run std/etcd-restore --set {}`", shell_word(&format!("from={path}")));
+            let restore = saved.options.complete_hint(&restore);
+            console.note(&format!("the snapshot exists only in this simulation; to restore it: {restore}"));
+        }
+    }
+}
+
+/// Prints the events of a journal, from the one with the index `first`.
+pub(crate) fn print_events(console: Console, reporter: &mut dyn Report, saved: &RunRecord, first: usize) {
+    let events = saved.recorded.events.iter().enumerate().skip(first);
+    let lines = events
+        .map(|(index, (at, event))| reporter.event(saved.plan(), *at, saved.recorded.time(index), event));
+    lines.filter(|lines| !lines.is_empty()).for_each(|lines| console.result(&lines));
 }

@@ -12,17 +12,13 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::time::Duration;
 
 use engine::scheduler::Input;
-use futures::future::OptionFuture;
+use operations::Exit;
+use operations::signals::{CTRL_C, HANG_UP, SIGTERM, Signals};
 use rustix::process::Signal;
-use tokio::signal::unix::{self, SignalKind, signal};
 use tokio::sync::mpsc::Sender;
 use tokio::sync::mpsc::error::TrySendError;
 
-use crate::cli::{Console, Exit};
-
-const CTRL_C: &str = "Ctrl-C";
-const SIGTERM: &str = "SIGTERM";
-const HANG_UP: &str = "the terminal's hang-up";
+use crate::terminal::Console;
 
 /// Process managers send SIGKILL some time after SIGTERM; Kubernetes does so after 30 seconds. After a
 /// SIGTERM, kup therefore acts as if it received another one each time this period ends.
@@ -42,48 +38,11 @@ pub(crate) fn has_interrupted() -> bool {
     HAS_INTERRUPTED.load(Ordering::Relaxed)
 }
 
-/// Returns whether this is how a run names a signal. Journals of older versions have only this name, and no cause.
-pub(crate) fn is_signal(by: &str) -> bool {
-    matches!(by, CTRL_C | SIGTERM | HANG_UP)
-}
-
 /// Waits for a signal that asks kup to end, while no run is active.
 pub(crate) async fn wait() -> std::io::Result<()> {
     HANDLER.fetch_add(1, Ordering::Relaxed);
     Signals::new()?.with_hang_up().next().await;
     Ok(())
-}
-
-/// The signals that ask kup to end.
-pub(crate) struct Signals {
-    interrupt: unix::Signal,
-    terminate: unix::Signal,
-    hang_up: Option<unix::Signal>,
-}
-
-impl Signals {
-    /// Starts to receive Ctrl-C and SIGTERM.
-    pub(crate) fn new() -> std::io::Result<Signals> {
-        let interrupt = signal(SignalKind::interrupt())?;
-        let terminate = signal(SignalKind::terminate())?;
-        Ok(Signals { interrupt, terminate, hang_up: None })
-    }
-
-    /// Also receives SIGHUP.
-    fn with_hang_up(self) -> Signals {
-        // With `nohup`, the run must continue after the terminal is closed. A handler would prevent that.
-        let hang_up = if ignores_hang_up() { None } else { signal(SignalKind::hangup()).ok() };
-        Signals { hang_up, ..self }
-    }
-
-    /// Waits for a signal.
-    pub(crate) async fn next(&mut self) -> Signal {
-        tokio::select! {
-            _ = self.interrupt.recv() => Signal::INT,
-            _ = self.terminate.recv() => Signal::TERM,
-            Some(_) = OptionFuture::from(self.hang_up.as_mut().map(unix::Signal::recv)) => Signal::HUP,
-        }
-    }
 }
 
 /// Passes signals to the run and explains their effect to the user.
@@ -189,12 +148,4 @@ impl Interrupts {
             Err(TrySendError::Closed(_)) => exit(i32::from(self.exit.load(Ordering::Relaxed))),
         }
     }
-}
-
-/// Returns whether SIGHUP was already ignored when kup started, as with `nohup`. This is only known on Linux.
-fn ignores_hang_up() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    // SIGHUP is signal 1, which is the lowest bit.
-    mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 1)
 }

@@ -3,7 +3,7 @@
 
 use engine::event::Outcome;
 use engine::scheduler::Input;
-use kup::plan::planning::{PlanRequest, plan};
+use operations::plan::planning::{PlanRequest, plan};
 use runtime::journal::Store;
 use sim::world::lock;
 use stdlib::hosts;

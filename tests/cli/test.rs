@@ -74,7 +74,7 @@ fn every_shipped_module_has_a_test() {
             }
         }
     }
-    for (module, _) in kup::library::modules() {
+    for (module, _) in operations::library::modules() {
         let tasks = dsl::check_module(module, &Repository(""), stdlib::PRELUDE).tasks;
         let is_tested = tasks.iter().any(|task| expected.contains(&task.name));
         assert!(is_tested || tasks.is_empty(), "{module} has no test");

@@ -29,7 +29,7 @@ struct Playbook<'a>(&'a str);
 
 impl Loader for Playbook<'_> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        let module = kup::library::module(path);
+        let module = operations::library::module(path);
         match (module, path) {
             (Some(text), _) => Ok(text.to_string()),
             (None, "contract.kup") => Ok(self.0.to_string()),
@@ -51,7 +51,7 @@ pub(super) async fn perform(
     let given = given.iter().map(|(name, value)| (name.to_string(), GivenValue::set(value))).collect();
     let params = engine::params::resolve(&program, &given, &*inventory).expect("the parameters are right");
     let plan = engine::plan::build(&program, &inventory, &params).expect("a plan");
-    let actions = kup::library::actions();
+    let actions = operations::library::actions();
     let mut all = Vec::new();
     // The wait for applications needs the notes of a run.
     for step in plan.steps.iter().filter(|step| step.recovered_node().is_none()) {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use engine::event::{Event, Outcome};
 use engine::scheduler::Input;
-use kup::plan::planning::{self, PlanRequest};
+use operations::plan::planning::{self, PlanRequest};
 use runtime::journal::Store;
 use sim::node::reboot;
 use sim::world::lock;

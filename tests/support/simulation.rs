@@ -15,7 +15,7 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::params::GivenValue;
 use engine::scheduler::{Input, Scheduler};
-use kup::plan::planning::{PlanRequest, Planned};
+use operations::plan::planning::{PlanRequest, Planned};
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::{Header, Journal, Keys, Storage, Store, StoredPlan};
 use runtime::lock::{Lock, LockOwner};
@@ -69,7 +69,7 @@ pub(crate) struct Repository(pub(crate) &'static str);
 
 impl Loader for Repository {
     fn load(&self, path: &str) -> Result<String, LoadError> {
-        if let Some(text) = kup::library::module(path) {
+        if let Some(text) = operations::library::module(path) {
             return Ok(text.to_string());
         }
         let (path, more) = match path.strip_prefix("std/") {
@@ -128,7 +128,7 @@ pub(crate) async fn planned(
         accepted: &[],
         needs_sudo: false,
     };
-    kup::plan::planning::plan(ports, request).await.unwrap()
+    operations::plan::planning::plan(ports, request).await.unwrap()
 }
 
 /// Returns the place of each secret as its content.
@@ -369,7 +369,7 @@ impl SimulatedRun {
         let run = Run {
             scheduler,
             journal,
-            actions: kup::library::actions(),
+            actions: operations::library::actions(),
             session: session(self.run, &self.stored.playbook_dir, &self.ports, &self.stored.inventory),
         };
         *self.driven_since.lock().unwrap() = self.cluster.clock().now();

@@ -320,7 +320,7 @@ impl Server {
     /// Applies a manifest with kup. Returns the announced changes, and the state that an undo needs.
     async fn kup_apply(&self, namespace: &str, manifest: &str) -> Result<(String, Value), Failure> {
         let cx = self.step(namespace, manifest).await;
-        let actions = kup::library::actions();
+        let actions = operations::library::actions();
         let apply = actions.get("apply manifest").expect("a verb");
         let (then, before) = match apply.check(&cx).await? {
             Check::Done(why) => return Ok((why.to_string(), Value::None)),
@@ -337,7 +337,7 @@ impl Server {
     /// Undoes the changes of kup.
     async fn kup_undo(&self, namespace: &str, manifest: &str, before: &Value) {
         let cx = self.step(namespace, manifest).await;
-        kup::library::actions()
+        operations::library::actions()
             .get("apply manifest")
             .expect("a verb")
             .undo(&cx, before)

@@ -206,7 +206,7 @@ fn a_source_with_a_login_stays_private() {
     sim::runtime().block_on(async {
         let cx = system.step("keep");
         begin(&cx, "check packages").await.unwrap();
-        let actions = kup::library::actions();
+        let actions = operations::library::actions();
         let action = actions.get("package repository").unwrap();
         let Check::Needs { undo_state, .. } = action.check(&cx).await.unwrap() else {
             panic!("it has no work")

@@ -151,7 +151,7 @@ impl System {
 
     /// Performs a verb with arguments. Returns the state before it, which an undo needs.
     async fn change(&self, verb: &str, args: &[(&str, Value)]) -> Result<Value, String> {
-        let actions = kup::library::actions();
+        let actions = operations::library::actions();
         let action = actions.get(verb).expect("a verb");
         let cx = self.step(verb, args);
         match action.check(&cx).await.map_err(|f| f.message)? {
@@ -350,7 +350,7 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         system.change("install", &down).await.unwrap();
         assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.5", "kubelet 1.34.5"]);
 
-        let actions = kup::library::actions();
+        let actions = operations::library::actions();
         for (verb, before) in
             [("install", patch), ("install", kubelet), ("install", kubeadm), ("package repository", switched)]
         {

@@ -252,7 +252,7 @@ impl Clock for Fast {
 /// Performs a verb until its end, as a run does. The first poll finds a running operation, the second one a
 /// finished one. With `forget`, the process is lost after the start.
 async fn perform(world: &Shared, cx: &Context, verb: &str, forget: bool) -> Result<String, Failure> {
-    let actions = kup::library::actions();
+    let actions = operations::library::actions();
     let action = actions.get(verb).unwrap();
     let before = match action.check(cx).await? {
         Check::Done(why) => return Ok(why.to_string()),
@@ -331,7 +331,7 @@ async fn the_eks_verbs_work_with_the_real_aws_command() {
         "upgraded"
     );
     // Until the node group is upgraded, the control plane can go back.
-    let back = kup::library::actions().get("eks upgrade control plane").unwrap().clone();
+    let back = operations::library::actions().get("eks upgrade control plane").unwrap().clone();
     back.undo(&cx(&[]), &Value::Text("1.33".to_string())).await.unwrap();
     assert_eq!(
         perform(world, &cx(&[]), "check eks", false).await.unwrap(),

@@ -244,7 +244,7 @@ async fn perform(
     let mut cx = context(ports, members.folder.path(), verb, args);
     cx.node = nodes.get(on).cloned().map(Arc::new);
     cx.inventory = Arc::new(Inventory { nodes, ..Inventory::default() });
-    let actions = kup::library::actions();
+    let actions = operations::library::actions();
     let mut progress = begin(&cx, verb).await?;
     for _ in 0..200 {
         match progress {

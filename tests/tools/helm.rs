@@ -160,7 +160,7 @@ async fn helm_upgrade_finds_a_chart_version_without_its_leading_v() {
     );
     fs::write(machine.path("kubeconfig"), config).unwrap();
     machine.repository(&["v1.18.2", "v1.19.1"]).await;
-    let actions = kup::library::actions();
+    let actions = operations::library::actions();
     let verb = actions.get("helm upgrade").unwrap();
 
     for version in ["1.18.2", "1.19.1"] {

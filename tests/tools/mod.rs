@@ -129,7 +129,7 @@ fn kubernetes(name: &str) -> Option<PathBuf> {
 
 /// Checks and starts a verb as the engine does. If there is nothing to do, returns the reason.
 async fn begin(cx: &Context, verb: &str) -> Result<Progress, Failure> {
-    let actions = kup::library::actions();
+    let actions = operations::library::actions();
     let action = actions.get(verb).expect("a verb");
     match action.check(cx).await? {
         Check::Done(why) => Ok(Progress::Done(Value::Text(why.to_string()))),

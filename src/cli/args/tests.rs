@@ -1,7 +1,8 @@
 //! Tests of the command line.
 
-use super::*;
 use clap::CommandFactory;
+
+use super::*;
 
 #[test]
 fn the_command_line_is_consistent() {
@@ -23,25 +24,25 @@ fn a_negative_number_is_refused_with_what_is_allowed() {
 
 #[test]
 fn a_proposed_command_has_the_same_hosts_and_cluster() {
-    let args = RunArgs {
+    let args = RunOptions {
         file: Some("std/etcd-backup".into()),
         hosts: Some("my hosts.toml".into()),
         no_cluster: true,
         only: vec!["db1".into(), "db2".into()],
-        ..RunArgs::default()
+        ..RunOptions::default()
     };
-    let global = Global { context: Some("blue".into()), ..Global::default() };
+    let global = GlobalOptions { context: Some("blue".into()), ..GlobalOptions::default() };
     let run = "kup run std/etcd-backup --only db1,db2 --hosts 'my hosts.toml' --no-cluster --context blue";
     assert_eq!(args.command("run", &global), run);
 }
 
 #[test]
 fn a_proposed_command_has_all_options() {
-    let line = "kup run a.kup --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
+    let line = "kup run a.kup --with std/ceph --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
                 --without w2 --only w3,w4 --sim 1+4 --fault F26@w2 --answer date=today --seed 3 --accept swap@w3 \
                 --why off --approval-codes";
     let Command::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
-    assert_eq!(run.args.words("run"), line);
+    assert_eq!(run.args.options().words("run"), line);
 }
 
 #[test]
@@ -56,7 +57,7 @@ fn a_rehearsal_refuses_the_options_that_it_would_ignore() {
 fn a_playbook_behind_sim_is_the_playbook() {
     let args = Args::try_parse_from(["kup", "plan", "--sim", "a.kup"]).unwrap();
     let Command::Plan { args, .. } = args.command else { panic!("not plan") };
-    let args = args.corrected();
+    let args = args.options().corrected();
     assert_eq!(args.file.as_deref(), Some(std::path::Path::new("a.kup")));
     assert_eq!(args.sim.as_deref(), Some(DEFAULT_SHAPE));
 }

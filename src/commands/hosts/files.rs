@@ -7,6 +7,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use indexmap::IndexSet;
+use operations::error::reason;
+use operations::files::loader;
+use operations::{Error, Exit, Result};
 use runtime::file;
 use runtime::hinted::Hinted;
 use runtime::syntax::{is_odd_space, toml_mistake};
@@ -14,7 +17,7 @@ use runtime::syntax::{is_odd_space, toml_mistake};
 use super::inventory::{Entry, Inventory};
 use super::variables::{VAULT, Variables, is_secret};
 use super::{ini, tree};
-use crate::cli::{Error, Exit, Result, loader};
+use crate::cli::stdin::is_stdin;
 
 /// The maximum size of a file. With the sample variables of Kubespray, `ansible-inventory --list` prints 7 KB for each host.
 const MAX_BYTES: u64 = 256 << 20;
@@ -46,7 +49,7 @@ enum Format {
 /// Reads a file, all files of a folder, or stdin.
 pub(super) fn read(path: &Path) -> Result<Inventory> {
     let mut inventory = Inventory::new();
-    let is_stdin = loader::is_stdin(path);
+    let is_stdin = is_stdin(path);
     let mistake = |why: Hinted| Error::in_file(if is_stdin { Path::new("stdin") } else { path }, why);
     let folder = if path.is_dir() && !is_stdin {
         add_folder(&mut inventory, path)?;
@@ -151,7 +154,7 @@ fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Ve
     if !path.is_file() {
         return Err("it is not a plain file".to_string().into());
     }
-    let text = decode(file::read_at_most(path, MAX_BYTES).map_err(|e| loader::reason(&e))?)?;
+    let text = decode(file::read_at_most(path, MAX_BYTES).map_err(|e| reason(&e))?)?;
     let format = Format::of(path, &text);
     if format == Format::Yaml && !has_ending(path, &ENDINGS) && !has_ending(path, &[".ini"]) {
         return Err("Ansible reads no YAML from a file with this ending".to_string().into());

@@ -12,6 +12,9 @@ use std::net::IpAddr;
 use std::path::Path;
 
 use indexmap::IndexSet;
+use operations::files::atomic_write;
+use operations::plan::params::pairs;
+use operations::{Error, Exit, Result, shell_word};
 use runtime::hinted::Hinted;
 use stdlib::hosts::Role;
 
@@ -19,9 +22,8 @@ use self::inventory::{ALL, Inventory, UNGROUPED};
 use self::ssh::Login;
 use self::variables::{Variables, is_secret, lookup};
 use super::new::{self, hosts_file};
+use crate::cli::Cli;
 use crate::cli::args::HostsArgs;
-use crate::cli::{Cli, Error, Exit, Result, atomic_write, shell_word};
-use crate::plan::params::pairs;
 
 /// The variables for the name of a node in Kubespray and kubeasz, if it is not the name in the inventory.
 const NODE_NAMES: [&str; 2] = ["kube_override_hostname", "k8s_nodename"];
@@ -82,7 +84,7 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     console.text(&text);
     notes.iter().for_each(|note| console.warn(note));
     if hosts.iter().any(|host| !host.roles.is_empty()) {
-        let next = cli.global.complete(&next);
+        let next = cli.context.global.complete(&next);
         console.say(&format!("if you have saved this as hosts.toml, continue with: {next}"));
     }
     Ok(Exit::Done)

@@ -1,9 +1,8 @@
 //! Writes the text of a hosts file: for the nodes of a cluster, or for hosts without Kubernetes.
 
+use operations::{Error, Exit, Result};
 use stdlib::hosts::{self, Role};
 use stdlib::inventory::{ClusterListing, ListedNode};
-
-use crate::cli::{Error, Exit, Result};
 
 /// The kind of the name of a node. The other kinds are those of its addresses, such as `InternalIP`.
 const NAME: &str = "Name";
@@ -80,6 +79,7 @@ pub(crate) fn checked(text: String) -> Result<String> {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     fn node(name: &str, address: &str, roles: &[Role]) -> ListedNode {

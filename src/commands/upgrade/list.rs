@@ -2,18 +2,23 @@
 
 use dsl::value::{Minor, Version};
 use dsl::written::Release;
+use operations::environment::Environment;
+use operations::options::RunOptions;
+use operations::plan::drains::forecast_drains;
+use operations::plan::request::RunRequest;
+use operations::plan::verdict::{Reason, Verdict};
+use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
+use operations::upgrade::target::Target;
+use operations::wording::count;
+use operations::{Exit, Result, one_line};
 use runtime::port::Ports;
 use serde::Serialize;
 
-use super::target::Target;
-use super::{Options, dry_run_line, read_cluster, with_target};
-use crate::cli::cluster_kind::{ClusterKind, KnownCluster};
-use crate::cli::console::{BOLD, RESET, Style};
-use crate::cli::environment::Environment;
-use crate::cli::{Cli, Console, Exit, Result, RunArgs, one_line};
-use crate::plan::output::{Reason, Verdict, forecast_drains};
-use crate::report::{count, typed_line};
-use crate::run::request::RunRequest;
+use super::{Options, dry_run_line, with_target};
+use crate::cli::Cli;
+use crate::report::typed_line;
+use crate::style::{BOLD, RESET, Style};
+use crate::terminal::Console;
 
 /// The verdict of a version for which kup has no plan.
 const NOT_CHECKED: &str = "not_checked";
@@ -30,14 +35,14 @@ struct Row {
     /// What blocks the upgrade, its warnings, or why it was not checked.
     reasons: Vec<String>,
     #[serde(skip)]
-    args: Option<RunArgs>,
+    args: Option<RunOptions>,
 }
 
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
-pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit> {
-    let cluster = &read_cluster(cli, args)?;
+pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Exit> {
+    let cluster = &read_cluster(&cli.context, args)?;
     let console = cli.console;
-    let environment = Environment::new(cli, args)?;
+    let environment = Environment::new(&cli.context, args)?;
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
     console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
     console.result_for_people(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
@@ -47,7 +52,7 @@ pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit>
     }
     let mut printed = 0;
     let checked = environment.block_on(async {
-        let ports = environment.connect(cli).await?;
+        let ports = environment.connect(&cli.context).await?;
         for row in &mut rows {
             row.check(cli, &environment, &ports).await?;
             row.print(console);
@@ -58,7 +63,7 @@ pub(super) fn list(cli: &Cli, args: &RunArgs, options: &Options) -> Result<Exit>
     rows[printed..].iter().for_each(|row| row.print(console));
     checked?;
     for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
-        let args = row.args.map(|args| RunArgs { file: Some(row.version.into()), ..args });
+        let args = row.args.map(|args| RunOptions { file: Some(row.version.into()), ..args });
         args.into_iter().for_each(|args| console.next(&dry_run_line(cli, args)));
     }
     Ok(Exit::Done)
@@ -78,7 +83,7 @@ fn minors(cluster: &KnownCluster) -> impl Iterator<Item = Minor> {
 }
 
 impl Row {
-    fn new(cluster: &KnownCluster, minor: Minor, args: &RunArgs, options: &Options) -> Row {
+    fn new(cluster: &KnownCluster, minor: Minor, args: &RunOptions, options: &Options) -> Row {
         let version = minor.to_string();
         let minors = minor.minor - cluster.version.minor;
         let mut row =
@@ -99,7 +104,8 @@ impl Row {
     async fn check(&mut self, cli: &Cli, environment: &Environment, ports: &Ports) -> Result<()> {
         let Some(args) = &self.args else { return Ok(()) };
         // All plans share one connection, and the hosts file can be a pipe.
-        let mut request = RunRequest::read(cli, &RunArgs { hosts: None, sim: None, ..args.clone() })?;
+        let mut request =
+            RunRequest::read(&cli.context, &RunOptions { hosts: None, sim: None, ..args.clone() })?;
         request.environment = environment.clone();
         let given = request.given()?;
         let open = engine::params::open(&request.program, &given);
@@ -108,9 +114,10 @@ impl Row {
             return Ok(());
         }
         let planned = request.plan_with(ports, &given).await;
-        let mut planned = planned.map_err(|refusal| request.error(cli.console, refusal))?;
+        let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
         forecast_drains(&mut planned).await;
-        let verdict = Verdict::of_plan(&planned, &[]).with_windows(cli, args, &request.program, &planned);
+        let verdict =
+            Verdict::of_plan(&planned, &[]).with_windows(&cli.context, args, &request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
         self.reasons = reasons.iter().map(Reason::line).collect();
         self.verdict = verdict.word();

@@ -1,7 +1,7 @@
 //! The time axis of the report page. A run can wait for days for a window, an approval or a pod, but work only for
 //! minutes. Long periods without a change are therefore shortened and marked.
 
-use crate::report::RunSummary;
+use operations::record::summary::RunSummary;
 
 /// A period without any active step is shortened if it is longer than this, in milliseconds...
 const MIN_IDLE_MS: u64 = 60_000;
@@ -121,6 +121,7 @@ impl Axis {
 
 #[cfg(test)]
 mod tests {
+
     use super::*;
 
     const HOUR: u64 = 3_600_000;

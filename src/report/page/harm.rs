@@ -4,12 +4,12 @@ use std::fmt::Write;
 
 use engine::harm::{Reading, WORKLOADS};
 use engine::plan::Plan;
+use operations::wording::took;
 
 use super::axis::Axis;
 use super::history::History;
 use super::{line, table};
 use crate::report::harm::HarmLine;
-use crate::report::took;
 
 /// The maximum number of workloads in the timeline. The table has all.
 const MOST_ROWS: usize = 20;

@@ -2,10 +2,11 @@
 
 use engine::event::Event;
 use engine::scheduler::Mode;
+use operations::record::run_record::RunRecord;
+use operations::record::summary::{Period, RunSummary};
+use operations::wording::{clock, local_time};
 
-use crate::record::run_record::RunRecord;
-use crate::report::summary::Period;
-use crate::report::{RunSummary, clock, for_people, local_time, mode_word};
+use crate::report::{for_people, mode_word};
 
 /// A run with its pauses. All times are in milliseconds since its first event.
 pub(super) struct History {

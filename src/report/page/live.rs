@@ -4,9 +4,10 @@ use std::fmt::Write;
 
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use operations::plan::estimate::about;
+use operations::wording::{count, took};
 
-use super::{count, line, text, took};
-use crate::plan::estimate::about;
+use super::{line, text};
 use crate::report::Snapshot;
 
 /// The number of listed steps and events.

@@ -13,16 +13,19 @@ use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
+use operations::plan::laws;
+use operations::record::run_record::RunRecord;
+use operations::record::summary::{
+    Activity, Attempt, Decision, FailedAttempt, Period, StepResult, StepSummary,
+};
+use operations::wording::{clock, count, took};
+use operations::{one_line, printable};
 
 use self::axis::Axis;
 use self::history::{History, Pause};
 pub(crate) use self::live::Live;
-use super::summary::{Activity, Attempt, Decision, FailedAttempt, Period, StepResult, StepSummary};
 use super::text::Text;
-use super::{Snapshot, clock, count, for_people, mode_word, node_lines, took, warning_lines};
-use crate::cli::{one_line, printable};
-use crate::plan::laws;
-use crate::record::run_record::RunRecord;
+use super::{Snapshot, for_people, mode_word, node_lines, warning_lines};
 use crate::report::why::Cause;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.

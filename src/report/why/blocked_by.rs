@@ -5,9 +5,10 @@ use std::collections::HashSet;
 
 use engine::plan::{Gate, Lanes, ScopeId, ScopeKind, StepId, Vertex};
 use engine::scheduler::{Mode, StepState};
+use operations::wording::took;
 
 use super::{Cause, Kind, shortened};
-use crate::report::{Snapshot, took};
+use crate::report::Snapshot;
 
 /// The maximum number of causes to show for a step.
 const SHOWN: usize = 5;

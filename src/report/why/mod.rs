@@ -8,11 +8,13 @@ use engine::event::{Failure, Outcome};
 use engine::plan::{Gate, Plan, StepId};
 use engine::reason::Reason;
 use engine::scheduler::{Mode, OpenHook, StepState};
+use operations::record::place::store_of;
+use operations::record::summary::{Attempt, FailedAttempt, words};
+use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
 
-use crate::record::place::store_of;
-use crate::report::{Attempt, FailedAttempt, Snapshot, said_by, took};
+use crate::report::Snapshot;
 
 /// The maximum number of causes to show. The others are only counted.
 const SHOWN: usize = 20;
@@ -281,12 +283,6 @@ fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
     causes.truncate(shown);
     causes.extend((more > 0).then(|| Cause::new(Kind::Reason, format!("and {more} more"), Vec::new())));
     causes
-}
-
-/// Returns the words of a failure that may be names of nodes.
-pub(crate) fn words(failure: &Failure) -> impl Iterator<Item = &str> {
-    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
-    failure.message.split(move |c| !is_of_name(c))
 }
 
 /// Returns the last lines of the output of a failed command.

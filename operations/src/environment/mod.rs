@@ -1,0 +1,257 @@
+//! Where a run happens: on real machines, or on simulated ones in virtual time. This is decided here, once for each
+//! command, and no other module has to know the difference.
+
+pub mod reachability;
+pub mod same_machines;
+pub(crate) mod simulation;
+pub mod sudo;
+mod tool_env;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use dsl::value::Secret;
+use engine::scheduler::Input;
+use runtime::journal::RunDir;
+use runtime::live::{self, ConnectError, SshOptions};
+use runtime::port::Ports;
+use runtime::secret::Secrets;
+use stdlib::hosts::{self, Host};
+use tokio::runtime::Runtime;
+
+use self::reachability::{Required, must_reach_nodes};
+use self::same_machines::{must_be_same_cluster, must_be_same_machines};
+use self::simulation::{Simulation, runs_on_cluster};
+use self::sudo::NodePassword;
+use self::tool_env::with_cluster;
+use crate::files::loader;
+use crate::files::paths::folder_of;
+use crate::library::access::needs_root;
+use crate::options::RunOptions;
+use crate::options::stored::StoredOptions;
+use crate::record::cluster_name::ClusterName;
+use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::{Context, Error, Exit, Notice, Result};
+
+/// The environment of a run.
+#[derive(Clone, Debug)]
+pub enum Environment {
+    /// A real cluster, a list of hosts, or both.
+    Real {
+        /// The content of the hosts file, if one was given.
+        hosts: Option<Vec<Host>>,
+        /// Whether the run needs the API server.
+        api: Api,
+        /// The nodes with a separate sudo password.
+        passwords: Vec<NodePassword>,
+    },
+    /// A simulated cluster, or simulated hosts without a cluster.
+    Simulated(Box<Simulation>),
+}
+
+/// Whether a run needs the API server.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    /// The API server must be reachable.
+    Required,
+    /// The API server must be reachable if there is a kubeconfig.
+    IfConfigured,
+    /// A kubeconfig is required, but the API server can be down, because the run itself may have stopped it.
+    MayBeDown,
+    /// No cluster is used.
+    Unused,
+}
+
+impl Environment {
+    /// Reads the environment of a new run from the command line.
+    pub fn new(cx: &Context, args: &RunOptions) -> Result<Environment> {
+        if let Some(sim) = &args.sim {
+            return Ok(Environment::Simulated(Box::new(Simulation::read(cx, sim, args)?)));
+        }
+        let hosts = args.hosts.as_deref().map(read_hosts).transpose()?;
+        let api = match (args.no_cluster, &hosts) {
+            (true, _) => Api::Unused,
+            (false, Some(_)) => Api::IfConfigured,
+            (false, None) => Api::Required,
+        };
+        let passwords = hosts.iter().flatten();
+        let passwords = passwords.filter_map(|host| Some((host.ssh.clone(), host.sudo_password.clone()?)));
+        Ok(Environment::Real { passwords: passwords.collect(), api, hosts })
+    }
+
+    /// Returns the environment of a saved run.
+    pub(crate) fn of(saved: &RunRecord) -> Result<Environment> {
+        if saved.is_simulated() {
+            return Ok(Environment::Simulated(Box::new(Simulation::load(&saved.folder)?)));
+        }
+        let inventory = &saved.stored.inventory;
+        // A run on hosts without a cluster needs no connection.
+        let api = if inventory.cluster.is_empty() { Api::Unused } else { Api::MayBeDown };
+        let passwords = inventory.nodes.values();
+        let passwords = passwords.filter_map(|node| Some((node.ssh.clone(), node.sudo_password.clone()?)));
+        Ok(Environment::Real { hosts: None, api, passwords: passwords.collect() })
+    }
+
+    /// Runs a future to completion. Real machines need a runtime with several threads. A simulation has a single
+    /// thread and a virtual clock.
+    pub fn block_on<T>(&self, command: impl Future<Output = Result<T>>) -> Result<T> {
+        let runtime = match self {
+            Environment::Simulated(_) => sim::runtime(),
+            Environment::Real { .. } => Runtime::new().map_err(|e| Error::cannot("start threads", &e))?,
+        };
+        let done = runtime.block_on(command);
+        self.simulation().inspect(|simulation| simulation.unlock());
+        // Do not drop the runtime. Closing every connection would only take time, and they end with the process.
+        std::mem::forget(runtime);
+        done
+    }
+
+    /// Returns whether the machines are real. If they are not, time stops while kup waits for a user.
+    pub fn is_real(&self) -> bool {
+        matches!(self, Environment::Real { .. })
+    }
+
+    /// Returns the simulation, unless the machines are real.
+    pub fn simulation(&self) -> Option<&Simulation> {
+        match self {
+            Environment::Real { .. } => None,
+            Environment::Simulated(simulation) => Some(simulation),
+        }
+    }
+
+    /// Returns the content of the hosts file.
+    pub(crate) fn hosts(&self) -> Option<Vec<Host>> {
+        match self {
+            Environment::Real { hosts, .. } => hosts.clone(),
+            Environment::Simulated(simulation) => Some(simulation.hosts()),
+        }
+    }
+
+    /// Notes that a saved run starts or continues now. Returns its name on the nodes.
+    pub(crate) fn enter(&self, saved: &RunRecord) -> Result<String> {
+        self.simulation().map_or_else(|| Ok(saved.id().to_string()), |simulation| simulation.enter(saved))
+    }
+
+    /// Returns a name for the journal of a run. In a simulation it is always the same, so that the
+    /// same seed produces the same journal.
+    pub fn name(&self, real: &str) -> String {
+        if self.is_real() { real.to_string() } else { SIMULATED.to_string() }
+    }
+
+    /// Stores in the folder of a new run what another kup process needs to continue it.
+    pub(crate) fn save(&self, cx: &Context, folder: &RunDir) -> Result<()> {
+        match self {
+            Environment::Real { .. } => StoredOptions::new(&cx.global).save(folder),
+            Environment::Simulated(simulation) => simulation.save(folder)?,
+        }
+        Ok(())
+    }
+
+    /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
+    pub async fn connect(&self, cx: &Context) -> Result<Ports> {
+        Ok(self.connect_named(cx).await?.0)
+    }
+
+    /// Connects, and also returns the name of the cluster if it comes from a kubeconfig or a pod.
+    pub(crate) async fn connect_named(&self, cx: &Context) -> Result<(Ports, Option<ClusterName>)> {
+        self.connect_or(cx, unusable).await
+    }
+
+    /// Does the same as [`Environment::connect_named`]. `unusable` describes why the cluster cannot be used.
+    pub(crate) async fn connect_or(
+        &self,
+        cx: &Context,
+        unusable: impl Fn(ConnectError) -> Error,
+    ) -> Result<(Ports, Option<ClusterName>)> {
+        let (api, passwords) = match self {
+            Environment::Simulated(simulation) => return Ok((simulation.connect(cx, None).await?, None)),
+            Environment::Real { api, passwords, .. } => (*api, passwords),
+        };
+        // This folder is in memory, private to the user, and removed at the end of the session.
+        let sockets = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+        let passwords = sudo::passwords(cx, passwords).await?;
+        let listener = cx.listener.clone();
+        let warn = Arc::new(move |text: &str| listener.notice(Notice::SshWarning { text }));
+        let ssh = SshOptions { config: cx.global.ssh_config.clone(), sockets, passwords, warn: Some(warn) };
+        if api == Api::Unused {
+            return Ok((live::ports(None, ssh), None));
+        }
+        let is_chosen = cx.global.kubeconfig.is_some() || cx.global.context.is_some();
+        let cluster = match live::connect(&cx.global.connection()).await {
+            Ok(cluster) => {
+                match cluster.reach().await {
+                    Err(ConnectError::Unreachable { .. }) if api == Api::MayBeDown => {}
+                    reached => drop(reached.map_err(unusable)?),
+                }
+                Some(cluster)
+            }
+            Err(ConnectError::Missing(_)) if api == Api::IfConfigured && !is_chosen => None,
+            Err(e) => return Err(unusable(e)),
+        };
+        let ports = live::ports(cluster.clone(), ssh);
+        let Some(cluster) = cluster else { return Ok((ports, None)) };
+        let name = Some(ClusterName::of(&cluster));
+        let folder = cx.store().ok().map(|store| store.root().join("contexts"));
+        Ok((Ports { shells: with_cluster(ports.shells.clone(), cluster, folder), ..ports }, name))
+    }
+
+    /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if
+    /// kup cannot log in or become root there.
+    pub(crate) async fn reconnect(
+        &self,
+        cx: &Context,
+        saved: &RunRecord,
+        inputs: &[Input],
+        required: &Required,
+    ) -> Result<Ports> {
+        let undoes =
+            saved.state().goes_back() || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
+        if let Environment::Simulated(simulation) = self {
+            let ports = simulation.connect(cx, Some(saved)).await?;
+            // A drill continues, but must not hide what happens on real machines.
+            if runs_on_cluster(&saved.folder).len() > 1
+                && let Err(error) = must_be_same_machines(&ports, saved, undoes).await
+            {
+                cx.report(Notice::RealRunWouldStop(&error));
+            }
+            return Ok(ports);
+        }
+        let ports = self.connect(cx).await?;
+        must_be_same_cluster(cx, &ports, saved).await?;
+        must_be_same_machines(&ports, saved, undoes).await?;
+        must_reach_nodes(&ports, saved, undoes, required).await?;
+        let plan = &saved.stored.plan;
+        let inventory = &saved.stored.inventory;
+        match stdlib::sudo::nodes_without_root(&ports, plan, inventory, needs_root).await {
+            closed if closed.is_empty() => Ok(ports),
+            _ if sudo::asks_again(cx) => Box::pin(self.reconnect(cx, saved, inputs, required)).await,
+            closed => Err(sudo::error(cx, closed)),
+        }
+    }
+}
+
+/// Returns the secrets of a playbook. They are read from the local machine, even for a simulated cluster.
+pub(crate) fn secrets(playbook_dir: &Path) -> Arc<Secrets> {
+    Arc::new(Secrets::new(Arc::new(live::LocalSecrets { playbook_dir: playbook_dir.to_path_buf() })))
+}
+
+fn read_hosts(path: &Path) -> Result<Vec<Host>> {
+    let text = loader::read(path, "hosts file")?;
+    let mut hosts = hosts::parse(&text).map_err(|why| Error::in_file(path, why))?;
+    // As in a values file, relative paths start at the folder of the file.
+    let folder = folder_of(path)?;
+    for host in &mut hosts {
+        if let Some(Secret::File(file)) = &mut host.sudo_password {
+            *file = folder.join(&*file).to_string_lossy().into_owned();
+        }
+    }
+    Ok(hosts)
+}
+
+fn unusable(e: ConnectError) -> Error {
+    let error = Error::of(Exit::Environment, e.hinted());
+    match e {
+        ConnectError::Missing(_) => error.hint("or try the playbook on a simulated cluster: add `--sim`"),
+        ConnectError::NoContext { .. } | ConnectError::Invalid(_) | ConnectError::Unreachable { .. } => error,
+    }
+}

@@ -1,0 +1,70 @@
+//! Checks that a saved run still reaches the cluster and the machines on which it began.
+
+use runtime::live::{self, SshOptions};
+use runtime::port::Ports;
+use stdlib::inventory::ChangedNode;
+
+use crate::environment::{Environment, unusable};
+use crate::record::run_record::RunRecord;
+use crate::{Context, Error, Result};
+
+/// Fails if the current kubeconfig selects another cluster than the one of a run that does not continue.
+pub fn check_cluster(cx: &Context, saved: &RunRecord) -> Result<()> {
+    if saved.is_simulated() || saved.stored.inventory.cluster.is_empty() {
+        return Ok(());
+    }
+    Environment::of(saved)?.block_on(async {
+        let cluster = live::connect(&cx.global.connection()).await.map_err(unusable)?;
+        must_be_same_cluster(cx, &live::ports(Some(cluster), SshOptions::default()), saved).await
+    })
+}
+
+/// Fails if the current kubeconfig selects another cluster than the one of the run, because the current
+/// context may have changed. If the API server is down, the cluster cannot be identified. This is allowed,
+/// because the run may be what brings the API server back.
+pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
+    let run = saved.id();
+    let reached = stdlib::inventory::cluster_id(ports).await;
+    if reached.is_none_or(|reached| reached == saved.stored.inventory.cluster) {
+        return Ok(());
+    }
+    let status = cx.global.complete(&format!("kup status {run}"));
+    let message = format!("run {run} belongs to another cluster than this kubeconfig selects");
+    Err(Error::environment(message).hint(format!(
+        "choose its cluster with `--kubeconfig` or `--context`; `{status}` shows the options it had"
+    )))
+}
+
+/// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
+/// name, or ssh may lead elsewhere than before.
+pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undoes: bool) -> Result<()> {
+    let run = saved.id();
+    let stored = &saved.stored;
+    let scheduler = saved.scheduler();
+    let mut changed =
+        stdlib::inventory::changed_nodes(ports, &stored.inventory, &|fact| stored.plan.ensures(fact)).await;
+    // Excluded nodes are not changed any more, but a rollback undoes what was done there before.
+    changed.retain(|changed| undoes || !scheduler.state().excluded_nodes.contains(&changed.node));
+    if changed.is_empty() {
+        return Ok(());
+    }
+    let line = |ChangedNode { node, ssh, is_replaced }: &ChangedNode| match is_replaced {
+        true => format!("{node} is another machine than when run {run} started"),
+        false => format!("ssh {ssh} reaches another machine than node {node} of run {run}"),
+    };
+    let mut error = Error::environment(changed.iter().map(line).collect::<Vec<_>>().join("\n"));
+    if changed.iter().any(|changed| !changed.is_replaced) {
+        error = error.hint("use `--ssh-config FILE` to reach the right machine");
+    }
+    let is_worker = |changed: &ChangedNode| {
+        stored.inventory.nodes.get(&changed.node).is_some_and(|node| node.role() == "worker")
+    };
+    let names: Vec<&str> = changed.iter().map(|changed| changed.node.as_str()).collect();
+    if undoes || !changed.iter().all(is_worker) || scheduler.changes_only(&names) {
+        return Err(error.hint("if a machine was replaced, start a new run: it checks each step again"));
+    }
+    let without: String = names.iter().map(|node| format!(" --without {node}")).collect();
+    let resume = saved.options.complete(&format!("kup resume {run}{without}"));
+    let advice = "if a machine was replaced, leave it out here and let a new run upgrade it";
+    Err(error.hint(format!("{advice}: {resume}")))
+}

@@ -1,0 +1,243 @@
+//! The runs on one simulated cluster. kup does not save the cluster: it creates it again, and repeats the journals of
+//! these runs in the order in which they worked. This order is stored with the first run.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Write};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use engine::event::Event;
+use engine::scheduler::{Mode, Scheduler};
+use runtime::driver;
+use runtime::journal::{RunDir, lock_alone};
+use runtime::lock::Lock;
+use runtime::port::Ports;
+use runtime::readonly::read_only;
+use runtime::session::Session;
+use serde::{Deserialize, Serialize};
+
+use super::{Simulation, other_run};
+use crate::environment::secrets;
+use crate::identity::lock_owner;
+use crate::options::sim::SIMULATION_FILE;
+use crate::record::run_record::{RunRecord, SIMULATED};
+use crate::{Context, Error, Exit, Notice, Result};
+
+/// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
+const BETWEEN_RUNS: Duration = Duration::from_secs(300);
+
+/// The runs on a cluster.
+#[derive(Debug)]
+pub(super) struct History {
+    /// The run that created the cluster.
+    pub(super) first: RunDir,
+    /// The file of the first run, while this process has locked it.
+    locked: Mutex<Option<File>>,
+}
+
+/// The time from the start or continuation of a run until another run works on the cluster. Each turn but the first is a line
+/// in the file of the first run.
+#[derive(Serialize, Deserialize)]
+struct Turn {
+    #[serde(rename = "turn")]
+    run: String,
+    /// The number of events that the run had before.
+    from: usize,
+}
+
+impl History {
+    pub(super) fn new(first: RunDir) -> Arc<History> {
+        Arc::new(History { first, locked: Mutex::default() })
+    }
+
+    /// Locks the cluster, unless this process has the lock. Fails if another process has it.
+    pub(super) fn lock(&self) -> Result<()> {
+        let mut locked = self.locked.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
+        if locked.is_some() {
+            return Ok(());
+        }
+        let file = File::open(self.first.path().join(SIMULATION_FILE)).map_err(|e| self.error("read", &e))?;
+        lock_alone(&file).map_err(|error| match error {
+            TryLockError::WouldBlock => self.busy(),
+            TryLockError::Error(e) => self.error("lock", &e),
+        })?;
+        *locked = Some(file);
+        Ok(())
+    }
+
+    pub(super) fn unlock(&self) {
+        self.locked.lock().unwrap_or_else(std::sync::PoisonError::into_inner).take();
+    }
+
+    fn busy(&self) -> Error {
+        let message = format!("another kup works on the simulated cluster of run {}", self.first.run());
+        Error::new(Exit::Locked, message)
+            .hint("wait until it ends, then try again; `kup runs` lists the runs")
+    }
+
+    fn error(&self, verb: &str, error: &io::Error) -> Error {
+        Error::of_file(Exit::Environment, verb, &self.first.path().join(SIMULATION_FILE), error)
+    }
+
+    fn turns(&self) -> Result<Vec<Turn>> {
+        let text = std::fs::read_to_string(self.first.path().join(SIMULATION_FILE))
+            .map_err(|e| self.error("read", &e))?;
+        // kup 0.1.0 wrote other lines, which are not needed.
+        let lines = text.lines().filter(|line| line.starts_with("{\"turn\""));
+        let later = lines.map(|line| serde_json::from_str(line).map_err(|e| self.error("read", &e.into())));
+        [Ok(Turn { run: self.first.run().to_string(), from: 0 })].into_iter().chain(later).collect()
+    }
+
+    /// Notes that a run works on the cluster from now on. Returns its name on the nodes. The cluster must be locked.
+    pub(super) fn enter(&self, saved: &RunRecord) -> Result<String> {
+        let turns = self.turns()?;
+        if turns.last().is_none_or(|last| last.run != saved.id()) {
+            let turn = Turn { run: saved.id().to_string(), from: saved.recorded.events.len() };
+            let file = File::options().append(true).open(self.first.path().join(SIMULATION_FILE));
+            file.and_then(|mut file| file.write_all(format!("{}\n", serde_json::json!(turn)).as_bytes()))
+                .map_err(|e| self.error("write", &e))?;
+        }
+        Ok(name(&turns, saved.id()))
+    }
+
+    /// Locks the cluster, creates it, and repeats all turns. `next` has the options of the run that follows, and `own` is its
+    /// record if it has started before.
+    pub(super) async fn rebuild(
+        &self,
+        cx: &Context,
+        next: &Simulation,
+        own: Option<&RunRecord>,
+    ) -> Result<sim::Cluster> {
+        self.lock()?;
+        // Another process can have continued the run while this one waited for the lock.
+        if let Some(own) = own
+            && own.folder.read(&own.stored)?.events.len() != own.recorded.events.len()
+        {
+            return Err(self.busy());
+        }
+        let turns = self.turns()?;
+        let cluster = Simulation::load(&self.first)?.start();
+        let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
+        for (index, turn) in turns.iter().enumerate() {
+            let saved = match own.filter(|_| is_own(turn)) {
+                Some(own) => own,
+                None => &RunRecord::load(cx, other_run(&self.first, &turn.run)?)?,
+            };
+            if index + 1 == turns.len() && !is_own(turn) {
+                must_be_stopped(saved)?;
+            }
+            let simulation = Simulation::load(&saved.folder)?;
+            if index > 0 {
+                change_run(&cluster, (turn.from == 0).then_some(&simulation)).await;
+            }
+            let until = turns[index + 1..].iter().find(|later| later.run == turn.run).map(|later| later.from);
+            let run_id = name(&turns, &turn.run);
+            let ports = cluster.ports();
+            Replay { saved, simulation, ports, run_id, from: turn.from, until }.run(cx).await?;
+        }
+        if !turns.last().is_some_and(is_own) {
+            change_run(&cluster, (!turns.iter().any(is_own)).then_some(next)).await;
+        }
+        Ok(cluster)
+    }
+}
+
+/// Returns the IDs of all runs on the simulated cluster of a run. Returns none for a real run, or if kup cannot read them.
+pub(crate) fn runs_on_cluster(folder: &RunDir) -> Vec<String> {
+    let turns = Simulation::load(folder).ok().and_then(|simulation| simulation.history.get()?.turns().ok());
+    turns.into_iter().flatten().map(|turn| turn.run).collect()
+}
+
+/// Returns the name of a run on the nodes. It does not contain the ID, so that the same seed gives the same journal.
+fn name(turns: &[Turn], run: &str) -> String {
+    match turns.iter().position(|turn| turn.run == run).unwrap_or(turns.len()) {
+        0 => SIMULATED.to_string(),
+        index => format!("{SIMULATED}-{}", index + 1),
+    }
+}
+
+/// Fails if a run was interrupted. Its steps may still be running, and only this run can follow them.
+fn must_be_stopped(saved: &RunRecord) -> Result<()> {
+    if saved.is_stopped() {
+        return Ok(());
+    }
+    let run = saved.id();
+    let message = format!("run {run} was interrupted, and holds the lock of this simulated cluster");
+    Err(Error::new(Exit::Locked, message)
+        .hint(format!("continue it with `kup resume {run}`, or end it with `kup abort {run} --why TEXT`")))
+}
+
+/// Lets the time between two runs pass. A new run adds its faults and answers.
+async fn change_run(cluster: &sim::Cluster, new: Option<&Simulation>) {
+    tokio::time::sleep(BETWEEN_RUNS).await;
+    if let Some(new) = new {
+        cluster.add(&new.faults, &new.shape.answers);
+    }
+}
+
+/// The repetition of a turn.
+struct Replay<'r> {
+    saved: &'r RunRecord,
+    simulation: Simulation,
+    ports: Ports,
+    run_id: String,
+    /// The index of the first event.
+    from: usize,
+    /// The index of the first event of the run's next turn.
+    until: Option<usize>,
+}
+
+impl Replay<'_> {
+    async fn run(self, cx: &Context) -> Result<()> {
+        let RunRecord { folder, stored, recorded, .. } = self.saved;
+        let (earlier, events) = self.events()?;
+        let plan = Arc::new(stored.plan.clone());
+        let session = Session {
+            run_id: self.run_id.clone(),
+            playbook_dir: stored.playbook_dir.clone(),
+            ports: self.ports.clone(),
+            inventory: Arc::new(stored.inventory.clone()),
+            secrets: secrets(&stored.playbook_dir),
+        };
+        if earlier.is_empty() {
+            // Repeat the planning too, because it took simulated time. The plan has already accepted the lost nodes.
+            let looking = read_only(self.ports.clone());
+            let hosts = self.simulation.hosts();
+            let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), &stored.inventory.excluded);
+            let (inventory, _) = read.await.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
+            let session = Session { inventory: Arc::new(inventory), ..session.clone() };
+            driver::probe(&plan, &crate::library::actions(), &session).await;
+        }
+        let cluster = &stored.inventory.cluster;
+        let lock = Lock::acquire(&self.ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
+        let scheduler = Scheduler::replay(plan, recorded.header.seed, earlier.iter().cloned());
+        let failed = driver::rebuild(session, crate::library::actions(), scheduler, &events).await;
+        if let Some((step, failure)) = failed.first() {
+            let step = &stored.plan.step(*step).key;
+            cx.report(Notice::RebuildFailed { step, why: &failure.message, others: failed.len() - 1 });
+        }
+        // A killed kup has not released its lock.
+        if self.until.is_some() || matches!(self.saved.state().mode, Mode::Finished(_)) {
+            lock.release().await;
+        }
+        Ok(())
+    }
+
+    /// Returns the events before the turn, and those to repeat, with their times since the start of the turn.
+    fn events(&self) -> Result<(&[Timed], Vec<Timed>)> {
+        let all = &self.saved.recorded.events;
+        let Some(own) = all.get(self.from..self.until.unwrap_or(all.len())) else {
+            let error = Error::environment("its journal is shorter than its simulated cluster needs");
+            return Err(error.hint("start again on a new simulated cluster").in_run(&self.saved.folder));
+        };
+        let earlier = &all[..self.from];
+        let start = earlier.last().map_or(0, |(at, _)| *at);
+        // Checks must still ignore the nodes that an earlier turn has left out.
+        let left_out = earlier.iter().filter(|(_, event)| matches!(event, Event::NodeLeftOut { .. }));
+        let events = left_out.chain(own).map(|(at, event)| (at.saturating_sub(start), event.clone()));
+        Ok((earlier, events.collect()))
+    }
+}
+
+/// An event with its time in milliseconds.
+type Timed = (u64, Event);

@@ -1,0 +1,91 @@
+//! Reads the shape and the faults of a simulated cluster, and refuses one that is too large.
+
+use std::path::Path;
+
+use crate::files::loader;
+use crate::options::sim::{DEFAULT_SHAPE, is_shape_file};
+use crate::{Error, Result};
+
+/// The maximum cluster size that Kubernetes supports. <https://kubernetes.io/docs/setup/best-practices/cluster-large/>
+const MAX_NODES: usize = 5000;
+
+const MAX_PODS: usize = 150_000;
+
+const PODS_PER_NODE: usize = 110;
+
+/// The maximum number of control plane nodes, and of etcd hosts. Each of them knows all others, so many are very slow.
+const MAX_MEMBERS: usize = 100;
+
+/// The maximum number of pods for which the nodes have no room.
+const MAX_PENDING: usize = 5000;
+
+pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
+    let shape = match is_shape_file(text) {
+        true => sim::Shape::from_toml(&loader::read(Path::new(text), "shape file")?)
+            .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
+        false => sim::Shape::parse(text).map_err(|e| {
+            Error::usage(format!("`--sim {text}`: {e}"))
+                .hint(format!("a shape looks like `{DEFAULT_SHAPE}`, or is a .toml file"))
+                .hint("for the simulated cluster of an earlier run, write `--sim run:ID`")
+        })?,
+    };
+    let Some((count, what, hint)) = exceeded_limit(&shape) else { return Ok(shape) };
+    Err(Error::usage(format!("`--sim {text}`: {count} {what} are too many")).hint(hint))
+}
+
+/// Returns how many of which things a shape has, if they are too many, and a hint.
+fn exceeded_limit(shape: &sim::Shape) -> Option<(usize, &'static str, String)> {
+    let sum = |counts: &mut dyn Iterator<Item = usize>| counts.fold(0, usize::saturating_add);
+    let etcd = shape.external_etcd().map_or(0, |etcd| etcd.hosts);
+    let others = [shape.control_plane, etcd, shape.hosts.len(), shape.joins.len()];
+    let nodes = sum(&mut shape.pools.iter().map(|pool| pool.count).chain(others));
+    if nodes > MAX_NODES {
+        let hint = format!("a cluster has at most {MAX_NODES} nodes, a simulated one too");
+        return Some((nodes, "nodes", hint));
+    }
+    for (count, what) in [(shape.control_plane, "control plane nodes"), (etcd, "etcd hosts")] {
+        if count > MAX_MEMBERS {
+            return Some((count, what, format!("kup simulates at most {MAX_MEMBERS}")));
+        }
+    }
+    let pods = sum(&mut shape.workloads.iter().flatten().map(|workload| match workload.kind {
+        sim::WorkloadKind::DaemonSet => {
+            let is_used =
+                |pool: &&sim::Pool| workload.pools.is_empty() || workload.pools.contains(&pool.name);
+            shape.pools.iter().filter(is_used).map(|pool| pool.count).sum()
+        }
+        sim::WorkloadKind::Deployment | sim::WorkloadKind::StatefulSet | sim::WorkloadKind::Pod => {
+            workload.replicas
+        }
+    }));
+    let room =
+        |pool: &sim::Pool| pool.count.saturating_mul(pool.pods.map_or(PODS_PER_NODE, |pods| pods as usize));
+    let most =
+        sum(&mut shape.pools.iter().map(room).chain([shape.control_plane * PODS_PER_NODE, MAX_PENDING]))
+            .min(MAX_PODS);
+    (pods > most).then(|| (pods, "pods", format!("kup simulates at most {most} pods on these nodes")))
+}
+
+pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> {
+    let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
+    let fault =
+        sim::Fault::parse(text).map_err(|e| wrong(e).hint("a fault looks like `F26@w2`: number and node"))?;
+    if shape.has_node(&fault.node) {
+        let fits = if shape.has_cluster() { Ok(()) } else { fault.check_host() };
+        return fits.map(|()| fault).map_err(wrong);
+    }
+    if !shape.has_cluster() {
+        let hint = format!("the hosts are `{}`", shape.hosts.join("`, `"));
+        return Err(wrong(format!("there is no host `{}`", fault.node)).hint(hint));
+    }
+    let groups = [shape.control_plane_names(), shape.etcd_hosts()].into_iter();
+    let range = |names: Vec<String>| match names.as_slice() {
+        [] => None,
+        [name] => Some(format!("`{name}`")),
+        [first, .., last] => Some(format!("`{first}` to `{last}`")),
+    };
+    let nodes: Vec<String> =
+        groups.chain(shape.pools.iter().map(sim::Pool::names)).filter_map(range).collect();
+    Err(wrong(format!("the cluster has no node `{}`", fault.node))
+        .hint(format!("its nodes are {}", nodes.join(", "))))
+}

@@ -1,0 +1,267 @@
+//! Compares the clusters of a fleet with its `target`, and gives each of them a goal: the version of its next run.
+//!
+//! The first wave gets the version of the `target`, and each other wave gets that of the wave before. A wave that has begun
+//! keeps its version until it is done. The clusters say which version they have, and the record says how their runs ended.
+
+use std::time::Duration;
+
+use dsl::value::Version;
+use engine::inventory::Inventory;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use serde::{Deserialize, Serialize};
+
+use super::file::{Cluster, Fleet};
+use super::progress::{ClusterLine, ClusterState, command, of_cluster};
+use super::record::{Line, Process, Record};
+use super::side_by_side;
+use super::target::{Chosen, Today, WindowText};
+use crate::environment::Environment;
+use crate::options::{GlobalOptions, RunOptions};
+use crate::record::key;
+use crate::wording::first_of;
+use crate::{Context, Error, Exit, Result};
+
+/// How long a cluster can take to list its nodes.
+const TIMEOUT: Duration = Duration::from_secs(120);
+
+/// What kup does with a cluster of a fleet that has a `target`.
+#[derive(Clone, Debug)]
+pub(super) struct Goal {
+    /// The version of its run.
+    pub(super) version: Version,
+    /// The parameters of its run, for `--set`.
+    pub(super) set: Vec<String>,
+    /// Its state, if kup must not start a run for it.
+    pub(super) settled: Option<ClusterLine>,
+}
+
+impl Goal {
+    /// Returns the window in the parameters.
+    fn window(&self) -> Option<WindowText> {
+        self.set.iter().find_map(|pair| pair.strip_prefix("window="))?.to_string().try_into().ok()
+    }
+}
+
+/// How a cluster differs from the `target`.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Drift {
+    /// The oldest version of its API servers and kubelets, if it answers.
+    pub version: Option<Version>,
+    /// The version that the `target` means today.
+    pub target: Version,
+    /// Whether it is too old, if it answers.
+    pub behind: Option<bool>,
+    /// The day of the first good release that it lacks, if kup knows one.
+    pub since: Option<Date>,
+}
+
+/// What a cluster says about itself.
+struct Seen {
+    /// The oldest version of its API servers and kubelets.
+    version: Version,
+    /// The nodes that are not ready.
+    not_ready: Vec<String>,
+}
+
+/// All that kup knows about a cluster.
+struct Facts {
+    /// The error says why the cluster does not answer.
+    seen: Result<Seen, String>,
+    /// Its last process, and the state after it.
+    last: Option<(Goal, ClusterLine)>,
+    /// Whether that process has begun a run.
+    has_run: bool,
+}
+
+/// Gives each wave its version and each cluster its goal. Returns the lines that `kup fleet apply` adds to the record.
+pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<Vec<Line>> {
+    let record = Record::read(cx, fleet)?;
+    let clusters: Vec<&Cluster> = fleet.clusters().collect();
+    let facts = side_by_side(&clusters, |_, cluster| Facts::read(cx, fleet, &record, cluster));
+    let mut chosen = today.chosen.clone();
+    let mut later = facts.as_slice();
+    let mut lines = Vec::new();
+    for i in 0..fleet.waves.len() {
+        let own;
+        (own, later) = later.split_at(fleet.waves[i].clusters.len());
+        if let Some(version) = begun_version(own, today).filter(|version| **version < chosen.version) {
+            let reason = format!("{version} was chosen when the wave `{}` began", fleet.waves[i].name);
+            chosen = Chosen { version: version.clone(), reason };
+        }
+        let is_canary = later.iter().any(|facts| facts.is_older_than(&chosen.version));
+        let wave = WaveGoal { cx, fleet, today, version: &chosen.version, is_canary };
+        let mut clusters = fleet.waves[i].clusters.clone();
+        for (cluster, facts) in clusters.iter_mut().zip(own) {
+            let goal =
+                facts.unfinished(cx, fleet, cluster, today).unwrap_or_else(|| wave.goal(cluster, facts));
+            // A run that has begun keeps its window.
+            cluster.window = goal.window().or(cluster.window.take());
+            cluster.goal = Some(goal);
+            cluster.drift = Some(facts.drift(today));
+            lines.extend(is_canary.then(|| begin_soak(fleet, cluster)).flatten());
+        }
+        (fleet.waves[i].clusters, fleet.waves[i].chosen) = (clusters, Some(chosen.clone()));
+    }
+    Ok(lines)
+}
+
+/// Returns the version of a wave that is in the middle of its upgrade, unless that version is now known as bad.
+fn begun_version<'f>(wave: &'f [Facts], today: &Today) -> Option<&'f Version> {
+    let runs = wave.iter().filter(|facts| facts.has_run).filter_map(|facts| facts.last.as_ref());
+    let begun = runs.map(|(goal, _)| &goal.version).max()?;
+    let has_work = |facts: &Facts| match &facts.last {
+        // Failed clusters do not count. Within `may_fail`, one of them would keep the others at this version for ever.
+        Some((goal, line)) if goal.version == *begun => {
+            matches!(line.state, ClusterState::Waiting | ClusterState::Running | ClusterState::Paused)
+        }
+        Some(_) | None => facts.is_older_than(begun),
+    };
+    (wave.iter().any(has_work) && today.patches.why_bad(begun).is_none()).then_some(begun)
+}
+
+/// Starts the soak of a cluster that has its version without a run, for example after an upgrade by hand. Returns the line
+/// that remembers this time.
+fn begin_soak(fleet: &Fleet, cluster: &mut Cluster) -> Option<Line> {
+    let process = Process { exit: Some(Exit::Done.code()), ..Process::started(fleet, cluster) };
+    let line = cluster.goal.as_mut()?.settled.as_mut()?;
+    if line.state != ClusterState::Done || line.done.is_some() {
+        return None;
+    }
+    line.done = Some(process.at);
+    Some(Line::Process(process))
+}
+
+/// What the clusters of a wave have in common.
+struct WaveGoal<'f> {
+    cx: &'f Context,
+    fleet: &'f Fleet,
+    today: &'f Today,
+    version: &'f Version,
+    /// Whether a later wave still needs this version.
+    is_canary: bool,
+}
+
+impl WaveGoal<'_> {
+    /// Returns the goal of a cluster without an unfinished run.
+    fn goal(&self, cluster: &Cluster, facts: &Facts) -> Goal {
+        let mut set = self.fleet.set.clone();
+        set.push(format!("target={}", self.version));
+        let window = cluster.window.as_ref().filter(|_| self.today.takes_window);
+        set.extend(window.map(|window| format!("window={}", window.0)));
+        Goal { version: self.version.clone(), set, settled: self.settled(cluster, facts) }
+    }
+
+    /// Returns the state of a cluster, or `None` if it needs a run.
+    fn settled(&self, cluster: &Cluster, facts: &Facts) -> Option<ClusterLine> {
+        let line = |state, why: String| ClusterLine { why, ..ClusterLine::new(cluster, state) };
+        let Seen { version, not_ready } = match &facts.seen {
+            Ok(seen) => seen,
+            Err(why) => return Some(line(ClusterState::Unreachable, why.clone())),
+        };
+        let done = facts.done_with(self.version);
+        if version < self.version {
+            // A person may have gone back on purpose, so kup does not repeat the upgrade.
+            let why = format!("it had {}, and now a node has {version}", self.version);
+            let next = vec![command(self.cx, self.fleet, &format!("apply --again {}", cluster.name))];
+            let failed = ClusterLine { next, needs_new_run: true, ..line(ClusterState::Failed, why) };
+            return done.is_some().then_some(failed);
+        }
+        if self.is_canary && !not_ready.is_empty() {
+            return Some(line(ClusterState::Failed, format!("nodes are not ready: {}", first_of(not_ready))));
+        }
+        let why = match self.today.patches.why_bad(version) {
+            Some(why) => format!("{version} {why}"),
+            None if version.release() > self.today.chosen.version => {
+                "it is newer than the target".to_string()
+            }
+            None => String::new(),
+        };
+        Some(ClusterLine { done, ..line(ClusterState::Done, why) })
+    }
+}
+
+impl Facts {
+    fn read(cx: &Context, fleet: &Fleet, record: &Record, cluster: &Cluster) -> Facts {
+        let then = Cluster { goal: record.last_goal(cluster), ..cluster.clone() };
+        let has_run = then.goal.is_some() && key::journal(cx, &fleet.key(&then)).is_some();
+        let last = then.goal.clone().map(|goal| (goal, of_cluster(cx, fleet, record, &then, false)));
+        let mut seen = look(cx, fleet, cluster).map_err(|error| error.message);
+        // Each command simulates a new cluster, which has the version of its shape again.
+        if let (Some(_), Ok(seen), Some((goal, line))) = (&cluster.access.sim, &mut seen, &last)
+            && line.state == ClusterState::Done
+        {
+            seen.version = goal.version.clone().max(seen.version.clone());
+        }
+        Facts { seen, last, has_run }
+    }
+
+    fn is_older_than(&self, version: &Version) -> bool {
+        self.seen.as_ref().is_ok_and(|seen| seen.version < *version)
+    }
+
+    /// Returns when the cluster has reached this version or a newer one.
+    fn done_with(&self, version: &Version) -> Option<Timestamp> {
+        self.last.as_ref().filter(|(goal, _)| goal.version >= *version).and_then(|(_, line)| line.done)
+    }
+
+    /// Returns the goal of a run that is not done. It keeps its version and its parameters, whatever the file says now.
+    fn unfinished(&self, cx: &Context, fleet: &Fleet, cluster: &Cluster, today: &Today) -> Option<Goal> {
+        let is_over = |line: &ClusterLine| matches!(line.state, ClusterState::Done | ClusterState::Waiting);
+        let (goal, line) = self.last.clone().filter(|(_, line)| self.has_run && !is_over(line))?;
+        let Some(why) = today.patches.why_bad(&goal.version) else { return Some(goal) };
+        // The person who has marked the release as bad has seen this failure.
+        if line.needs_new_run {
+            return None;
+        }
+        let key = fleet.key(&Cluster { goal: Some(goal.clone()), ..cluster.clone() });
+        let next = vec![cx.global.complete(&format!("kup status {key}"))];
+        let why = format!("{} {why}, so only a person continues or aborts its run", goal.version);
+        Some(Goal { settled: Some(ClusterLine { why, next, is_parked: false, ..line }), ..goal })
+    }
+
+    fn drift(&self, today: &Today) -> Drift {
+        let target = today.chosen.version.clone();
+        let released = &today.patches.released;
+        let version = self.seen.as_ref().ok().map(|seen| seen.version.clone());
+        let since = version.as_ref().and_then(|own| {
+            let is_lacking =
+                |other: &Version| own < other && *other <= target && today.patches.why_bad(other).is_none();
+            let (_, day) = released.iter().find(|(other, _)| is_lacking(other))?;
+            // The next minor can be older than the patch of the cluster.
+            Some(*day.max(released.get(&own.release()).unwrap_or(day)))
+        });
+        Drift { behind: version.as_ref().map(|own| *own < target), version, target, since }
+    }
+}
+
+/// Asks a cluster for its versions. This needs no ssh.
+fn look(cx: &Context, fleet: &Fleet, cluster: &Cluster) -> Result<Seen> {
+    // Without the password for sudo, which a command may have to fetch.
+    let global = GlobalOptions { sudo_password: None, ..fleet.global(cluster, &cx.global) };
+    let args = RunOptions { hosts: None, ..fleet.run_args(cluster) };
+    let cx = cx.with_options(global);
+    let environment = Environment::new(&cx, &args)?;
+    let read = async {
+        let kube = environment.connect(&cx).await?.kube;
+        let kube = kube.ok_or_else(|| Error::environment("it has no API server"))?;
+        let inventory = tokio::time::timeout(TIMEOUT, stdlib::inventory::cluster(&kube)).await;
+        let inventory =
+            inventory.map_err(|_| Error::environment("its API server does not list the nodes"))?;
+        Seen::of(&inventory.map_err(|failure| Error::environment(failure.message))?)
+    };
+    if environment.is_real() { super::runtime()?.block_on(read) } else { sim::runtime().block_on(read) }
+}
+
+impl Seen {
+    fn of(inventory: &Inventory) -> Result<Seen> {
+        let nodes = || inventory.nodes.values();
+        if let Some(node) = nodes().find(|node| node.kubelet.is_none()) {
+            return Err(Error::environment(format!("the node `{}` reports no version", node.name)));
+        }
+        let oldest = nodes().flat_map(|node| &node.kubelet).chain(&inventory.version).min();
+        let version = oldest.cloned().ok_or_else(|| Error::environment("it reports no version"))?;
+        let not_ready = nodes().filter(|node| !node.ready).map(|node| node.name.clone()).collect();
+        Ok(Seen { version, not_ready })
+    }
+}

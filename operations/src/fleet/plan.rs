@@ -1,0 +1,203 @@
+//! Plans the clusters of a fleet side by side, in this process.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+
+use dsl::value::{Value, Version};
+use indexmap::IndexMap;
+use runtime::driver;
+use runtime::live::ConnectError;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Runtime;
+
+use super::file::{Cluster, Fleet};
+use super::jobs::apply;
+use super::progress::{ClusterState, command};
+use super::record::Record;
+use super::side_by_side;
+use crate::environment::Environment;
+use crate::options::RunOptions;
+use crate::plan::planning::{self, PlanRequest};
+use crate::plan::request::RunRequest;
+use crate::plan::timetable::Timetable;
+use crate::plan::verdict::Verdict;
+use crate::plan::{accept, params};
+use crate::prepare::examine;
+use crate::rehearsal::of_refusal;
+use crate::{Context, Error, Exit, Result};
+
+/// The verdict about a run that cannot start.
+const NOT_READY: &str = "not_ready";
+
+/// The plan of a cluster, as `kup fleet plan --json` prints it.
+#[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct PlanLine {
+    /// The name of its wave.
+    pub wave: String,
+    /// The name of the cluster.
+    pub cluster: String,
+    /// The versions of its API servers and kubelets, the oldest first.
+    pub versions: Vec<String>,
+    /// The number of steps that change something.
+    pub steps: usize,
+    /// The estimated duration in milliseconds, if the run changes something.
+    ms: Option<u64>,
+    /// `ready`, `ready_with_warnings` or `not_ready`.
+    pub verdict: String,
+    /// Why the run cannot start, or what a person should look at before.
+    pub reasons: Vec<String>,
+    /// The version of its run, if the fleet has a `target`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target: Option<Version>,
+    /// Why its wave has its version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    target_reason: Option<String>,
+    /// The estimated duration for people.
+    #[serde(skip)]
+    pub time: String,
+    /// The version after the run, if the playbook has the parameter `target`.
+    #[serde(skip)]
+    pub version_after: Option<String>,
+}
+
+impl PlanLine {
+    /// Returns whether the run of the cluster cannot start.
+    pub fn is_blocked(&self) -> bool {
+        self.verdict == NOT_READY
+    }
+}
+
+/// The data that all plans share.
+struct Planner<'f> {
+    cx: &'f Context,
+    fleet: &'f Fleet,
+    /// The playbook for each list of extensions that a cluster has of its own.
+    requests: IndexMap<&'f [PathBuf], RunRequest>,
+    /// The runtime for real clusters. Each simulated one has its own.
+    runtime: Runtime,
+}
+
+/// Plans all clusters. Returns their rows in the order of the fleet.
+pub fn plan(cx: &Context, fleet: &Fleet) -> Result<Vec<PlanLine>> {
+    let mut requests = IndexMap::new();
+    for cluster in fleet.clusters() {
+        if !requests.contains_key(cluster.with.as_slice()) {
+            let args = RunOptions { sim: None, ..fleet.args_of(cluster, &fleet.folder) };
+            let request = RunRequest::read(cx, &args)?;
+            // A mistake in the parameters is the same for all these clusters.
+            request.given()?;
+            requests.insert(cluster.with.as_slice(), request);
+        }
+    }
+    let runtime = Runtime::new().map_err(|error| Error::cannot("start threads", &error))?;
+    let planner = Planner { cx, fleet, requests, runtime };
+    let clusters: Vec<&Cluster> = fleet.clusters().collect();
+    let rows = side_by_side(&clusters, |_, cluster| planner.row(cluster));
+    // Do not wait for connections that are still closing.
+    planner.runtime.shutdown_background();
+    Ok(rows)
+}
+
+/// Returns the command to propose after [`plan`] has returned these rows.
+pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Result<String> {
+    let blocked = fleet.clusters().zip(rows).find(|(_, row)| row.is_blocked());
+    Ok(match (blocked, &fleet.jobs) {
+        (Some((cluster, _)), _) if cluster.settled().is_some() => command(cx, fleet, "status"),
+        // The plan of one cluster has all details.
+        (Some((cluster, _)), _) => fleet.plan_command(cluster, &cx.global),
+        (None, Some(_)) => apply(cx, fleet),
+        (None, None) => {
+            // Fails if the fleet has begun another upgrade.
+            Record::read(cx, fleet)?;
+            command(cx, fleet, fleet.action())
+        }
+    })
+}
+
+impl Planner<'_> {
+    /// Plans a cluster. If this is not possible, the row has the reason.
+    fn row(&self, cluster: &Cluster) -> PlanLine {
+        let mut row = settled(cluster).map_or_else(|| self.plan(cluster), Ok).unwrap_or_else(|error| {
+            let verdict = NOT_READY.to_string();
+            let reasons = vec![error.message];
+            PlanLine { verdict, reasons, ..PlanLine::default() }
+        });
+        let wave = self.fleet.waves.iter().find(|wave| wave.name == cluster.wave);
+        row.target_reason = wave.and_then(|wave| Some(wave.chosen.as_ref()?.reason.clone()));
+        row.target = cluster.goal.as_ref().map(|goal| goal.version.clone());
+        PlanLine { wave: cluster.wave.clone(), cluster: cluster.name.clone(), ..row }
+    }
+
+    fn plan(&self, cluster: &Cluster) -> Result<PlanLine> {
+        let args = self.fleet.run_args(cluster);
+        let shared = &self.requests[cluster.with.as_slice()];
+        let cx = self.cx.with_options(self.fleet.global(cluster, &self.cx.global));
+        let environment = Environment::new(&cx, &args)?;
+        let accepted = accept::read(&args.accept, &args.why)?;
+        let mut given = params::read(&args)?;
+        params::add_environment(&shared.program, &mut given)?;
+        let row = async {
+            let (ports, _) = environment.connect_or(&cx, |error| with_context(cluster, error)).await?;
+            let hosts = environment.hosts();
+            let request = PlanRequest {
+                program: &shared.program,
+                playbook_dir: shared.playbook_dir.clone(),
+                given: &given,
+                hosts: hosts.as_deref(),
+                without: &[],
+                only: &[],
+                accepted: &accepted,
+                needs_sudo: environment.is_real(),
+            };
+            let planned = planning::plan(&ports, request).await;
+            let mut planned =
+                planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
+            examine(shared, &environment, &mut planned).await;
+            let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
+            let verdict = Verdict::of_plan(&planned, &unsendable);
+            let verdict = verdict.with_windows(&cx, &args, &shared.program, &planned);
+            let takes = Timetable::new(&cx, &args, &planned).map(|times| times.whole);
+            let nodes = planned.session.inventory.nodes.values();
+            let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();
+            let versions: BTreeSet<&Version> = versions.collect();
+            let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
+            Ok(PlanLine {
+                versions: versions.into_iter().map(Version::to_string).collect(),
+                steps: planned.plan.changes(),
+                ms: takes.map(|takes| takes.time),
+                verdict: verdict.word().to_string(),
+                reasons: reasons.iter().map(|why| format!("{}: {}", why.about, why.text)).collect(),
+                time: takes.map_or(String::new(), |takes| takes.text()),
+                version_after: planned.plan.params.get("target").map(Value::to_string),
+                ..PlanLine::default()
+            })
+        };
+        if environment.is_real() { self.runtime.block_on(row) } else { sim::runtime().block_on(row) }
+    }
+}
+
+/// Returns the row of a cluster that gets no run. A cluster that does not answer is planned, to get the whole error.
+fn settled(cluster: &Cluster) -> Option<PlanLine> {
+    let found = cluster.settled().filter(|found| found.state != ClusterState::Unreachable)?;
+    let verdict = match (found.state == ClusterState::Done, found.why.is_empty()) {
+        (true, true) => "ready",
+        (true, false) => "ready_with_warnings",
+        (false, _) => NOT_READY,
+    };
+    let versions = cluster.drift.iter().flat_map(|drift| &drift.version).map(Version::to_string).collect();
+    let reasons = Some(found.why.clone()).filter(|why| !why.is_empty()).into_iter().collect();
+    Some(PlanLine { versions, verdict: verdict.to_string(), reasons, ..PlanLine::default() })
+}
+
+/// Converts an error of a connection. If the kubeconfig has no context for a cluster, says what to write into the file.
+fn with_context(cluster: &Cluster, error: ConnectError) -> Error {
+    let plain = Error::of(Exit::Environment, error.hinted());
+    let ConnectError::NoContext { known, .. } = error else { return plain };
+    if known.is_empty() {
+        return plain;
+    }
+    let known = known.iter().map(String::as_str);
+    let name = &cluster.name;
+    let near = dsl::nearest(&cluster.name, known).unwrap_or("...");
+    Error::environment(format!("{}; write under `[cluster.{name}]`: `context = \"{near}\"`", plain.message))
+}

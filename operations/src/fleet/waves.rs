@@ -1,0 +1,373 @@
+//! Runs the waves of a fleet on this machine, with a process of `kup run --key` for each cluster. If kup is killed, these
+//! processes finish their runs, and the same command continues the fleet.
+
+use std::collections::VecDeque;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use runtime::action::LONG_WAIT;
+use tokio::task::JoinSet;
+use tokio::time::timeout;
+
+use super::file::{Cluster, Fleet, Wave};
+use super::goals;
+use super::progress::{ClusterLine, ClusterState, command, of_cluster};
+use super::record::{Line, Process, Record};
+use crate::error::reason;
+use crate::files::paths::absolute;
+use crate::fleet::cluster_command::ClusterCommand;
+use crate::identity::whoami;
+use crate::record::key;
+use crate::signals::Signals;
+use crate::{Context, Error, Exit, Result};
+
+/// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
+const POLL_INTERVAL: Duration = Duration::from_secs(60);
+
+/// Who runs a fleet.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Caller {
+    /// `kup fleet run`: it waits for soaks and for other processes, and tries failed steps again.
+    Person,
+    /// `kup fleet apply`: it does what is possible now, and leaves failed steps to a person.
+    Schedule,
+}
+
+/// What happens while the waves run.
+#[derive(Clone, Copy)]
+#[expect(missing_docs, reason = "the comment of each variant describes its fields")]
+pub enum WaveEvent<'a> {
+    /// This number of clusters of a wave can start. With a `target`, the reason explains their version.
+    Due { wave: &'a str, clusters: usize, reason: Option<&'a str> },
+    /// The process of a cluster has started or ended.
+    Cluster(&'a ClusterLine),
+    /// A wave is done, and the next one waits until this time.
+    Soaking { wave: &'a str, until: Timestamp },
+    /// A wave of a simulated fleet is done, and the next one does not wait.
+    SoakSkipped { wave: &'a str },
+    /// After the first signal, no other cluster starts.
+    Stopping,
+    /// After another signal, the runs cancel their steps where that is safe.
+    Cancelling,
+}
+
+/// Runs all waves, or continues them. Returns when the fleet is done, or when it has to wait. The clusters `again` begin
+/// another run, because their last one was rolled back or has failed for good.
+pub fn run(
+    cx: &Context,
+    fleet: &mut Fleet,
+    again: &[String],
+    caller: Caller,
+    report: &dyn Fn(WaveEvent<'_>),
+) -> Result<Exit> {
+    let _lock = Record::read(cx, fleet)?.lock()?;
+    let today = fleet.target.as_ref().map(|target| target.today(cx, fleet)).transpose()?;
+    let assign =
+        |fleet: &mut Fleet| today.as_ref().map_or(Ok(Vec::new()), |today| goals::assign(cx, fleet, today));
+    let mut news = assign(fleet)?;
+    // Read the record again, because now no other process runs the fleet.
+    let mut record = Record::read(cx, fleet)?;
+    if !again.is_empty() {
+        release(cx, fleet, &mut record, again)?;
+        news = assign(fleet)?;
+    }
+    let file = absolute(&fleet.file)?;
+    if caller == Caller::Person || record.file.as_ref() != Some(&file) {
+        record.add(Line::Started { file, at: Timestamp::now(), by: whoami() })?;
+    }
+    news.into_iter()
+        .chain(today.iter().flat_map(|today| today.news.clone()))
+        .try_for_each(|line| record.add(line))?;
+    let failed = |error: io::Error| Error::cannot("start processes", &error);
+    let (exit, has_started) = super::runtime()?.block_on(async {
+        let signals = Signals::new().map_err(failed)?;
+        let kup = std::env::current_exe().map_err(failed)?;
+        let mut waves =
+            Waves { cx, report, fleet, kup, caller, record, signals, is_stopping: false, has_started: false };
+        Ok::<_, Error>((waves.run().await?, waves.has_started))
+    })?;
+    if has_started {
+        // The caller prints the new versions.
+        assign(fleet)?;
+    }
+    Ok(exit)
+}
+
+/// Lets clusters begin another run.
+fn release(cx: &Context, fleet: &Fleet, record: &mut Record, names: &[String]) -> Result<()> {
+    let clusters = names.iter().map(|name| fleet.cluster(name)).collect::<Result<Vec<_>, _>>()?;
+    for cluster in &clusters {
+        let found = of_cluster(cx, fleet, record, cluster, true);
+        if !found.needs_new_run {
+            return Err(Error::usage(format!("`{}` needs no other run: {}", cluster.name, found.text()))
+                .hint(format!("`{}` continues the fleet", command(cx, fleet, fleet.action()))));
+        }
+    }
+    for cluster in clusters {
+        // The record may say that the cluster is done, and without a run, nothing contradicts it.
+        record.add(Line::Process(Process::started(fleet, cluster)))?;
+        if key::journal(cx, &fleet.key(cluster)).is_some() {
+            key::release(cx, &fleet.key(cluster))?;
+        }
+    }
+    Ok(())
+}
+
+/// A fleet while it runs.
+struct Waves<'f> {
+    cx: &'f Context,
+    report: &'f dyn Fn(WaveEvent<'_>),
+    fleet: &'f Fleet,
+    /// The path of this program. It is read only once, because a new version can replace the file while the fleet runs.
+    kup: PathBuf,
+    caller: Caller,
+    record: Record,
+    signals: Signals,
+    /// Whether a signal has stopped the fleet. The runs of its clusters then pause.
+    is_stopping: bool,
+    /// Whether the process of a cluster has started.
+    has_started: bool,
+}
+
+impl Waves<'_> {
+    async fn run(&mut self) -> Result<Exit> {
+        let fleet = self.fleet;
+        let mut exit = Exit::Done;
+        for (i, wave) in fleet.waves.iter().enumerate() {
+            let states = self.wave(wave).await?;
+            let has = |state| number_of(&states, state) > 0;
+            if self.is_stopping || has(ClusterState::Paused) {
+                return Ok(Exit::Paused);
+            }
+            if has(ClusterState::Failed) {
+                exit = Exit::Failed;
+            }
+            if number_of(&states, ClusterState::Failed) > wave.may_fail {
+                return Ok(if self.record.is_open(wave) { exit } else { Exit::Paused });
+            }
+            // These clusters wait for a gate or for their windows.
+            if has(ClusterState::Waiting) || has(ClusterState::Running) {
+                return Ok(Exit::Paused);
+            }
+            if has(ClusterState::Unreachable) && exit == Exit::Done {
+                exit = Exit::Environment;
+            }
+            if has(ClusterState::Unreachable) && !has(ClusterState::Done) {
+                return Ok(exit);
+            }
+            if i + 1 < fleet.waves.len() && !self.soak(wave).await {
+                return Ok(Exit::Paused);
+            }
+        }
+        Ok(exit)
+    }
+
+    /// Runs the clusters of a wave that are not done. Returns the states of all its clusters.
+    async fn wave(&mut self, wave: &Wave) -> Result<Vec<ClusterState>> {
+        let (mut states, can_run): (Vec<_>, Vec<_>) =
+            wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
+        let mut waiting: Vec<_> =
+            (0..states.len()).filter(|i| can_run[*i] && self.record.is_open(wave)).collect();
+        // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait behind a failed one,
+        // which waits for it.
+        waiting.sort_by_key(|i| match states[*i] {
+            ClusterState::Running | ClusterState::Paused | ClusterState::Done => 0,
+            ClusterState::Failed => 1,
+            ClusterState::Waiting | ClusterState::Unreachable => 2,
+        });
+        let mut waiting = VecDeque::from(waiting);
+        let mut running = JoinSet::new();
+        self.announce(wave, waiting.iter().filter(|i| self.is_in_window(&wave.clusters[**i])).count())?;
+        loop {
+            while !self.is_stopping
+                && let Some(first) = waiting.iter().position(|i| self.is_in_window(&wave.clusters[*i]))
+                && can_start(wave, &states, running.len(), waiting[first])
+                && let Some(i) = waiting.remove(first)
+            {
+                // A failure counts until the cluster is done.
+                if states[i] != ClusterState::Failed {
+                    states[i] = ClusterState::Running;
+                }
+                let command = self.start(&wave.clusters[i])?;
+                running.spawn(async move { (i, command.run().await) });
+            }
+            let ended = tokio::select! {
+                ended = running.join_next() => ended,
+                _ = self.signals.next() => {
+                    (self.report)(if self.is_stopping { WaveEvent::Cancelling } else { WaveEvent::Stopping });
+                    self.is_stopping = true;
+                    continue;
+                }
+            };
+            let Some(ended) = ended else {
+                // A person may have continued a paused run while others were running.
+                let paused = (0..states.len()).filter(|i| can_run[*i] && states[*i] == ClusterState::Paused);
+                let again: Vec<usize> =
+                    paused.filter(|i| self.has_continued(wave, &wave.clusters[*i])).collect();
+                if self.is_stopping || again.is_empty() {
+                    return Ok(states);
+                }
+                again.into_iter().for_each(|i| waiting.push_front(i));
+                continue;
+            };
+            let (i, ended) = ended.map_err(|error| Error::new(Exit::Bug, error.to_string()))?;
+            // The other clusters continue if, for example, this computer cannot start another process.
+            let (exit, why) = ended.unwrap_or_else(|error| {
+                (Exit::Environment.code(), format!("cannot start kup: {}", reason(&error)))
+            });
+            states[i] = self.ended(&wave.clusters[i], exit, why)?;
+        }
+    }
+
+    /// Returns whether a person has continued the paused run of a cluster, so that the fleet can follow it.
+    fn has_continued(&self, wave: &Wave, cluster: &Cluster) -> bool {
+        let can_follow =
+            self.caller == Caller::Person && self.record.is_open(wave) && self.is_in_window(cluster);
+        can_follow && matches!(self.progress(cluster).state, ClusterState::Running | ClusterState::Done)
+    }
+
+    /// Reports that some clusters of a wave are due. From now on, an older file cannot close its gate.
+    fn announce(&mut self, wave: &Wave, clusters: usize) -> Result<()> {
+        if wave.is_opened_by_file() && !self.record.was_opened(wave) {
+            self.record.add(Line::opened(wave))?;
+        }
+        if clusters > 0 {
+            let reason = wave.chosen.as_ref().map(|chosen| chosen.reason.as_str());
+            (self.report)(WaveEvent::Due { wave: &wave.name, clusters, reason });
+        }
+        Ok(())
+    }
+
+    /// Returns whether the window of a cluster lets its process start now. A run that was interrupted in the middle of a node
+    /// continues at any time.
+    fn is_in_window(&self, cluster: &Cluster) -> bool {
+        let is_interrupted = |found: ClusterLine| found.state == ClusterState::Paused && !found.is_parked;
+        cluster.window_opens().is_none() || is_interrupted(self.progress(cluster))
+    }
+
+    /// Returns the state of a cluster before its wave runs, and whether it gets a process.
+    fn first_state(&self, cluster: &Cluster) -> (ClusterState, bool) {
+        if self.caller == Caller::Person && cluster.goal.is_none() {
+            let state = self.last_state(cluster);
+            return (state, state != ClusterState::Done);
+        }
+        // No process of this fleet works on the cluster yet.
+        let ClusterLine { state, is_held, .. } =
+            of_cluster(self.cx, self.fleet, &self.record, cluster, false);
+        let is_left_alone = cluster.settled().is_some() || (is_held && self.caller == Caller::Schedule);
+        match state {
+            // It is in the middle of its upgrade, and counts for `at_once`.
+            ClusterState::Running if is_left_alone => (ClusterState::Paused, false),
+            state => (state, !is_left_alone && state != ClusterState::Done),
+        }
+    }
+
+    /// Records and reports that a cluster starts. Returns its command.
+    fn start(&mut self, cluster: &Cluster) -> Result<ClusterCommand> {
+        self.record.add(Line::Process(Process::started(self.fleet, cluster)))?;
+        (self.report)(WaveEvent::Cluster(&ClusterLine::new(cluster, ClusterState::Running)));
+        self.has_started = true;
+        Ok(ClusterCommand {
+            cluster: cluster.name.clone(),
+            kup: self.kup.clone(),
+            line: self.fleet.command(cluster, &self.cx.global),
+            log: self.record.log(cluster),
+            cx: self.cx.clone(),
+            key: self.fleet.key(cluster),
+            pauses_for_windows: cluster.access.sim.is_none()
+                && (self.caller == Caller::Schedule || cluster.window.is_some()),
+            caller: self.caller,
+        })
+    }
+
+    /// Records and reports how the process of a cluster has ended. Returns the state of the cluster.
+    fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState> {
+        // The run may have been done long before, while no process worked on the fleet.
+        let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
+        let at = self.progress(cluster).done.unwrap_or(process.at);
+        self.record.add(Line::Process(Process { at, ..process }))?;
+        let mut found = self.progress(cluster);
+        if !why.is_empty() {
+            found.why = why;
+        }
+        (self.report)(WaveEvent::Cluster(&found));
+        Ok(match found.state {
+            // A person continues the run at the moment, or kup was stopped before it began the run.
+            ClusterState::Running | ClusterState::Waiting => ClusterState::Paused,
+            state @ (ClusterState::Paused
+            | ClusterState::Done
+            | ClusterState::Failed
+            | ClusterState::Unreachable) => state,
+        })
+    }
+
+    /// Returns how far a cluster was when its last process ended.
+    fn last_state(&self, cluster: &Cluster) -> ClusterState {
+        let Some(last) = self.record.process(cluster) else { return ClusterState::Waiting };
+        match (ClusterState::of_exit(last.exit), self.record.done(cluster)) {
+            // A person may have rolled it back.
+            (ClusterState::Done, Some(_)) => self.progress(cluster).state,
+            // kup now reaches the cluster in another way, so it has to look again.
+            (ClusterState::Done, None) => ClusterState::Running,
+            (state, _) => state,
+        }
+    }
+
+    /// Reads how far a cluster is.
+    fn progress(&self, cluster: &Cluster) -> ClusterLine {
+        of_cluster(self.cx, self.fleet, &self.record, cluster, true)
+    }
+
+    /// Waits until the soak of a wave is over. Returns false if another process has to wait for the rest.
+    async fn soak(&mut self, wave: &Wave) -> bool {
+        if self.fleet.is_simulated() {
+            if self.has_started && !wave.soak.is_zero() {
+                (self.report)(WaveEvent::SoakSkipped { wave: &wave.name });
+            }
+            return true;
+        }
+        let done = wave.clusters.iter().filter_map(|cluster| self.progress(cluster).done).max();
+        let Some(end) = done.map(|done| done + wave.soak) else { return true };
+        let mut is_reported = false;
+        loop {
+            // A negative duration means that the soak is over.
+            let left = Duration::try_from(end.duration_since(Timestamp::now())).unwrap_or_default();
+            if left.is_zero() {
+                return true;
+            }
+            if self.caller == Caller::Schedule {
+                return false;
+            }
+            if !is_reported {
+                (self.report)(WaveEvent::Soaking { wave: &wave.name, until: end });
+                is_reported = true;
+            }
+            // During a long soak, kup need not run. A part of the first minute may have passed.
+            let is_long = left + POLL_INTERVAL > LONG_WAIT;
+            if is_long || timeout(left.min(POLL_INTERVAL), self.signals.next()).await.is_ok() {
+                return false;
+            }
+        }
+    }
+}
+
+/// Returns whether the process of a cluster can start while others run.
+fn can_start(wave: &Wave, states: &[ClusterState], running: usize, cluster: usize) -> bool {
+    // A paused cluster is in the middle of its upgrade, so it still counts.
+    let in_the_middle = running + number_of(states, ClusterState::Paused);
+    match states[cluster] {
+        ClusterState::Waiting => {
+            in_the_middle < wave.at_once && number_of(states, ClusterState::Failed) <= wave.may_fail
+        }
+        // Most failed clusters were not ready, so this attempt begins their upgrade.
+        ClusterState::Failed => in_the_middle < wave.at_once,
+        ClusterState::Running | ClusterState::Paused | ClusterState::Done => running < wave.at_once,
+        ClusterState::Unreachable => false,
+    }
+}
+
+fn number_of(states: &[ClusterState], wanted: ClusterState) -> usize {
+    states.iter().filter(|state| **state == wanted).count()
+}

@@ -1,0 +1,251 @@
+//! The options that lead to the cluster, the nodes and the runs. kup adds them to each proposed command that needs them.
+//!
+//! The hints of verbs name commands without these options. They are completed where kup gets them: for a plan in
+//! `RunRequest`, for the events of a run in `RunRecord`, for an error by the caller that shows it, and for a test in
+//! `kup test`.
+
+use std::fmt::Debug;
+use std::path::PathBuf;
+
+use engine::event::{Event, Failure};
+use runtime::journal::RunDir;
+use runtime::live::Connect;
+use serde::{Deserialize, Serialize};
+
+use crate::files::paths::{absolute, short};
+use crate::options::hint::{Hint, Kind, Part, Proposal};
+use crate::options::run::RunOptions;
+use crate::options::sim::{has_simulation, on_same_cluster};
+use crate::options::stored::{StoredOptions, load_run_options};
+use crate::{one_line, shell_word};
+
+/// Commands that work with a run of another machine.
+const WITH_JOURNAL: [&str; 10] =
+    ["status", "why", "show", "report", "resume", "rollback", "approve", "retry", "skip", "abort"];
+
+/// Commands that connect to the cluster and its nodes.
+const CONNECTING: [&str; 9] =
+    ["upgrade", "plan", "run", "resume", "rollback", "approve", "retry", "takeover", "fleet"];
+
+/// Commands that need no runs.
+const WITHOUT_RUNS: [&str; 8] = ["check", "doc", "explain", "fmt", "hosts", "new", "rbac", "test"];
+
+/// The options that lead to the cluster, the nodes and the runs. Each field has the name of its option.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct GlobalOptions {
+    /// The kubeconfig, instead of that of the environment.
+    pub kubeconfig: Option<PathBuf>,
+    /// The context of the kubeconfig, instead of its current one.
+    pub context: Option<String>,
+    /// The configuration for ssh, instead of that of the user.
+    pub ssh_config: Option<PathBuf>,
+    /// Whether the sudo password comes from the caller.
+    pub ask_sudo_password: bool,
+    /// Where the sudo password is: `env(NAME)`, `file(PATH)` or `command(LINE)`.
+    pub sudo_password: Option<String>,
+    /// The file for silences and for messages to the owners of pods.
+    pub notify: Option<PathBuf>,
+    /// The folder for runs.
+    pub state_dir: Option<PathBuf>,
+    /// The namespace whose Secrets keep the run.
+    pub journal: Option<String>,
+    /// The options of this command that choose the cluster of a new run, for the commands in hints.
+    #[serde(skip)]
+    pub cluster: String,
+}
+
+impl GlobalOptions {
+    /// Returns the options for an existing run. Options of the current command line take precedence over the
+    /// stored ones.
+    pub(crate) fn of_run(&self, folder: &RunDir) -> GlobalOptions {
+        let saved = StoredOptions::read(folder).unwrap_or_default().global;
+        // Omit an option if the environment already selects its file.
+        let kubeconfig = saved.kubeconfig.filter(|file| kubeconfig_from_environment().as_ref() != Some(file));
+        let notify = saved.notify.filter(|file| notify_from_environment().as_ref() != Some(file));
+        let now = self.clone();
+        let cluster = match load_run_options(folder) {
+            Some(args) => args.cluster(),
+            // Packed runs and those of kup 0.1.0 have no command. They must not lead to a real cluster either.
+            None if has_simulation(folder) => on_same_cluster(RunOptions::default(), folder).cluster(),
+            None => String::new(),
+        };
+        GlobalOptions {
+            cluster,
+            // A context is only valid together with its kubeconfig.
+            context: now.context.or(saved.context.filter(|_| self.kubeconfig.is_none())),
+            kubeconfig: now.kubeconfig.or(kubeconfig.map(short)),
+            ssh_config: now.ssh_config.or(saved.ssh_config.map(short)),
+            notify: now.notify.or(notify.map(short)),
+            ask_sudo_password: now.ask_sudo_password
+                || (saved.ask_sudo_password && self.sudo_password.is_none()),
+            sudo_password: now.sudo_password.or(saved.sudo_password.filter(|_| !self.ask_sudo_password)),
+            ..now
+        }
+    }
+
+    /// Returns the given options that lead to the cluster, the nodes and the monitoring, each with its value.
+    pub(crate) fn access_options(&self) -> Vec<(&'static str, String)> {
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        let options = [
+            ("--kubeconfig", path(&self.kubeconfig)),
+            ("--context", self.context.clone()),
+            ("--ssh-config", path(&self.ssh_config)),
+            ("--notify", path(&self.notify)),
+        ];
+        options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect()
+    }
+
+    /// Returns the kubeconfig and the context that the user has chosen.
+    pub(crate) fn connection(&self) -> Connect {
+        Connect { kubeconfig: self.kubeconfig.clone(), context: self.context.clone() }
+    }
+
+    /// Returns the file of systems and people to notify.
+    pub(crate) fn notify_file(&self) -> Option<PathBuf> {
+        self.notify.clone().or_else(notify_from_environment)
+    }
+
+    /// Adds the necessary options to a command such as `kup resume RUN`, unless it has them.
+    pub fn complete(&self, command: &str) -> String {
+        let verb = command.split_whitespace().nth(1).unwrap_or_default();
+        let connects = CONNECTING.contains(&verb);
+        let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.to_string_lossy().into_owned());
+        let options = [
+            (connects, "--kubeconfig ", path(&self.kubeconfig)),
+            (connects, "--ssh-config ", path(&self.ssh_config)),
+            (connects, "--notify ", path(&self.notify)),
+            (!WITHOUT_RUNS.contains(&verb), "--state-dir ", path(&self.state_dir)),
+            (WITH_JOURNAL.contains(&verb), "--journal ", self.journal.clone()),
+            (connects, "--context ", self.context.clone()),
+            (connects && self.ask_sudo_password, "--ask-sudo-password", Some(String::new())),
+            (connects, "--sudo-password ", self.sudo_password.clone()),
+        ];
+        let mut text = command.to_string();
+        for (is_needed, name, value) in options {
+            if let Some(value) = value.filter(|_| is_needed && !has_option(command, name.trim_end())) {
+                let value = if value.is_empty() { value } else { shell_word(&value) };
+                text.push_str(&format!(" {name}{value}"));
+            }
+        }
+        one_line(&text)
+    }
+
+    /// Adds the necessary options to the commands in a hint: `` `kup run std/certs-renew` ``.
+    pub fn complete_hint(&self, hint: &str) -> String {
+        let complete = |part: &Part<'_>| match part {
+            Part::Text(text) => text.to_string(),
+            Part::Command(command) => format!("`{}`", self.complete_in_hint(command)),
+        };
+        Hint::parse(hint).parts.iter().map(complete).collect()
+    }
+
+    /// Completes a command of a hint. A new run also gets the options that choose its cluster.
+    fn complete_in_hint(&self, Proposal { kind, line }: &Proposal) -> String {
+        if !matches!(kind, Some(Kind::Upgrade | Kind::Plan | Kind::Run)) {
+            return self.complete(line);
+        }
+        // Without a playbook, this is only the name of a command or an option: `kup plan`, `kup run --key`.
+        let playbook = line.split_whitespace().nth(2).filter(|word| !word.starts_with('-'));
+        if *kind != Some(Kind::Upgrade) && playbook.is_none() {
+            return line.clone();
+        }
+        let has_cluster = ["--sim", "--hosts"].iter().any(|option| has_option(line, option));
+        let cluster = if has_cluster { "" } else { self.cluster.as_str() };
+        self.complete(&format!("{line}{cluster}"))
+    }
+
+    /// Completes the hint of a failure.
+    pub(crate) fn complete_failure(&self, failure: &mut Failure) {
+        failure.hint = self.complete_hint(&failure.hint);
+    }
+
+    /// Completes the hint of an event, if it has one.
+    pub(crate) fn complete_event(&self, event: &mut Event) {
+        if let Event::AttemptFailed { failure, .. }
+        | Event::StepFailed { failure, .. }
+        | Event::UndoRetried { failure, .. }
+        | Event::UndoFailed { failure, .. } = event
+        {
+            self.complete_failure(failure);
+        }
+    }
+}
+
+fn has_option(command: &str, option: &str) -> bool {
+    command.split_whitespace().any(|word| word == option)
+}
+
+/// Returns the kubeconfig from `$KUBECONFIG`, if the variable names exactly one file.
+pub(super) fn kubeconfig_from_environment() -> Option<PathBuf> {
+    let names = std::env::var_os("KUBECONFIG")?;
+    let mut paths = std::env::split_paths(&names).filter(|path| !path.as_os_str().is_empty());
+    let first = paths.next().filter(|_| paths.next().is_none())?;
+    absolute(&first).ok()
+}
+
+/// Returns the file that `$KUP_NOTIFY` names.
+fn notify_from_environment() -> Option<PathBuf> {
+    let path = std::env::var_os("KUP_NOTIFY").filter(|path| !path.is_empty())?;
+    absolute(&PathBuf::from(path)).ok()
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn each_command_has_the_options_that_it_takes() {
+        let global = GlobalOptions {
+            kubeconfig: Some("admin.conf".into()),
+            ssh_config: Some("ssh/config".into()),
+            state_dir: Some("/runs".into()),
+            context: Some("blue".into()),
+            sudo_password: Some("env(SUDO)".into()),
+            ..GlobalOptions::default()
+        };
+        let cluster = "--kubeconfig admin.conf --ssh-config ssh/config --state-dir /runs --context blue --sudo-password 'env(SUDO)'";
+        assert_eq!(global.complete("kup status r1"), "kup status r1 --state-dir /runs");
+        assert_eq!(global.complete("kup resume r1"), format!("kup resume r1 {cluster}"));
+        assert_eq!(GlobalOptions::default().complete("kup resume"), "kup resume");
+        let fleet = GlobalOptions { journal: Some("fleet".into()), ..GlobalOptions::default() };
+        assert_eq!(fleet.complete("kup approve dev-1"), "kup approve dev-1 --journal fleet");
+        assert_eq!(fleet.complete("kup run std/x"), "kup run std/x");
+        let blue = GlobalOptions { context: Some("blue".into()), ..GlobalOptions::default() };
+        let hint = "repair cp3, or `kup run std/x --set a=b`; see `kup status` and `kup resume r1`";
+        let expected = "repair cp3, or `kup run std/x --set a=b --context blue`; see `kup status` and `kup resume r1 \
+                        --context blue`";
+        assert_eq!(blue.complete_hint(hint), expected);
+        assert_eq!(blue.complete_hint(expected), expected, "it is complete already");
+        for other in
+            ["the line has `kup run x", "`kup plan` shows it", "`kup run --key` continues it", "`ls`"]
+        {
+            assert_eq!(blue.complete_hint(other), other);
+        }
+    }
+
+    #[test]
+    fn a_command_in_a_hint_has_the_same_simulated_cluster_or_hosts() {
+        let complete = |args: RunOptions, hint: &str| {
+            let global = GlobalOptions {
+                cluster: args.cluster(),
+                state_dir: Some("s".into()),
+                ..GlobalOptions::default()
+            };
+            global.complete_hint(hint)
+        };
+        let sim = |shape: &str| RunOptions { sim: Some(shape.to_string()), ..RunOptions::default() };
+        assert_eq!(
+            complete(sim("my shape.toml"), "`kup run std/x`, see `kup doc hosts`"),
+            "`kup run std/x --sim 'my shape.toml' --state-dir s`, see `kup doc hosts`"
+        );
+        assert_eq!(complete(sim("a.toml"), "`kup run x --sim`"), "`kup run x --sim --state-dir s`");
+        assert_eq!(complete(sim("a.toml"), "`kup resume`"), "`kup resume --state-dir s`");
+        let hosts = RunOptions { hosts: Some("h.toml".into()), no_cluster: true, ..RunOptions::default() };
+        assert_eq!(
+            complete(hosts, "`kup run std/x`"),
+            "`kup run std/x --hosts h.toml --no-cluster --state-dir s`"
+        );
+    }
+}

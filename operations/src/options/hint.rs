@@ -1,0 +1,147 @@
+//! Proposed commands and hints as data. Journals, playbooks and diagnostics have a hint only as text, so [`Hint::parse`]
+//! reads it. No other code searches in this text.
+
+use crate::options::run::RunOptions;
+
+/// The commands about which kup decides something when they are proposed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Kind {
+    /// `kup upgrade`
+    Upgrade,
+    /// `kup plan`
+    Plan,
+    /// `kup run`
+    Run,
+    /// `kup resume`
+    Resume,
+    /// `kup rollback`
+    Rollback,
+    /// `kup approve`
+    Approve,
+    /// `kup retry`
+    Retry,
+    /// `kup skip`
+    Skip,
+}
+
+impl Kind {
+    fn named(name: &str) -> Option<Kind> {
+        match name {
+            "upgrade" => Some(Kind::Upgrade),
+            "plan" => Some(Kind::Plan),
+            "run" => Some(Kind::Run),
+            "resume" => Some(Kind::Resume),
+            "rollback" => Some(Kind::Rollback),
+            "approve" => Some(Kind::Approve),
+            "retry" => Some(Kind::Retry),
+            "skip" => Some(Kind::Skip),
+            _ => None,
+        }
+    }
+}
+
+/// A command that kup proposes to the user.
+#[derive(Debug, PartialEq)]
+pub struct Proposal {
+    /// `None` for any other command.
+    pub kind: Option<Kind>,
+    /// The command line, such as `kup resume RUN`.
+    pub line: String,
+}
+
+impl Proposal {
+    /// Creates a command. `arguments` are the words after its name, quoted for a shell.
+    pub(crate) fn new(kind: Kind, arguments: &str) -> Proposal {
+        let name = format!("{kind:?}").to_lowercase();
+        Proposal { kind: Some(kind), line: format!("kup {name} {arguments}") }
+    }
+
+    /// Creates the command that starts a new run.
+    pub(crate) fn new_run(args: &RunOptions) -> Proposal {
+        Proposal { kind: Some(Kind::Run), line: args.words("run") }
+    }
+}
+
+/// A part of a hint.
+#[derive(Debug, PartialEq)]
+pub(crate) enum Part<'h> {
+    Text(&'h str),
+    /// A command of kup, without the backticks around it.
+    Command(Proposal),
+}
+
+/// The data in the text of a hint.
+pub struct Hint<'h> {
+    /// The whole hint, in its order.
+    pub(crate) parts: Vec<Part<'h>>,
+    /// The names and values that it suggests, such as `emptydir=delete`. Placeholders such as `FILE` and `[GROUP]` are left
+    /// out.
+    pub values: Vec<(&'h str, &'h str)>,
+    /// The name and the text, if it describes a broken law: `schedule: w1: drain`. All other hints are suggestions.
+    pub about_law: Option<(&'h str, &'h str)>,
+}
+
+impl Hint<'_> {
+    /// Reads the text of a hint.
+    pub fn parse(text: &str) -> Hint<'_> {
+        const KUP: &str = "`kup ";
+        let mut pieces = text.split(KUP);
+        let mut parts = Vec::from_iter(pieces.next().map(Part::Text));
+        for piece in pieces {
+            let Some((words, rest)) = piece.split_once('`') else {
+                parts.extend([Part::Text(KUP), Part::Text(piece)]);
+                continue;
+            };
+            let kind = words.split_whitespace().next().and_then(Kind::named);
+            parts.extend([Part::Command(Proposal { kind, line: format!("kup {words}") }), Part::Text(rest)]);
+        }
+        let words = text.split(|c: char| c.is_whitespace() || "`,;()".contains(c));
+        let pairs = words.filter_map(|word| word.trim_end_matches(['.', ':']).split_once('='));
+        let is_placeholder =
+            |value: &str| value.trim_matches(['[', ']']).chars().all(|c| c.is_ascii_uppercase());
+        let values = pairs.filter(|(_, value)| !is_placeholder(value)).collect();
+        let about_law =
+            text.split_once(": ").filter(|(name, _)| matches!(*name, "law" | "schedule" | "example"));
+        Hint { parts, values, about_law }
+    }
+
+    /// Returns whether the hint has a command of this kind.
+    pub(crate) fn proposes(&self, kind: Kind) -> bool {
+        self.parts.iter().any(|part| matches!(part, Part::Command(command) if command.kind == Some(kind)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn a_hint_has_texts_and_commands() {
+        let hint = Hint::parse("see `ls` and `kup doc`, then `kup retry a r1`; or `kup skip");
+        let expected = [
+            Part::Text("see `ls` and "),
+            Part::Command(Proposal { kind: None, line: "kup doc".to_string() }),
+            Part::Text(", then "),
+            Part::Command(Proposal::new(Kind::Retry, "a r1")),
+            Part::Text("; or "),
+            Part::Text("`kup "),
+            Part::Text("skip"),
+        ];
+        assert_eq!(hint.parts, expected);
+        assert!(hint.proposes(Kind::Retry) && !hint.proposes(Kind::Skip));
+    }
+
+    #[test]
+    fn a_placeholder_is_not_a_suggested_value() {
+        let hint =
+            Hint::parse("add `--set emptydir=delete` (or batch=2), from=FILE, groups=[GROUP] or wait=5m.");
+        assert_eq!(hint.values, [("emptydir", "delete"), ("batch", "2"), ("wait", "5m")]);
+    }
+
+    #[test]
+    fn only_a_hint_about_a_law_has_a_name() {
+        assert_eq!(Hint::parse("schedule: w1: drain").about_law, Some(("schedule", "w1: drain")));
+        assert_eq!(Hint::parse("write this: drain").about_law, None);
+    }
+}

@@ -1,0 +1,10 @@
+//! The options of a request. A run stores them, and the commands that kup proposes repeat them.
+
+mod global;
+pub mod hint;
+pub mod run;
+pub mod sim;
+pub mod stored;
+
+pub use self::global::GlobalOptions;
+pub use self::run::RunOptions;

@@ -1,0 +1,166 @@
+//! The playbook of a run, its parameters and its cluster, and the command line that gives them.
+
+use std::ffi::OsStr;
+use std::fmt::Debug;
+use std::path::{Path, PathBuf};
+
+use dsl::written::Release;
+use serde::{Deserialize, Serialize};
+
+use crate::options::global::GlobalOptions;
+use crate::options::sim::{DEFAULT_SHAPE, with_path};
+use crate::shell_word;
+
+/// A playbook with its parameters and its cluster. Each field has the name of its option.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct RunOptions {
+    /// The playbook: a file, or one that kup ships.
+    pub file: Option<PathBuf>,
+    /// The extensions of the playbook.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub with: Vec<PathBuf>,
+    /// The parameters, as `NAME=VALUE`.
+    pub set: Vec<String>,
+    /// The parameters that get the text of a file, as `NAME=FILE`.
+    pub set_file: Vec<String>,
+    /// A TOML file with parameters.
+    pub values: Option<PathBuf>,
+    /// The folders with libraries.
+    pub path: Vec<PathBuf>,
+    /// The workers to leave out.
+    pub without: Vec<String>,
+    /// The only nodes for which an `each` has lanes, or none for all.
+    pub only: Vec<String>,
+    /// The simulated cluster.
+    pub sim: Option<String>,
+    /// The faults of the simulated cluster, such as `F26@w2`.
+    pub fault: Vec<String>,
+    /// The outputs of commands on simulated nodes, as `LINE=TEXT`.
+    pub answer: Vec<String>,
+    /// The seed of the simulation.
+    pub seed: Option<u64>,
+    /// The names of the accepted findings.
+    pub accept: Vec<String>,
+    /// The reasons for `accept`: one for all findings, or one for each.
+    pub why: Vec<String>,
+    /// The hosts file.
+    pub hosts: Option<PathBuf>,
+    /// Whether kup uses only the hosts file and no kubeconfig.
+    pub no_cluster: bool,
+    /// Whether each approval gets a code.
+    pub approval_codes: bool,
+}
+
+impl RunOptions {
+    /// Corrects `--sim FILE.kup`: the command line has the playbook as the shape of `--sim`.
+    pub fn corrected(self) -> RunOptions {
+        self.with_file_from_sim(|shape| shape.ends_with(".kup"))
+    }
+
+    /// Corrects `kup upgrade --sim VERSION` in the same way.
+    pub fn with_version(self) -> RunOptions {
+        self.with_file_from_sim(|shape| Release::read(shape).is_ok())
+    }
+
+    fn with_file_from_sim(mut self, is_file: fn(&str) -> bool) -> RunOptions {
+        if self.file.is_none() && self.sim.as_deref().is_some_and(is_file) {
+            self.file = self.sim.replace(DEFAULT_SHAPE.to_string()).map(PathBuf::from);
+        }
+        self
+    }
+
+    /// Returns the command that does something with the same playbook, cluster and options.
+    pub fn command(&self, verb: &str, global: &GlobalOptions) -> String {
+        global.complete(&self.words(verb))
+    }
+
+    /// Returns the same command without the options by which it reaches its cluster.
+    pub fn words(&self, verb: &str) -> String {
+        format!("kup {verb}{}", self.arguments())
+    }
+
+    /// Returns the options that choose the cluster of a new run, such as ` --sim 3+5@v1.33.4`. They begin with a space.
+    pub fn cluster(&self) -> String {
+        let RunOptions { sim, hosts, no_cluster, .. } = self.clone().corrected();
+        RunOptions { sim, hosts, no_cluster, ..RunOptions::default() }.arguments()
+    }
+
+    /// Returns the playbook and the options, each after a space.
+    fn arguments(&self) -> String {
+        // Without `..`, the compiler reports a new field that is missing here.
+        let RunOptions {
+            file,
+            with,
+            set,
+            set_file,
+            values,
+            path,
+            without,
+            only,
+            sim,
+            fault,
+            answer,
+            seed,
+            accept,
+            why,
+            hosts,
+            no_cluster,
+            approval_codes,
+        } = self.clone().corrected();
+        let flag = |name: &str, is_set: bool| if is_set { format!(" {name}") } else { String::new() };
+        [
+            file.map_or(String::new(), |file| format!(" {}", shell_word(&file.to_string_lossy()))),
+            option("--with", with),
+            option("--set", set),
+            option("--set-file", set_file),
+            option("--values", values),
+            option("--path", path),
+            option("--without", without),
+            option("--only", (!only.is_empty()).then(|| only.join(","))),
+            option("--sim", sim),
+            option("--fault", fault),
+            option("--answer", answer),
+            option("--seed", seed.filter(|seed| *seed != 0).map(|seed| seed.to_string())),
+            option("--accept", accept),
+            option("--why", why),
+            option("--hosts", hosts),
+            flag("--no-cluster", no_cluster),
+            flag("--approval-codes", approval_codes),
+        ]
+        .concat()
+    }
+
+    /// Changes the paths in all options.
+    pub(crate) fn with_paths(self, change: impl Fn(PathBuf) -> PathBuf) -> RunOptions {
+        let in_pair = |pair: String| match pair.split_once('=') {
+            Some((name, path)) => format!("{name}={}", change(path.into()).display()),
+            None => pair,
+        };
+        let of_file =
+            |extension: PathBuf| if is_extension_file(&extension) { change(extension) } else { extension };
+        RunOptions {
+            file: self.file.map(&change),
+            with: self.with.into_iter().map(of_file).collect(),
+            values: self.values.map(&change),
+            set_file: self.set_file.into_iter().map(in_pair).collect(),
+            hosts: self.hosts.map(&change),
+            path: self.path.into_iter().map(&change).collect(),
+            sim: self.sim.map(|shape| with_path(&shape, &change)),
+            ..self
+        }
+    }
+}
+
+/// Returns whether `--with` names a file, and not a shipped extension or one of a library.
+pub fn is_extension_file(extension: &Path) -> bool {
+    extension.extension().is_some_and(|ending| ending == "kup")
+}
+
+/// Writes an option once for each of its values, each time after a space.
+fn option(name: &str, values: impl IntoIterator<Item = impl AsRef<OsStr>>) -> String {
+    values
+        .into_iter()
+        .map(|value| format!(" {name} {}", shell_word(&value.as_ref().to_string_lossy())))
+        .collect()
+}

@@ -1,0 +1,44 @@
+//! The values of `--sim`: a shape, a file with a shape, or the cluster of an earlier run.
+
+use std::path::PathBuf;
+
+use runtime::journal::RunDir;
+
+use crate::options::run::RunOptions;
+
+/// The cluster that `--sim` simulates when it is given without a shape.
+pub const DEFAULT_SHAPE: &str = "3+5@v1.33.4";
+
+/// The start of a value of `--sim` that names the cluster of a run.
+pub(crate) const OF_RUN: &str = "run:";
+
+/// Returns the options of a simulated run for another run on the same cluster. That cluster has the faults and answers already.
+pub(crate) fn on_same_cluster(args: RunOptions, folder: &RunDir) -> RunOptions {
+    let sim = Some(format!("{OF_RUN}{}", folder.run()));
+    RunOptions { sim, fault: Vec::new(), answer: Vec::new(), seed: None, ..args.corrected() }
+}
+
+/// Returns whether a value of `--sim` names the cluster of a run.
+pub fn is_of_run(sim: &str) -> bool {
+    sim.starts_with(OF_RUN)
+}
+
+/// Changes the path of a shape file. Any other shape stays as it is.
+pub(crate) fn with_path(shape: &str, change: impl FnOnce(PathBuf) -> PathBuf) -> String {
+    match is_shape_file(shape) {
+        true => change(PathBuf::from(shape)).to_string_lossy().into_owned(),
+        false => shape.to_string(),
+    }
+}
+
+pub(crate) fn is_shape_file(shape: &str) -> bool {
+    shape.to_ascii_lowercase().ends_with(".toml")
+}
+
+/// The file in the folder of a run with the parameters of its simulated cluster.
+pub(crate) const SIMULATION_FILE: &str = "simulation.jsonl";
+
+/// Returns whether the folder of a run has the parameters of a simulated cluster.
+pub(crate) fn has_simulation(folder: &RunDir) -> bool {
+    folder.path().join(SIMULATION_FILE).exists()
+}

@@ -1,0 +1,91 @@
+//! The options in the folder of a run. With them, `kup status` proposes complete commands, and later commands continue the
+//! run. They contain local paths and names, so `kup runs pack` leaves them out.
+
+use std::path::PathBuf;
+
+use runtime::journal::RunDir;
+use serde::{Deserialize, Serialize};
+
+use super::global::kubeconfig_from_environment;
+use crate::files::paths::{absolute, short};
+use crate::identity::who;
+use crate::options::global::GlobalOptions;
+use crate::options::run::RunOptions;
+use crate::options::sim::on_same_cluster;
+
+/// The file with the global options.
+const OPTIONS_FILE: &str = "options.json";
+
+/// The file with the options that started the run.
+const COMMAND_FILE: &str = "command.json";
+
+/// The options of a run, as its folder has them.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct StoredOptions {
+    #[serde(flatten)]
+    pub(crate) global: GlobalOptions,
+    /// The machine on which the paths are valid. Empty in runs of older versions.
+    pub(crate) machine: String,
+    /// Whether `$KUBECONFIG` has named the kubeconfig, and not an option.
+    pub(crate) is_kubeconfig_of_environment: bool,
+}
+
+impl StoredOptions {
+    /// Prepares options for the folder of a run.
+    pub(crate) fn new(global: &GlobalOptions) -> StoredOptions {
+        let whole = |path: &Option<PathBuf>| path.as_deref().and_then(|path| absolute(path).ok());
+        let kubeconfig = whole(&global.kubeconfig).or_else(kubeconfig_from_environment);
+        let ssh_config = whole(&global.ssh_config);
+        let notify = whole(&global.notify_file());
+        StoredOptions {
+            global: GlobalOptions { kubeconfig, ssh_config, notify, ..global.clone() },
+            machine: who().host,
+            is_kubeconfig_of_environment: global.kubeconfig.is_none(),
+        }
+    }
+
+    /// Reads the options of a run. Packed runs and those of older versions have none.
+    pub(crate) fn read(folder: &RunDir) -> Option<StoredOptions> {
+        folder.read_json(OPTIONS_FILE).ok()
+    }
+
+    /// Stores the options in the folder of a run.
+    pub(crate) fn save(&self, folder: &RunDir) {
+        save_for_proposals(folder, OPTIONS_FILE, self);
+    }
+}
+
+/// Stores the options that started a run.
+pub fn save_run_options(folder: &RunDir, args: &RunOptions) {
+    let mut saved = args.clone().with_paths(|path| absolute(&path).unwrap_or(path));
+    // The name of a shipped playbook is not a path.
+    if args.file.as_ref().is_some_and(|file| !file.exists()) {
+        saved.file.clone_from(&args.file);
+    }
+    save_for_proposals(folder, COMMAND_FILE, &saved);
+}
+
+/// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
+/// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
+pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
+    let args = folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.with_paths(short);
+    Some(if args.sim.is_some() { on_same_cluster(args, folder) } else { args })
+}
+
+/// Returns whether a stored run is a real run of the same playbook.
+pub(crate) fn is_run_of(folder: &RunDir, args: &RunOptions) -> bool {
+    let named = |file: PathBuf| match file.exists() {
+        true => short(absolute(&file).unwrap_or(file)),
+        false => file,
+    };
+    let file = args.clone().corrected().file.map(named);
+    load_run_options(folder).is_some_and(|run| run.sim.is_none() && run.file == file)
+}
+
+/// Stores options in the folder of a run. A user can also give them again, so an error does not stop the run.
+fn save_for_proposals(folder: &RunDir, file: &str, options: &impl Serialize) {
+    if let Err(error) = folder.write_json(file, options) {
+        tracing::warn!(file, %error, "the options of the run were not saved");
+    }
+}

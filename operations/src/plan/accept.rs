@@ -1,0 +1,201 @@
+//! Reads the findings that a person accepts with `--accept FINDING --why TEXT`, and proposes these commands.
+
+use std::sync::Arc;
+
+use engine::event::Failure;
+use engine::finding::{Accepted, Finding, named};
+use engine::inventory::Inventory;
+use indexmap::IndexSet;
+use stdlib::finding::{Kind, Place, UNJUDGED_STEPS};
+
+use crate::identity::whoami;
+use crate::plan::names::step_name;
+use crate::plan::planning::Planned;
+use crate::{Error, Result, shell_word};
+
+/// How many findings of a blocked run are listed with a separate command. One more command accepts all of
+/// them.
+const MAX_LISTED: usize = 5;
+
+/// The end of an accepted finding whose node need not exist, for commands that many clusters share.
+pub(crate) const IF_IT_EXISTS: &str = "?";
+
+/// Reads the options. There is either one reason for all findings or one for each.
+pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
+    let reasons: Vec<&str> = why.iter().map(|why| why.trim()).collect();
+    reasons.iter().try_for_each(|why| check_reason(why))?;
+    let one_each = reasons.len() == accept.len();
+    if !accept.is_empty() && !one_each && reasons.len() != 1 {
+        let message = match reasons.len() {
+            0 => "`--accept` needs a reason".to_string(),
+            some => format!("{} findings are accepted, and {some} reasons are given", accept.len()),
+        };
+        let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
+        return Err(Error::usage(message).hint(hint));
+    }
+    let kinds = crate::library::finding_kinds();
+    let by = whoami();
+    let mut all: Vec<Accepted> = Vec::new();
+    for (i, wanted) in accept.iter().enumerate() {
+        let why = reasons[if one_each { i } else { 0 }];
+        for finding in names(&kinds, wanted)? {
+            if !all.iter().any(|known| known.finding == finding) {
+                all.push(Accepted { finding, by: by.clone(), why: why.to_string(), found: false });
+            }
+        }
+    }
+    Ok(all)
+}
+
+/// Fails if the text of `--why` is not a reason: it is empty, or it is still the `...` of a proposed command.
+pub(crate) fn check_reason(why: &str) -> Result<()> {
+    let message = match why.trim() {
+        "" => "`--why` is empty",
+        "..." => "`--why` is still the `...` of the proposed command",
+        _ => return Ok(()),
+    };
+    Err(Error::usage(message).hint("write the reason for the readers of the report"))
+}
+
+/// Splits `disk-space@w1,w3` into its findings. With `?` at the end, each finding ends with it.
+fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
+    if let Some(wanted) = wanted.strip_suffix(IF_IT_EXISTS) {
+        let names = names(kinds, wanted)?;
+        return Ok(names.into_iter().map(|name| name + IF_IT_EXISTS).collect());
+    }
+    let (kind, places) = wanted.split_once('@').map_or((wanted, None), |(kind, places)| (kind, Some(places)));
+    let Some(known) = kinds.iter().find(|known| known.name == kind) else {
+        let error = Error::usage(format!("no check has a finding `{kind}`"));
+        let near = near(kind, kinds.iter().map(|kind| kind.name.as_str()));
+        return Err(match near.as_slice() {
+            [] => error.hint("a refused plan names its findings: `kup plan` shows them"),
+            near => error.hint(format!("did you mean `{}`?", near.join("`, or `"))),
+        });
+    };
+    if !known.never.is_empty() {
+        return Err(Error::usage(format!("`{kind}` cannot be accepted: {}", known.never)));
+    }
+    let places: Vec<&str> = places.into_iter().flat_map(|places| places.split(',')).collect();
+    match (known.place, places.as_slice()) {
+        (Place::Cluster, []) => Ok(vec![kind.to_string()]),
+        (Place::Cluster, _) => {
+            Err(Error::usage(format!("`{kind}` has no place")).hint(format!("write `--accept {kind}`")))
+        }
+        (place, places) if places.is_empty() || places.contains(&"") => {
+            let place = if place == Place::Node { "NODE" } else { "NAME" };
+            Err(Error::usage(format!("`{wanted}` does not say where"))
+                .hint(format!("write `--accept {kind}@{place}`, as the refusal names it")))
+        }
+        (_, places) => Ok(places.iter().map(|place| named(kind, place)).collect()),
+    }
+}
+
+/// Returns similar names: either a name with a typo, or names that share a word.
+fn near<'c>(name: &str, candidates: impl Iterator<Item = &'c str> + Clone) -> Vec<&'c str> {
+    if let Some(one) = dsl::nearest(name, candidates.clone()) {
+        return vec![one];
+    }
+    let shares =
+        |other: &&str| name.split('-').any(|word| word.len() > 2 && other.split('-').any(|w| w == word));
+    candidates.filter(shares).take(3).collect()
+}
+
+/// Returns the accepted findings that can be in a cluster. Fails if one is about a node that is not there, unless it ends
+/// with `?`.
+pub fn in_cluster(accepted: &[Accepted], inventory: &Inventory) -> Result<Vec<Accepted>> {
+    let kinds = crate::library::finding_kinds();
+    let mut all = Vec::new();
+    for one in accepted {
+        let finding = one.finding.strip_suffix(IF_IT_EXISTS).unwrap_or(&one.finding);
+        let (kind, node) = finding.split_once('@').unwrap_or((finding, ""));
+        let is_of_node = kinds.iter().any(|known| known.name == kind && known.place == Place::Node);
+        if !is_of_node || inventory.nodes.contains_key(node) {
+            all.push(Accepted { finding: finding.to_string(), ..one.clone() });
+        } else if !one.finding.ends_with(IF_IT_EXISTS) {
+            let error = Error::usage(format!("`{finding}`: the cluster has no node `{node}`"));
+            let near = dsl::nearest(node, inventory.nodes.keys().map(String::as_str));
+            let hint = near.map(|near| format!("did you mean `{kind}@{near}`?"));
+            return Err(error.hint(hint.unwrap_or_default()));
+        }
+    }
+    Ok(all)
+}
+
+/// Lets the steps that the rehearsal could not judge block the run. They are only warnings if a person has accepted this, and in
+/// a shipped playbook, which has its own tests.
+pub(crate) fn require_for_unjudged(planned: &mut Planned, is_shipped: bool) {
+    let hint = "check yourself that these steps break no law, for example that they need no drain";
+    for (id, why) in std::mem::take(&mut planned.rehearsed.unjudged) {
+        let finding = UNJUDGED_STEPS.here(format!("not judged: {why}")).with_hint(hint);
+        let place = planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name());
+        if let Some(place) = place {
+            Arc::make_mut(&mut planned.plan).accepted[place].found = true;
+        }
+        if place.is_some() || is_shipped {
+            planned.rehearsed.warnings.push(format!("{}: {}", step_name(&planned.plan, id), finding.text));
+        } else {
+            planned.blockers.push((id, Failure::of(vec![finding])));
+        }
+    }
+}
+
+/// Returns the names of the findings that can be accepted, without duplicates.
+pub fn open<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> {
+    let findings = failures.into_iter().flat_map(|failure| &failure.findings);
+    let names: IndexSet<String> =
+        findings.filter(|finding| finding.never.is_empty()).map(Finding::name).collect();
+    names.into_iter().collect()
+}
+
+/// Returns the commands that accept findings: one for each finding, and one for all of them.
+pub fn commands(names: &[String], command: &str) -> Vec<(String, String)> {
+    let accepting = |names: &[String]| {
+        let options: String = names.iter().map(|name| format!(" --accept {}", shell_word(name))).collect();
+        format!("{command}{options} --why \"...\"")
+    };
+    let one = |name: &String| (name.clone(), accepting(std::slice::from_ref(name)));
+    let mut all: Vec<(String, String)> = names.iter().take(MAX_LISTED).map(one).collect();
+    if names.len() > 1 {
+        all.push((format!("all {}", names.len()), accepting(names)));
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+
+    fn read(accept: &[&str], why: &[&str]) -> Result<Vec<String>, String> {
+        let own = |words: &[&str]| words.iter().map(ToString::to_string).collect::<Vec<_>>();
+        let accepted = super::read(&own(accept), &own(why));
+        accepted
+            .map(|all| all.into_iter().map(|one| format!("{}: {}", one.finding, one.why)).collect())
+            .map_err(|error| format!("{}; {}", error.message, error.hints.join("; ")))
+    }
+
+    #[test]
+    fn each_finding_has_a_reason_or_all_share_one() {
+        assert_eq!(read(&[], &[]).unwrap(), Vec::<String>::new());
+        assert_eq!(
+            read(&["swap@w1", "etcd-unknown"], &["a", "b"]).unwrap(),
+            ["swap@w1: a", "etcd-unknown: b"]
+        );
+        assert_eq!(read(&["swap@w1,w2", "swap@w1"], &["a"]).unwrap(), ["swap@w1: a", "swap@w2: a"]);
+        assert!(read(&["swap@w1"], &[]).unwrap_err().starts_with("`--accept` needs a reason"));
+        assert!(read(&["swap@w1"], &[" "]).unwrap_err().starts_with("`--why` is empty"));
+        assert!(read(&["swap@w1"], &["..."]).unwrap_err().starts_with("`--why` is still the"));
+        assert_eq!(read(&["swap@w1"], &["再起動"]).unwrap(), ["swap@w1: 再起動"]);
+        assert!(read(&["swap@w1"], &["a", "b"]).unwrap_err().contains("2 reasons"));
+    }
+
+    #[test]
+    fn a_name_that_does_not_exist_is_an_error_with_the_nearest_ones() {
+        assert_eq!(
+            read(&["disk-spce@w1"], &["a"]).unwrap_err(),
+            "no check has a finding `disk-spce`; did you mean `disk-space`?"
+        );
+        assert!(read(&["disk@w1"], &["a"]).unwrap_err().contains("`disk-space`, or `disk-inodes`"));
+        assert!(read(&["swap"], &["a"]).unwrap_err().contains("--accept swap@NODE"));
+        assert!(read(&["etcd-unknown@w1"], &["a"]).unwrap_err().contains("has no place"));
+        assert!(read(&["version-skew"], &["a"]).unwrap_err().contains("cannot be accepted"));
+    }
+}

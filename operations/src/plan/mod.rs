@@ -1,0 +1,21 @@
+//! Makes the plan for a cluster, with its estimate and the verdict of its checks.
+
+pub mod accept;
+mod applications;
+pub mod drain_problems;
+pub mod drains;
+pub mod estimate;
+pub mod example_clusters;
+pub mod laws;
+pub mod logins;
+pub mod names;
+pub(crate) mod outages;
+pub(crate) mod own_commands;
+pub mod params;
+pub mod planning;
+pub mod request;
+pub mod snapshots;
+pub mod timetable;
+pub mod untrusted;
+pub mod verdict;
+pub mod windows;

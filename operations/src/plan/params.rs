@@ -1,0 +1,142 @@
+//! Finds the values of the playbook's parameters. The sources in order of precedence are `--set`,
+//! `--set-file`, the environment, the values file, the default, and an answer on the terminal.
+
+use std::path::Path;
+
+use dsl::eval::Data;
+use dsl::program::Program;
+use dsl::value::Secret;
+use engine::params::{self, GivenValue, Origin, RawValue};
+use indexmap::IndexMap;
+use jiff::Timestamp;
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+
+use crate::files::loader;
+use crate::files::paths::{absolute, folder_of};
+use crate::options::RunOptions;
+use crate::{Error, Result};
+
+/// The prefix of environment variables that set a parameter.
+const VARIABLE: &str = "KUP_PARAM_";
+
+/// The given values of parameters, by their names.
+pub type Given = IndexMap<String, GivenValue>;
+
+/// Reads the values from the command line and the values file. They are not yet matched with the parameters of
+/// a playbook.
+pub(crate) fn read(args: &RunOptions) -> Result<Given> {
+    let here = absolute(Path::new("."))?;
+    let mut given = args.values.as_deref().map(values_file).transpose()?.unwrap_or_default();
+    for (name, file) in pairs("--set-file", "FILE", &args.set_file)? {
+        let text = loader::read(Path::new(&file), "file")?;
+        let text = text.strip_suffix('\n').unwrap_or(&text);
+        let text = text.strip_suffix('\r').unwrap_or(text).to_string();
+        let origin = Origin::SetFile(file);
+        given.insert(name, GivenValue { written: RawValue::Text(text), origin, folder: here.clone() });
+    }
+    for (name, text) in pairs("--set", "VALUE", &args.set)? {
+        given.insert(name, GivenValue { folder: here.clone(), ..GivenValue::set(text) });
+    }
+    Ok(given)
+}
+
+/// Adds the values from the environment for the parameters of a playbook.
+pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()> {
+    for param in &program.params {
+        // The file contains the secret itself. Store its path instead of its content.
+        if param.ty.is_secret()
+            && let Some(given) = given.get_mut(&param.name)
+            && let Origin::SetFile(file) = &given.origin
+        {
+            given.written = RawValue::Secret(Secret::File(file.clone()));
+        }
+        // The name of an environment variable cannot contain a dash.
+        let variable = format!("{VARIABLE}{}", param.name.replace('-', "_"));
+        let is_stronger = |g: &GivenValue| matches!(g.origin, Origin::Set | Origin::SetFile(_));
+        if given.get(&param.name).is_some_and(is_stronger) {
+            continue;
+        }
+        let text = match std::env::var(&variable) {
+            Ok(text) => text,
+            Err(std::env::VarError::NotPresent) => continue,
+            Err(std::env::VarError::NotUnicode(_)) => {
+                return Err(Error::usage(format!("${variable} is not text")).hint("it must be UTF-8"));
+            }
+        };
+        let written = match param.ty.is_secret() {
+            true => RawValue::Secret(Secret::Env(variable.clone())),
+            false => RawValue::Text(text),
+        };
+        let origin = Origin::Environment(variable);
+        given.insert(param.name.clone(), GivenValue { written, origin, folder: absolute(Path::new("."))? });
+    }
+    Ok(())
+}
+
+/// Parses the `NAME=VALUE` pairs of an option.
+pub fn pairs(option: &str, what: &str, given: &[String]) -> Result<IndexMap<String, String>> {
+    let mut pairs = IndexMap::new();
+    for pair in given {
+        let Some((name, value)) = pair.split_once('=') else {
+            let (name, value) = match pair.split_once(':') {
+                Some((_, rest)) if rest.starts_with("//") => ("NAME", pair.as_str()),
+                parts => parts.unwrap_or((pair, what)),
+            };
+            let hint = format!("write `{option} {}={}`", name.trim(), value.trim());
+            return Err(Error::usage(format!("`{option} {pair}` has no `=`")).hint(hint));
+        };
+        if pairs.insert(name.trim().to_string(), value.to_string()).is_some() {
+            return Err(Error::usage(format!("`{}` is set twice", name.trim())).hint("keep one of the two"));
+        }
+    }
+    Ok(pairs)
+}
+
+/// Reads a values file. Relative paths in it start at its folder.
+fn values_file(path: &Path) -> Result<Given> {
+    let name = path.display().to_string();
+    let text = loader::read(path, "values file")?;
+    let table: toml::Table = loader::toml(path, &text).map_err(|error| {
+        error.hint("a values file is TOML: `target = \"v1.34.2\"`, `batch = \"10%\"`, `limit = 3`")
+    })?;
+    let folder = folder_of(path)?;
+    let given = |(key, value): (String, toml::Value)| {
+        let data = data(value).map_err(|why| Error::usage(format!("`{name}`: `{key}` {why}")))?;
+        let origin = Origin::Values(name.clone());
+        Ok((key, GivenValue { written: RawValue::Data(data), origin, folder: folder.clone() }))
+    };
+    table.into_iter().map(given).collect()
+}
+
+/// Converts a TOML value.
+pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
+    Ok(match value {
+        toml::Value::String(text) => Data::Text(text),
+        toml::Value::Integer(n) => Data::Number(n),
+        toml::Value::Boolean(b) => Data::Bool(b),
+        toml::Value::Array(items) => Data::List(items.into_iter().map(data).collect::<Result<_, _>>()?),
+        toml::Value::Table(fields) => {
+            let read = fields.into_iter().map(|(name, value)| data(value).map(|data| (name, data)));
+            Data::Record(read.collect::<Result<_, _>>()?)
+        }
+        toml::Value::Float(_) => {
+            return Err("is a fraction; write a version or a share in quotes: `\"v1.34\"`, `\"2.5%\"`");
+        }
+        toml::Value::Datetime(_) => return Err("is a date, and no parameter takes one"),
+    })
+}
+
+/// Converts an error in the values of the parameters, with its hint.
+pub(crate) fn explained(wrong: &params::ParamError) -> Error {
+    let error = Error::usage(wrong.message.clone()).hint(wrong.hint.clone());
+    match wrong.missing.as_deref() == Some("target") {
+        true => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
+        false => error,
+    }
+}
+
+/// Returns the day on which kup chooses patches. A simulated cluster gets the same ones as a real cluster.
+pub fn today() -> Date {
+    Timestamp::now().to_zoned(TimeZone::UTC).date()
+}

@@ -1,0 +1,239 @@
+//! The definition of a plan: inventory, parameters, steps, probes, forecast and laws, in this order. `kup plan`,
+//! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
+
+use std::collections::HashMap;
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+
+use dsl::diagnostic::Diagnostic;
+use dsl::program::{Effect, Kind, Program};
+use engine::claim::Name;
+use engine::event::Failure;
+use engine::finding::Accepted;
+use engine::inventory::Inventory;
+use engine::law::{self, Violation};
+use engine::params::{self, GivenValue, ParamError};
+use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work};
+use indexmap::IndexMap;
+use runtime::driver;
+use runtime::port::Ports;
+use runtime::readonly::read_only;
+use runtime::session::Session;
+use stdlib::drain_forecast::PlanForecast;
+use stdlib::hosts::Host;
+use stdlib::inventory::{InventoryError, UnreachableNode};
+use stdlib::sudo::NodeWithoutRoot;
+
+use crate::environment::secrets;
+use crate::library::access::needs_root;
+use crate::plan::{accept, applications};
+use crate::record::cluster_name::ClusterName;
+use crate::{Error, Exit, Result};
+
+/// The request for a plan.
+pub struct PlanRequest<'a> {
+    /// The playbook.
+    pub program: &'a Program,
+    /// The directory that relative paths in the playbook refer to.
+    pub playbook_dir: PathBuf,
+    /// The values of the parameters.
+    pub given: &'a IndexMap<String, GivenValue>,
+    /// The content of the hosts file.
+    pub hosts: Option<&'a [Host]>,
+    /// The nodes to leave out.
+    pub without: &'a [String],
+    /// The only nodes for which an `each` has lanes, or none for all.
+    pub only: &'a [String],
+    /// The findings of checks that a person has accepted.
+    pub accepted: &'a [Accepted],
+    /// Whether to check that kup can become root on the nodes. On simulated nodes it always can.
+    pub needs_sudo: bool,
+}
+
+/// A plan with everything that was found while it was made.
+pub struct Planned {
+    /// The plan. Each step is marked with whether it has work. Estimates share it, because it can be large.
+    pub plan: Arc<Plan>,
+    /// The failed checks that block the run.
+    pub blockers: Vec<(StepId, Failure)>,
+    /// The checks that fail now, but run again after a change. If they still fail then, the run pauses.
+    pub fails_now: Vec<(StepId, Failure)>,
+    /// Other steps whose check failed. They run anyway, and may fail.
+    pub risks: Vec<(StepId, Failure)>,
+    /// The laws that a schedule of the plan breaks.
+    pub violations: Vec<Violation>,
+    /// The nodes that do not answer, although the plan can run without them.
+    pub lost: Vec<UnreachableNode>,
+    /// The forecast for its drains; empty until a command asks for it.
+    pub drains: PlanForecast,
+    /// The notes and warnings of its rehearsal; empty until a command asks for it.
+    pub rehearsed: Rehearsed,
+    /// The session in which the plan can run. It has no run id yet.
+    pub session: Session,
+    /// The name of the cluster; empty until a command sets it.
+    pub cluster: ClusterName,
+    hash: OnceLock<String>,
+}
+
+impl Planned {
+    /// Returns the line that names the cluster.
+    pub fn cluster_line(&self) -> String {
+        format!("cluster: {}", self.cluster.with_size(&self.session.inventory))
+    }
+
+    /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
+    pub fn hash(&self) -> &str {
+        self.hash.get_or_init(|| plan::digest(&self.plan))
+    }
+
+    /// Fails unless the hash of the plan begins with the digits of `--plan`.
+    pub fn must_have_hash(&self, wanted: &str) -> Result<()> {
+        let message = match self.hash().starts_with(wanted) {
+            true if wanted.len() >= 8 => return Ok(()),
+            true => format!("`--plan {wanted}` is too short to mean one plan; give 8 digits or more"),
+            false => format!("the plan has changed: it is {} and not `{wanted}`", self.hash()),
+        };
+        Err(Error::new(Exit::Blocked, message).hint("look at it again with `kup plan`"))
+    }
+}
+
+/// The reason why there is no plan.
+#[derive(Debug)]
+pub enum Refusal {
+    /// The cluster cannot be read.
+    Inventory(InventoryError),
+    /// An accepted finding is about a node that does not exist.
+    Accepted {
+        /// The error message.
+        message: String,
+        /// The suggestion. It can be empty.
+        hint: String,
+    },
+    /// The parameters have wrong values.
+    Params(Vec<ParamError>),
+    /// The playbook does not fit the cluster.
+    Playbook(Vec<Diagnostic>),
+    /// kup cannot become root on these nodes.
+    Sudo(Vec<NodeWithoutRoot>),
+}
+
+/// Makes a plan. The ports need write access only for the run.
+pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
+    let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
+    let (mut inventory, lost) = stdlib::inventory::read_with_lost(&read_only(ports.clone()), hosts, without)
+        .await
+        .map_err(Refusal::Inventory)?;
+    stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
+    let accepted = accept::in_cluster(accepted, &inventory)
+        .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
+    let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
+    let mut plan = plan::build(program, &inventory, &values).map_err(Refusal::Playbook)?;
+    let unmatched = plan::unmatched_attachments(program, &inventory, &values, &plan);
+    if !unmatched.is_empty() {
+        return Err(Refusal::Playbook(unmatched));
+    }
+    let (lost, needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
+        lost.into_iter().partition(|lost| can_run_without(&plan, &inventory, &lost.node));
+    stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
+        .map_err(Refusal::Inventory)?;
+    let origins = params::origins(program, given).into_iter();
+    plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
+    plan.accepted = accepted;
+    applications::complete(&mut plan, program, &playbook_dir)
+        .map_err(|error| Refusal::Params(vec![error]))?;
+    plan.files.tables = stdlib::tables::Tables::in_use().texts();
+    if needs_sudo {
+        let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
+        if !closed.is_empty() {
+            return Err(Refusal::Sudo(closed));
+        }
+    }
+    let session = Session {
+        run_id: String::new(),
+        secrets: secrets(&playbook_dir),
+        playbook_dir,
+        ports: ports.clone(),
+        inventory: Arc::new(inventory),
+    };
+    let (mut plan, mut probes) = driver::forecast(plan, &crate::library::actions(), &session).await;
+    leave_out_budget_check(&mut plan, &mut probes);
+    let (blockers, fails_now, risks) = failed(&plan, &probes);
+    let violations = law::violations(&plan, &session.inventory);
+    Ok(Planned {
+        plan: Arc::new(plan),
+        blockers,
+        fails_now,
+        risks,
+        violations,
+        lost,
+        drains: PlanForecast::default(),
+        rehearsed: Rehearsed::default(),
+        session,
+        cluster: ClusterName::default(),
+        hash: OnceLock::new(),
+    })
+}
+
+/// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on
+/// another node. A step without a node may read all of them, and all steps for etcd but a snapshot need all its members.
+fn can_run_without(plan: &Plan, inventory: &Inventory, lost: &str) -> bool {
+    let is_elsewhere =
+        |step: &Step| !step.touches_cluster() && step.node.as_deref().is_some_and(|node| node != lost);
+    let saves = |step: &Step| Name::Snapshot.is_in(&step.ensures);
+    let needs_member = inventory.nodes[lost].etcd && !plan.steps.iter().all(saves);
+    // A plan can be empty only because kup does not know enough about the node.
+    !plan.steps.is_empty() && plan.steps.iter().all(is_elsewhere) && !needs_member
+}
+
+/// Leaves out a failed check of disruption budgets if the plan has drains, but none of them has work. In a plan without drains,
+/// the result itself is wanted, or another tool evicts the pods.
+fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeResult>) {
+    let mut drains = plan.steps.iter().filter(|step| step.drains()).peekable();
+    if drains.peek().is_none() || drains.any(|drain| drain.work.is_wanted()) {
+        return;
+    }
+    for (id, step) in plan.ids().zip(&mut plan.steps) {
+        if step.kind == Kind::DrainCheck && probes.get(&id).is_some_and(Result::is_err) {
+            step.work = Work::NotNeeded("no node is drained".to_string());
+            probes.remove(&id);
+        }
+    }
+}
+
+type Failed = Vec<(StepId, Failure)>;
+
+/// Returns the failed checks: those that block the run, those that run again after a change, and the others.
+fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed, Failed) {
+    // Ignore steps that will not run, and checks that run only after a change.
+    let counts = |step: &Step| step.preflight || (step.work.is_wanted() && step.effect != Effect::Reads);
+    let asked = plan.ids().filter(|id| counts(plan.step(*id)));
+    let failed = asked.filter_map(|id| Some((id, probes.get(&id)?.as_ref().err()?.clone())));
+    let (fails_now, failed): (Failed, Failed) = failed.partition(|(id, _)| plan.fails_now.contains(id));
+    // A check that can be skipped does not block the run. If a check failed because a mirror or an API is
+    // down, the run waits for it when the step starts.
+    let (blockers, risks) = failed.into_iter().partition(|(id, failure)| {
+        let step = plan.step(*id);
+        let counts = step.preflight || (failure.certain && !may_be_repaired(plan, *id));
+        counts && !step.maybe && !failure.is_busy()
+    });
+    (blockers, fails_now, risks)
+}
+
+/// Returns whether a command of the user runs before a step. Such a command could fix the problem. An attached command has
+/// another purpose.
+fn may_be_repaired(plan: &Plan, id: StepId) -> bool {
+    let is_command = |step: &Step| step.kind == Kind::Command && step.work.is_wanted();
+    let counts = |other: StepId| plan.is_attached(id) || !plan.is_attached(other);
+    plan.ids().take(id.0 as usize).any(|other| is_command(plan.step(other)) && counts(other))
+}
+
+/// The results of the rehearsal of a plan, besides broken laws.
+#[derive(Debug, Default)]
+pub struct Rehearsed {
+    /// The parts of the plan that the rehearsal has left out or assumed.
+    pub notes: Vec<String>,
+    /// The dangers that break no law.
+    pub warnings: Vec<String>,
+    /// The steps that the rehearsal could not judge, each with the reason. There is one for each line of the playbook.
+    pub unjudged: Vec<(StepId, String)>,
+}

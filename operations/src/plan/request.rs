@@ -1,0 +1,130 @@
+//! The request of `kup plan` and `kup run`: a checked playbook with its parameters and its cluster.
+
+use std::path::{Path, PathBuf};
+
+use dsl::program::Program;
+use dsl::source::Sources;
+use engine::finding::Accepted;
+use engine::params::GivenValue;
+use indexmap::IndexMap;
+use runtime::port::Ports;
+
+use crate::environment::{Environment, sudo};
+use crate::files::paths::{absolute, folder_of};
+use crate::library::shipped;
+use crate::options::{GlobalOptions, RunOptions};
+use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
+use crate::plan::{accept, logins, params};
+use crate::playbook::compile;
+use crate::{Context, Error, Exit, Notice, Result};
+
+/// A request to plan or run a playbook.
+pub struct RunRequest {
+    /// The playbook.
+    pub program: Program,
+    /// The source texts of the playbook and its modules.
+    pub sources: Sources,
+    /// Where the playbook runs.
+    pub environment: Environment,
+    /// The folder in which the relative paths of the playbook start.
+    pub(crate) playbook_dir: PathBuf,
+    params: IndexMap<String, GivenValue>,
+    /// The options from which the request was read.
+    pub args: RunOptions,
+    accepted: Vec<Accepted>,
+    /// The options for the commands in hints.
+    options: GlobalOptions,
+}
+
+/// Returns where the relative paths of a playbook start. A shipped one has no folder, so it uses the working directory.
+pub(crate) fn playbook_dir(file: &Path) -> Result<PathBuf> {
+    if shipped::is_named(file) { absolute(Path::new(".")) } else { folder_of(file) }
+}
+
+impl RunRequest {
+    /// Reads the options and checks the playbook. The diagnostics of the playbook go to the listener.
+    pub fn read(cx: &Context, args: &RunOptions) -> Result<RunRequest> {
+        let args = args.clone().corrected();
+        let Some(file) = &args.file else {
+            return Err(Error::usage("no playbook was given")
+                .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.34.4`"));
+        };
+        let environment = Environment::new(cx, &args)?;
+        let params = params::read(&args)?;
+        let accepted = accept::read(&args.accept, &args.why)?;
+        let checked = compile::read(file, &args.path, &args.with)?;
+        cx.report(Notice::Tables(&stdlib::tables::Tables::in_use()));
+        cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
+        let Some(program) = checked.program else {
+            return Err(match checked.diagnostics.is_empty() {
+                _ if checked.tried.is_some() => {
+                    let name = file.display();
+                    Error::usage(format!("`{name}` has no `playbook`: it is an extension")).hint(format!(
+                        "add it to a playbook with `--with {name}`, or begin it with `playbook std/NAME`"
+                    ))
+                }
+                true => Error::usage(format!("`{}` has no `playbook`: it is a module", file.display()))
+                    .hint("name the playbook that uses it"),
+                false => Error::reported(Exit::Usage),
+            });
+        };
+        let playbook_dir = playbook_dir(file)?;
+        let sources = checked.sources;
+        let options = cx.global.clone();
+        Ok(RunRequest { program, sources, environment, playbook_dir, params, args, accepted, options })
+    }
+
+    /// Returns the values of the parameters that were given.
+    pub fn given(&self) -> Result<IndexMap<String, GivenValue>> {
+        let mut given = self.params.clone();
+        params::add_environment(&self.program, &mut given)?;
+        Ok(given)
+    }
+
+    /// Fails if one of the values has a login, which a run would store as plain text.
+    pub fn must_have_no_login(&self, given: &IndexMap<String, GivenValue>) -> Result<()> {
+        logins::refuse(&self.program, &self.sources, given)
+    }
+
+    /// Makes the plan for a connected cluster, with these values of the parameters. The hints of its failures are complete.
+    pub async fn plan_with(
+        &self,
+        ports: &Ports,
+        given: &IndexMap<String, GivenValue>,
+    ) -> Result<Planned, Refusal> {
+        let hosts = self.environment.hosts();
+        let request = PlanRequest {
+            program: &self.program,
+            playbook_dir: self.playbook_dir.clone(),
+            given,
+            hosts: hosts.as_deref(),
+            without: &self.args.without,
+            only: &self.args.only,
+            accepted: &self.accepted,
+            needs_sudo: self.environment.is_real(),
+        };
+        let mut planned = planning::plan(ports, request).await?;
+        let Planned { blockers, fails_now, risks, .. } = &mut planned;
+        for (_, failure) in blockers.iter_mut().chain(fails_now).chain(risks) {
+            self.options.complete_failure(failure);
+        }
+        Ok(planned)
+    }
+
+    /// Converts a refusal. Its details go to the listener.
+    pub fn error(&self, cx: &Context, refusal: Refusal) -> Error {
+        match refusal {
+            Refusal::Inventory(e) => Error::of(Exit::Environment, e.hinted()),
+            Refusal::Accepted { message, hint } => Error::usage(message).hint(hint),
+            Refusal::Params(wrong) => {
+                wrong.iter().for_each(|error| cx.report(Notice::Error(&params::explained(error))));
+                Error::reported(Exit::Usage)
+            }
+            Refusal::Playbook(found) => {
+                cx.report(Notice::Diagnostics { sources: &self.sources, found: &found });
+                Error::reported(Exit::Blocked)
+            }
+            Refusal::Sudo(closed) => sudo::error(cx, closed),
+        }
+    }
+}

@@ -1,0 +1,116 @@
+//! `kup plan --untrusted`: refuses a playbook whose own commands would run while its plan is made. Agents make their
+//! plans in this way, because they can write a playbook.
+
+use dsl::program::{Block, Expr, ExprKind, Func, Program, Stmt, TaskBody};
+use dsl::span::Span;
+use dsl::value::Value;
+
+use crate::options::RunOptions;
+use crate::plan::request::RunRequest;
+use crate::playbook::position::place;
+use crate::{Context, Error, Exit, Result};
+
+/// Fails if the plan would run a command of the playbook, or can run one that `--set` names.
+pub fn refuse_own_commands(cx: &Context, args: &RunOptions, request: &RunRequest) -> Result<()> {
+    let Some((why, span)) = own_command(&request.program, &args.set) else { return Ok(()) };
+    let place = place(&request.sources, span);
+    let plan = args.command("plan", &cx.global);
+    Err(Error::new(Exit::Blocked, format!("{}:{}: {why}", place.file, place.line))
+        .hint(format!("a person who trusts the playbook can make its plan: {plan}")))
+}
+
+/// Finds a command that runs for the plan, and explains it. `unless` runs as root on the nodes, and the command of a
+/// secret runs on this machine.
+fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
+    let names = set.iter().filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim());
+    for name in names {
+        if let Some(param) = program.params.iter().find(|param| param.name == name && param.ty.is_secret()) {
+            let why = format!("a person must set the secret `{name}`, which can be a command");
+            return Some((why, param.span));
+        }
+    }
+    let mut values: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
+    values.extend(
+        program.attachments.iter().flat_map(|attachment| &attachment.settings).map(|(_, value)| value),
+    );
+    let mut bodies: Vec<&Block> = program.bodies().collect();
+    for task in &program.tasks {
+        match &task.body {
+            TaskBody::Steps { body, gives, .. } => {
+                bodies.push(body);
+                values.extend(gives);
+            }
+            TaskBody::Native | TaskBody::Script(_) => {}
+        }
+    }
+    for stmt in bodies.into_iter().flat_map(Block::all) {
+        match stmt {
+            Stmt::Step(step) => {
+                let params = &program.tasks[step.task.0 as usize].params;
+                // `unless="false"` only says that the step can run again.
+                let is_given = |arg: &Expr| match &arg.kind {
+                    ExprKind::Literal(Value::Text(line)) => line != "false",
+                    ExprKind::Literal(value) => *value != Value::None,
+                    _ => true,
+                };
+                if params.iter().zip(&step.args).any(|(param, arg)| param.name == "unless" && is_given(arg)) {
+                    return Some(("the plan would run the command in `unless`".to_string(), step.span));
+                }
+                values.extend(&step.args);
+            }
+            Stmt::Each(each) => values.push(&each.over),
+            Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
+        }
+    }
+    let is_command = |part: &Expr| matches!(part.kind, ExprKind::Call(Func::Command, _));
+    let secret = values.into_iter().find(|value| value.any(&mut |part| is_command(part)))?;
+    Some(("the plan can run the command of this secret".to_string(), secret.span))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::library::shipped;
+    use crate::playbook::compile;
+
+    /// Returns the reason why a playbook with this text is refused.
+    fn refused(text: &str, set: &str) -> Option<String> {
+        let text = format!("playbook \"p\"\n{text}");
+        let checked = compile::check(Path::new("p.kup"), &text, &[]);
+        let program = checked.program.unwrap_or_else(|| panic!("{:?}", checked.diagnostics));
+        own_command(&program, &[set.to_string()]).map(|(why, _)| why)
+    }
+
+    #[test]
+    fn commands_that_run_for_the_plan_are_refused() {
+        for text in [
+            "stage s { each node in workers { run command \"a\" unless=\"b\" } }",
+            "stage s { parallel { run command \"a\" on=local unless=\"b\" } }",
+            "stage s { each node in workers { deploy it } }\n\
+             task deploy it (node: node = here) { run command \"a\" on=node unless=\"b\" }",
+        ] {
+            assert!(refused(text, "a=b").is_some_and(|why| why.contains("`unless`")), "{text}");
+        }
+        for text in [
+            "param token: secret = command(\"b\")\nstage s { run command \"a\" on=local stdin=token }",
+            "stage s { run command \"a\" on=local stdin=command(\"b\") }",
+        ] {
+            assert!(refused(text, "a=b").is_some_and(|why| why.contains("of this secret")), "{text}");
+        }
+        let text = "param token: secret = env(\"T\")\nstage s { run command \"a\" on=local stdin=token }";
+        assert!(refused(text, " token =command(b)").is_some_and(|why| why.contains("`token`")));
+        assert_eq!(refused(text, "other=command(b)"), None);
+    }
+
+    #[test]
+    fn commands_that_run_only_during_the_run_are_accepted() {
+        assert_eq!(refused("stage s { each node in workers { run command \"a\" } }", ""), None);
+        for playbook in shipped::all() {
+            let checked = compile::check(Path::new(&playbook.path()), playbook.text, &[]);
+            let program = checked.program.expect("a valid playbook");
+            assert_eq!(own_command(&program, &[]), None, "{}", playbook.name);
+        }
+    }
+}

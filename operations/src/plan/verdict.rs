@@ -1,0 +1,148 @@
+//! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
+
+use dsl::program::Program;
+use engine::event::Failure;
+use engine::law::Violation;
+use engine::plan::{Plan, Step, StepId};
+use stdlib::inventory::UnreachableNode;
+
+use super::windows::{self, Overrun};
+use crate::Context;
+use crate::options::RunOptions;
+use crate::plan::names::step_name;
+use crate::plan::planning::Planned;
+use crate::plan::{drain_problems, laws, logins, snapshots};
+use crate::record::summary::RunSummary;
+
+/// A reason for the verdict.
+#[derive(Debug, PartialEq)]
+pub struct Reason {
+    /// The step, the law or the message that it is about.
+    pub about: String,
+    /// What was found.
+    pub text: String,
+}
+
+impl Reason {
+    /// Returns what it is about, and its text.
+    pub fn line(&self) -> String {
+        format!("{}: {}", self.about, self.text)
+    }
+}
+
+/// The findings of the checks before a run.
+#[derive(Debug, Default, PartialEq)]
+pub struct Verdict {
+    /// The reasons that forbid the run.
+    pub blockers: Vec<Reason>,
+    /// The problems that a person should look at before the run.
+    pub warnings: Vec<Reason>,
+    /// How many of the warnings are about checks that fail now, and run again after a change. These come first.
+    pub fails_now: usize,
+    /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
+    pub overrun: Option<Overrun>,
+}
+
+impl Verdict {
+    /// Returns the verdict about a plan. `unsendable` contains the messages that cannot be sent, with the reasons.
+    pub fn of_plan(planned: &Planned, unsendable: &[(String, String)]) -> Verdict {
+        let Planned { plan, blockers, fails_now, risks, violations, lost, rehearsed, .. } = planned;
+        let failed = |(id, failure): &(StepId, Failure)| reason(step_name(plan, *id), &failure.message);
+        let runs_again = |(id, failure): &(StepId, Failure)| {
+            let text = format!("fails now, and runs again during the run: {}", failure.message);
+            reason(step_name(plan, *id), &text)
+        };
+        let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
+        let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
+            violations.iter().partition(|violation| laws::forbids_run(violation.law));
+        let passed = plan.ids().map(|id| (id, plan.step(id).work.warnings()));
+        let mut verdict = Verdict { fails_now: fails_now.len(), ..Verdict::default() };
+        verdict.warnings.extend(fails_now.iter().map(runs_again));
+        verdict.warnings.extend(warnings(plan, passed));
+        verdict.blockers.extend(blockers.iter().map(failed));
+        verdict.blockers.extend(forbidding.into_iter().map(broken));
+        verdict.warnings.extend(risks.iter().map(failed));
+        verdict.warnings.extend(other.into_iter().map(broken));
+        verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
+        let of_hosts = planned.session.inventory.warnings.iter();
+        verdict.warnings.extend(of_hosts.map(|text| reason("hosts file".into(), text)));
+        let unasked = stdlib::unasked_servers(plan, &planned.session.inventory);
+        verdict.warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
+        verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
+        verdict.warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
+        verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
+        let drains = drain_problems::warnings(&planned.drains).into_iter();
+        verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));
+        verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
+        verdict
+    }
+
+    /// Adds whether the changes of a run that starts now fit into its maintenance windows.
+    pub fn with_windows(
+        mut self,
+        cx: &Context,
+        args: &RunOptions,
+        program: &Program,
+        planned: &Planned,
+    ) -> Verdict {
+        self.overrun = windows::overrun(cx, args, program, planned);
+        let warning = |overrun: &Overrun| reason(format!("window {}", overrun.window), &overrun.text);
+        self.warnings.extend(self.overrun.as_ref().map(warning));
+        self
+    }
+
+    /// Returns the verdict of a run that only checks.
+    pub fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
+        let failures = run.failures().into_iter();
+        let blockers = failures.map(|(id, failed)| reason(step_name(plan, id), &failed.failure.message));
+        let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.warnings()));
+        Verdict { blockers: blockers.collect(), warnings: warnings(plan, outcomes), ..Verdict::default() }
+    }
+
+    /// Returns whether the plan cannot run.
+    pub fn is_blocked(&self) -> bool {
+        !self.blockers.is_empty()
+    }
+
+    /// Returns the verdict for programs.
+    pub fn word(&self) -> &'static str {
+        match (self.blockers.is_empty(), self.warnings.is_empty()) {
+            (false, _) => "not_ready",
+            // Programs that were written for released playbooks know only the other three words.
+            (true, _) if self.overrun.as_ref().is_some_and(|overrun| overrun.is_parameter) => "does_not_fit",
+            (true, false) => "ready_with_warnings",
+            (true, true) => "ready",
+        }
+    }
+
+    /// Returns the verdict for people.
+    pub fn text(&self) -> String {
+        match (self.is_blocked(), &self.overrun, self.fails_now) {
+            (false, Some(_), _) => "does not fit".to_string(),
+            (false, None, 1..) => "not ready now, but checked again during the run".to_string(),
+            (true, ..) | (false, None, 0) => self.word().replace('_', " "),
+        }
+    }
+}
+
+/// Returns whether a plan only checks the cluster, as `std/preflight` does. Its run prints the verdict at the end.
+pub fn only_checks(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| step.preflight) && !plan.steps.iter().any(Step::touches_cluster)
+}
+
+/// Explains that a plan does not need a node that does not answer.
+pub fn lost_node(lost: &UnreachableNode) -> String {
+    format!("the plan does not need this node, and kup cannot reach it: {}", lost.reason)
+}
+
+fn reason(about: String, text: &str) -> Reason {
+    Reason { about, text: text.to_string() }
+}
+
+/// Returns the warnings of passed checks.
+fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])>) -> Vec<Reason> {
+    let of = |(id, warnings): (StepId, &'m [String])| {
+        warnings.iter().map(move |warning| reason(step_name(plan, id), warning))
+    };
+    passed.flat_map(of).collect()
+}

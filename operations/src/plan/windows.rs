@@ -1,0 +1,172 @@
+//! What the maintenance windows of a plan mean for a run that starts now: which steps do not wait, and whether the others fit.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dsl::program::Program;
+use dsl::value::{Batch, BatchSize, Value};
+use dsl::window::Window;
+use engine::plan::{self, Gate, Plan, StepId};
+use indexmap::IndexSet;
+
+use crate::Context;
+use crate::options::RunOptions;
+use crate::plan::estimate::{Durations, about};
+use crate::plan::names::stage;
+use crate::plan::planning::Planned;
+
+/// Work that resumes after this time, in milliseconds, may use another window: the playbook has waited on purpose, as with `way_back=7d`.
+const LONG_SOAK: u64 = 24 * 60 * 60 * 1000;
+
+/// The work does not fit into one opening of a window.
+#[derive(Debug, PartialEq)]
+pub struct Overrun {
+    /// The window, as it is written.
+    pub window: String,
+    /// When it closes, and what would help.
+    pub text: String,
+    /// Whether the window is the value of a parameter.
+    pub(super) is_parameter: bool,
+}
+
+/// Converts a time since the Unix epoch for a [`Window`].
+pub fn seconds(time: Duration) -> i64 {
+    i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
+}
+
+/// Returns a sentence about each window, which names the stages that do not wait.
+pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
+    let plan = &*planned.plan;
+    let now = seconds(planned.session.ports.clock.wall());
+    let windows = plan.needed_windows();
+    let changes = || plan.ids().filter(|id| plan.step(*id).changes());
+    let is_free = |id: &StepId| plan.window_at(Gate::Step(*id)).is_none();
+    let stages = |label: &str, steps: Vec<StepId>| {
+        let names: IndexSet<&str> =
+            steps.iter().filter_map(|id| stage(plan, plan.stage_of(plan.step(*id).scope)?)).collect();
+        (!names.is_empty()).then(|| format!("; {label}: {}", Vec::from_iter(names).join(", ")))
+    };
+    let mut notes = Vec::new();
+    for text in windows.values().collect::<BTreeSet<&String>>() {
+        let Ok(window) = Window::parse(text) else { continue };
+        let standing = window.at(now);
+        if standing.until == i64::MAX {
+            continue; // the window is always open
+        }
+        let early: Vec<StepId> = changes().take_while(is_free).collect();
+        let saves_early =
+            early.iter().any(|id| plan.step(*id).ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
+        let late = stages("does not wait either", changes().skip_while(is_free).filter(is_free).collect());
+        let free = stages("starts now", early).unwrap_or_default() + &late.unwrap_or_default();
+        let some = if free.is_empty() { "steps with changes" } else { "the steps in it" };
+        let (word, what) = match standing.open {
+            true => ("closes", "steps that have not started by then wait until it opens again".to_string()),
+            false => ("opens", format!("{some} wait until then")),
+        };
+        let until = window.local_time(standing.until);
+        let simulated = if is_real { "" } else { ", in simulated time" };
+        notes.push(format!("the window {text} {word} {until}{simulated}: {what}{free}"));
+        if saves_early && !standing.open {
+            let age = about((standing.until - now).unsigned_abs() * 1000);
+            notes.push(format!(
+                "the etcd snapshot does not wait for the window, and is {age} old when it opens; give its stage the same `window`"
+            ));
+        }
+    }
+    notes
+}
+
+/// Estimates runs of a plan.
+struct Forecast<'p> {
+    planned: &'p Planned,
+    durations: Durations,
+}
+
+/// Returns why the changes of a run that starts now do not fit into a window, or `None` if they fit.
+pub(super) fn overrun(
+    cx: &Context,
+    args: &RunOptions,
+    program: &Program,
+    planned: &Planned,
+) -> Option<Overrun> {
+    let plan = &planned.plan;
+    if plan.windows.is_empty() {
+        return None;
+    }
+    let mut durations = Durations::of_last_run(cx, args, "");
+    durations.add_drains(&planned.plan, &planned.drains);
+    let forecast = Forecast { planned, durations };
+    let now = planned.session.ports.clock.wall();
+    let (text, closes) = forecast.closes_early(plan, now)?;
+    let window = Window::parse(&text).ok()?;
+    let next = Duration::from_secs(window.at(closes).until.unsigned_abs());
+    let help = if window.at(seconds(now)).open && forecast.closes_early(plan, next).is_none() {
+        "it fits if you start the run after that time".to_string()
+    } else if let Some(batch) = forecast.batch_that_fits(program, now) {
+        format!("it fits with `--set batch={batch}`")
+    } else {
+        "it needs a longer window".to_string()
+    };
+    Some(Overrun {
+        is_parameter: plan.params.values().any(|value| matches!(value, Value::Text(given) if *given == text)),
+        text: format!(
+            "it closes {} before the changes are done, and nodes that have not started wait until {}; {help}",
+            window.local_time(closes),
+            window.local_time(seconds(next))
+        ),
+        window: text,
+    })
+}
+
+impl Forecast<'_> {
+    /// Returns the first window that closes before its changes are done, and when. `start` is the time since the Unix epoch.
+    fn closes_early(&self, plan: &Arc<Plan>, start: Duration) -> Option<(String, i64)> {
+        let estimate = self.durations.estimate(plan, &self.planned.session.inventory, Some(start))?;
+        let clock = |at: u64| seconds(start + Duration::from_millis(at));
+        let changes = estimate
+            .changes
+            .iter()
+            .filter_map(|(at, id)| Some((*at, *estimate.ends.get(id)?, plan.window_at(Gate::Step(*id))?)));
+        let waits = estimate.waits.iter().filter_map(|(at, gate)| Some((*at, *at, plan.window_at(*gate)?)));
+        let mut work: Vec<(u64, u64, &String)> = changes.chain(waits).collect();
+        work.sort_unstable();
+        // For each window in use: when it closes, and when its last change has ended.
+        let mut used: BTreeMap<&String, (i64, u64)> = BTreeMap::new();
+        for (from, to, text) in work {
+            let closes = match used.get(text).filter(|(_, last)| from < last + LONG_SOAK) {
+                Some((closes, _)) => *closes,
+                None => match Window::parse(text).ok()?.at(clock(from)) {
+                    standing if standing.open => standing.until,
+                    _ => continue,
+                },
+            };
+            if clock(to) >= closes {
+                return Some((text.clone(), closes));
+            }
+            used.insert(text, (closes, to));
+        }
+        None
+    }
+
+    /// Returns the smallest value of the parameter `batch` with which the changes fit. It is a percentage, because that also
+    /// protects small pools.
+    fn batch_that_fits(&self, program: &Program, now: Duration) -> Option<Value> {
+        let Planned { plan, session, .. } = self.planned;
+        let at =
+            plan.params.get_index_of("batch").filter(|at| matches!(plan.params[*at], Value::Batch(_)))?;
+        let fits = |batch: &Value| {
+            let mut values: Vec<Value> = plan.params.values().cloned().collect();
+            values[at] = batch.clone();
+            let other = plan::build(program, &session.inventory, &values).ok();
+            // The batch changes only the blocks. The steps of the first plan know whether they have work.
+            other.filter(|other| other.steps.len() == plan.steps.len()).is_some_and(|other| {
+                self.closes_early(&Arc::new(Plan { scopes: other.scopes, ..Plan::clone(plan) }), now)
+                    .is_none()
+            })
+        };
+        let batches: Vec<Value> =
+            (1..20).map(|n| Value::Batch(Batch(vec![BatchSize::Share(n * 500)]))).collect();
+        batches.get(batches.partition_point(|batch| !fits(batch))).cloned()
+    }
+}

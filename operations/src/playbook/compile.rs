@@ -1,0 +1,169 @@
+//! Reads and checks playbooks and modules.
+
+use std::path::{Path, PathBuf};
+
+use dsl::source::{BadScript, LoadError, Loader, Sources};
+use dsl::{Checked, check_any};
+use runtime::script;
+
+use crate::digest::digest;
+use crate::files::loader;
+use crate::files::paths::{folder_of, normalized, relative, short};
+use crate::library::shipped::{self, Shipped};
+use crate::options::run::is_extension_file;
+use crate::package::{Project, tables};
+use crate::{Error, Result};
+
+/// Loads unsaved texts first, then shipped modules and playbooks from the binary, and then files from disk.
+pub struct Files<'l, U> {
+    /// Returns the text of a path that is open in an editor or was already read.
+    pub unsaved: U,
+    /// The folders of the libraries.
+    pub libraries: &'l [PathBuf],
+    /// The extensions of the playbook, as [`extensions`] returns them.
+    pub extensions: &'l [String],
+    /// The packages.
+    pub project: Project,
+}
+
+impl<U> Files<'_, U> {
+    /// Returns the file of a playbook or a module.
+    fn find(&self, path: &str) -> Result<PathBuf, LoadError> {
+        let mut files: Vec<PathBuf> = match path.ends_with(".kup") || path.starts_with("std/") {
+            true => vec![PathBuf::from(path)],
+            // A module of a library or a package, such as `lib/x`.
+            false if path.split('/').any(|part| matches!(part, "" | "." | "..")) => Vec::new(),
+            false => {
+                let locked = Some(short(self.project.root.join(format!("{path}.kup"))));
+                let locked = locked.filter(|file| self.project.package_of(file).is_some());
+                self.libraries.iter().map(|dir| dir.join(format!("{path}.kup"))).chain(locked).collect()
+            }
+        };
+        files.retain(|file| self.project.locate(file).exists());
+        files.dedup_by_key(|file| normalized(file));
+        match files.as_slice() {
+            [] => Err(LoadError::NotFound),
+            [file] => Ok(file.clone()),
+            [first, second, ..] => {
+                Err(LoadError::Io(format!("it is both `{}` and `{}`", first.display(), second.display())))
+            }
+        }
+    }
+}
+
+impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
+    fn load(&self, path: &str) -> Result<String, LoadError> {
+        if let Some(text) = (self.unsaved)(path).or_else(|| shipped::text(path).map(str::to_string)) {
+            return Ok(text);
+        }
+        let file = self.project.locate(&self.find(path)?);
+        loader::read(&file, loader::PLAYBOOK).map_err(|e| LoadError::Io(e.message))
+    }
+
+    /// Outside of a package, a file next to the playbook comes first.
+    fn file_of_module(&self, playbook: &str, module: &str, path: &str) -> Option<String> {
+        if shipped::text(module).is_some() || Path::new(path).is_absolute() {
+            return None;
+        }
+        // A shipped playbook has no folder, so its relative paths start at the working directory.
+        let folder = if shipped::text(playbook).is_some() {
+            ".".into()
+        } else {
+            folder_of(Path::new(playbook)).ok()?
+        };
+        let module = self.find(module).ok()?;
+        let file = normalized(&module.parent()?.join(path));
+        let folder = folder.canonicalize().ok()?;
+        let comes_first = self.project.package_of(&module).is_some() || !folder.join(path).exists();
+        (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
+    }
+
+    fn shipped(&self) -> Vec<&'static str> {
+        crate::library::modules().iter().map(|(name, _)| *name).collect()
+    }
+
+    fn usual_playbook(&self) -> Option<&'static str> {
+        Some("std/kubeadm-minor.kup")
+    }
+
+    fn extensions(&self) -> &[String] {
+        self.extensions
+    }
+
+    fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {
+        script::check(text, names)
+    }
+}
+
+/// Verifies the packages of a playbook, and lets this process use their tables.
+pub fn open_project(playbook: &Path) -> Result<Project> {
+    let project = Project::of(playbook)?;
+    project.verify()?;
+    tables::read(&project)?.activate();
+    Ok(project)
+}
+
+/// Reads and checks a playbook with the extensions of `--with`, and all modules that they use, after [`open_project`].
+pub fn read(path: &Path, libraries: &[PathBuf], with: &[PathBuf]) -> Result<Checked> {
+    let project = open_project(path)?;
+    let extensions = extensions(with)?;
+    let (path, text) = match shipped::find(path).transpose()? {
+        // A module can have the same name. The path ends with `.kup` to distinguish them.
+        Some(playbook) => (playbook.path().into(), playbook.text.to_string()),
+        None => (path.to_path_buf(), loader::read(path, loader::PLAYBOOK)?),
+    };
+    Ok(check_in(project, &path, &text, libraries, &extensions))
+}
+
+/// Returns the paths of the extensions of `--with`, in the form that `use` gives to the same files.
+pub fn extensions(with: &[PathBuf]) -> Result<Vec<String>> {
+    let path = |extension: &PathBuf| {
+        let name = extension.to_string_lossy();
+        if is_extension_file(extension) {
+            loader::read(extension, "extension")?;
+        } else if name.starts_with("std/") && shipped::extension(&name).is_none() {
+            let known: Vec<String> =
+                shipped::extensions().map(|known| format!("std/{}", known.name)).collect();
+            return Err(Error::usage(format!("kup ships no extension `{name}`"))
+                .hint(format!("it ships {}", known.join(", "))));
+        } else if name.starts_with(['.', '/']) || !name.contains('/') {
+            return Err(Error::usage(format!("`--with {name}` names no extension"))
+                .hint("a file ends in `.kup`; others look like `std/ceph` or `lib/PACKAGE/NAME`"));
+        }
+        Ok(name.trim_start_matches("./").to_string())
+    };
+    with.iter().map(path).collect()
+}
+
+/// Checks a text as the content of a file. This does not verify its packages.
+pub fn check(path: &Path, text: &str, libraries: &[PathBuf]) -> Checked {
+    check_in(Project::of(path).unwrap_or_default(), path, text, libraries, &[])
+}
+
+/// Does the same as [`check`], with the packages of a certain project, and with extensions.
+pub fn check_in(
+    project: Project,
+    path: &Path,
+    text: &str,
+    libraries: &[PathBuf],
+    extensions: &[String],
+) -> Checked {
+    // The path is only shown in messages, so invalid UTF-8 can be replaced.
+    let name = path.to_string_lossy();
+    let unsaved = |path: &str| (path == name).then(|| text.to_string());
+    check_any(&name, &Files { unsaved, libraries, extensions, project }, stdlib::PRELUDE)
+}
+
+/// Returns the digest of the user's own playbook and modules, or an empty text if there are none. Those of kup may change
+/// with its version.
+pub fn own_digest(sources: &Sources) -> String {
+    let own = sources.files().filter(|file| shipped::text(sources.path(*file)).is_none());
+    let texts: Vec<&str> = own.map(|file| sources.text(file)).collect();
+    if texts.is_empty() { String::new() } else { digest(&texts.concat()) }
+}
+
+/// Returns whether a shipped playbook has a parameter or a setting.
+pub fn has_param(playbook: &Shipped, name: &str) -> bool {
+    let program = check(Path::new(&playbook.path()), playbook.text, &[]).program;
+    program.is_some_and(|program| program.params.iter().any(|param| param.name == name))
+}

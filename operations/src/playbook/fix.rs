@@ -1,0 +1,51 @@
+//! Applies the certain fixes of diagnostics, for `kup check --fix` and for editors.
+
+use dsl::Checked;
+use dsl::span::FileId;
+
+use crate::playbook::position::{Place, place};
+
+/// A text after all certain fixes were applied.
+pub struct Fixed {
+    /// The new text.
+    pub text: String,
+    /// The changes, in the order in which they were applied.
+    pub changes: Vec<Change>,
+    /// The result of checking the new text.
+    pub checked: Checked,
+}
+
+/// An applied fix. Its position refers to the text before the fix.
+pub struct Change {
+    /// The code of the diagnostic.
+    pub code: &'static str,
+    /// Where the replaced text began.
+    pub place: Place,
+    /// The replaced text.
+    pub was: String,
+    /// The new text.
+    pub is: String,
+}
+
+/// The maximum number of passes. A fix can reveal the next error, so several passes are normal. The limit
+/// prevents an endless loop if a bug makes two fixes undo each other.
+const ROUNDS: usize = 64;
+
+/// Fixes a text until there are no fixes left. `check` checks a text as the content of the file.
+pub fn fix(mut text: String, check: impl Fn(&str) -> Checked) -> Fixed {
+    let mut changes = Vec::new();
+    let mut checked = check(&text);
+    for _ in 0..ROUNDS {
+        let Some((better, fixed)) = dsl::apply_fixes(FileId(0), &text, &checked.diagnostics) else { break };
+        for d in fixed {
+            if let Some(patch) = &d.patch {
+                let was = checked.sources.slice(patch.span).to_string();
+                let place = place(&checked.sources, patch.span);
+                changes.push(Change { code: d.code, place, was, is: patch.with.clone() });
+            }
+        }
+        text = better;
+        checked = check(&text);
+    }
+    Fixed { text, changes, checked }
+}

@@ -1,0 +1,6 @@
+//! Reads, checks and fixes playbooks.
+
+pub mod compile;
+pub mod first_test;
+pub mod fix;
+pub mod position;

@@ -1,0 +1,11 @@
+//! The place where a run is kept, and the process that works on it.
+
+pub mod cluster_name;
+pub mod control_socket;
+pub(crate) mod in_secrets;
+pub mod key;
+pub mod next_command;
+pub mod place;
+pub mod run_record;
+pub mod state;
+pub mod summary;

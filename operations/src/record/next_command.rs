@@ -1,0 +1,227 @@
+//! Proposes the next commands after a plan and for a run that has stopped. All proposals are made in this
+//! module. Each run stores the command that started it, so that kup can propose the same command with other
+//! values.
+
+use std::collections::HashSet;
+
+use engine::event::Outcome;
+use engine::plan::{Plan, StepId};
+use engine::scheduler::Mode;
+
+use crate::options::RunOptions;
+use crate::options::hint::{Hint, Kind, Proposal};
+use crate::options::stored::{is_run_of, load_run_options};
+use crate::record::run_record::RunRecord;
+use crate::record::summary::{RunSummary, words};
+use crate::{Context, shell_word};
+
+/// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
+/// with `always=true` and a command without `unless` have work in each run.
+const AFTER_ABORT: &str = "a new run checks each step again and does the work that it finds; a rollback undoes the \
+                           changes of this run";
+
+/// Returns the [`proposals`] for a run, with the options by which they reach it.
+pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
+    proposals(cx, saved, alive).iter().map(|command| saved.options.complete(&command.line)).collect()
+}
+
+/// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
+/// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
+pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
+    let state = saved.state();
+    if alive && state.mode != Mode::Finished(Outcome::Paused) {
+        return Vec::new();
+    }
+    if state.stops.rollback.is_some() {
+        // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
+        let is_possible = saved.scheduler().point_of_no_return().is_none();
+        return vec![Proposal::new(if is_possible { Kind::Rollback } else { Kind::Resume }, saved.id())];
+    }
+    let can_add_nodes = !state.rollback_started && !state.aborted;
+    let joined = can_add_nodes.then(|| only_for(cx, saved, saved.summary().joined.clone())).flatten();
+    let decisions = decisions(saved);
+    let needs_decision = !decisions.is_empty();
+    let mut commands: Vec<Proposal> = joined.into_iter().chain(decisions).collect();
+    let resume = Proposal::new(Kind::Resume, saved.id());
+    let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
+    let rollback = can_roll_back.then(|| Proposal::new(Kind::Rollback, saved.id()));
+    match state.mode {
+        Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cx, saved)),
+        Mode::Finished(Outcome::Compensated) => {}
+        Mode::RollingBack => commands.push(resume),
+        Mode::Finished(Outcome::Failed) if state.can_go_forward() => {
+            commands.extend([resume].into_iter().chain(rollback))
+        }
+        Mode::Finished(Outcome::Failed) => {
+            commands.extend(saved.is_aborted().then(|| new_run(saved)).flatten());
+            // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
+            commands.extend(rollback);
+            commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
+        }
+        Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
+            commands.extend(ways_forward(saved).into_iter().chain(rollback));
+        }
+    }
+    commands
+}
+
+/// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
+fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
+    let run = saved.id();
+    let state = saved.state();
+    let kind = if state.open_approvals.is_empty() { Kind::Resume } else { Kind::Approve };
+    let mut commands = vec![Proposal::new(kind, run)];
+    if state.mode == Mode::Finished(Outcome::Paused) {
+        let failures = saved.summary().failures().into_iter();
+        let values = failures.flat_map(|(_, failed)| Hint::parse(&failed.failure.hint).values);
+        let args = load_run_options(&saved.folder)
+            .and_then(|args| with_suggested_values(args, saved.plan(), values));
+        commands.extend(args.as_ref().map(Proposal::new_run));
+    }
+    let without: String =
+        broken_workers(saved).iter().map(|node| format!(" --without {}", shell_word(node))).collect();
+    // Only a run that goes forward can leave a node out.
+    if !without.is_empty() && state.can_go_forward() {
+        commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")));
+    }
+    commands
+}
+
+/// Returns the command for the nodes that a finished run has left out.
+fn for_left_out_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
+    let RunSummary { gone, joined, .. } = saved.summary();
+    let mut nodes = saved.left_out();
+    // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
+    nodes.retain(|node| {
+        saved.stored.inventory.is_chosen(node) && !gone.contains(node) && !joined.contains(node)
+    });
+    only_for(cx, saved, nodes)
+}
+
+/// Explains the commands for a run that a user has ended for good, if the user can choose.
+pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
+    (saved.is_aborted() && saved.scheduler().point_of_no_return().is_none()).then_some(AFTER_ABORT)
+}
+
+/// Returns the command that starts the playbook again after a user has ended its run for good.
+fn new_run(saved: &RunRecord) -> Option<Proposal> {
+    let args = load_run_options(&saved.folder)?;
+    let plan = &saved.stored.plan;
+    // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
+    // soak if more minor versions follow, and these need their own way back.
+    let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
+    let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
+    let at_once = [("way_back", "0s")].into_iter().filter(|_| is_last);
+    let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);
+    Some(Proposal::new_run(&args))
+}
+
+/// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
+/// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
+fn decisions(saved: &RunRecord) -> Vec<Proposal> {
+    let run = saved.id();
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
+    let can_start =
+        |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
+    for (id, failed) in summary.failures() {
+        let key = shell_word(&saved.plan().step(id).key);
+        let is_undo = scheduler.awaits_decision_on_undo(id);
+        if failed.proposes(Kind::Retry) && (is_undo || can_start(id)) {
+            let skip = Proposal::new(Kind::Skip, &format!("{key} {run} --why 'done by hand'"));
+            return vec![Proposal::new(Kind::Retry, &format!("{key} {run}")), skip];
+        }
+        // While the run goes forward, a missing control plane node must stop it.
+        if failed.proposes(Kind::Skip) && is_undo {
+            return vec![Proposal::new(Kind::Skip, &format!("{key} {run} --why 'the node is gone'"))];
+        }
+    }
+    Vec::new()
+}
+
+/// Returns the command for a user who has undone a step by hand, because its undo has failed.
+fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
+    let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
+    let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
+    let key = shell_word(&saved.plan().step(id).key);
+    Some(Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id())))
+}
+
+/// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
+/// included them. A simulated cluster does not need it.
+fn only_for(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Proposal> {
+    if nodes.is_empty() || saved.is_simulated() {
+        return None;
+    }
+    let mut args = load_run_options(&saved.folder)?;
+    args.without.retain(|node| !nodes.contains(node));
+    let runs = cx.store().ok()?.begun().ok()?;
+    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
+        let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
+        let inventory = &later.stored.inventory;
+        let left_out = later.left_out();
+        // The nodes of another cluster can have the same names.
+        let is_same = inventory.cluster == saved.stored.inventory.cluster && is_run_of(&later.folder, &args);
+        if is_same && later.outcome() == Some(Outcome::Done) {
+            let is_included = |node: &String| {
+                inventory.nodes.contains_key(node) && inventory.is_chosen(node) && !left_out.contains(node)
+            };
+            nodes.retain(|node| !is_included(node));
+        }
+    }
+    (!nodes.is_empty()).then(|| Proposal::new_run(&RunOptions { only: nodes, ..args }))
+}
+
+/// Returns the workers with failed steps, if the run can continue without them.
+fn broken_workers(saved: &RunRecord) -> Vec<&str> {
+    let scheduler = saved.scheduler();
+    let summary = saved.summary();
+    let plan = saved.plan();
+    let nodes = &saved.stored.inventory.nodes;
+    let mut failures = summary.failures();
+    failures.retain(|(id, _)| !summary.to_skip.contains(id));
+    failures.sort_by_key(|(id, _)| *id);
+    let own: Vec<&str> = failures.iter().filter_map(|(id, _)| plan.step(*id).node.as_deref()).collect();
+    // A check of the whole cluster can name a node, and ignores the nodes that are left out. A change of the whole
+    // cluster, such as the upgrade of a node group, does not ignore them.
+    let is_of_cluster = |id: StepId| plan.step(id).node.is_none() && !plan.step(id).touches_cluster();
+    let of_cluster = failures.iter().filter(|(id, _)| is_of_cluster(*id));
+    let named = of_cluster.flat_map(|(_, failed)| words(&failed.failure));
+    let excluded = &scheduler.state().excluded_nodes;
+    let is_active_worker = |name: &String| nodes[name].role() == "worker" && !excluded.contains(name);
+    let mut seen = HashSet::new();
+    let mut broken = Vec::new();
+    for node in own.iter().copied().chain(named) {
+        let Some((name, _)) = nodes.get_key_value(node) else { continue };
+        if is_active_worker(name) && seen.insert(name) && nodes.len() > broken.len() + 1 {
+            broken.push(name.as_str());
+        }
+    }
+    let mut others = nodes.keys().filter(|name| !seen.contains(name));
+    if !others.any(|name| is_active_worker(name) && saved.stored.inventory.is_chosen(name)) {
+        // A check of the cluster that fails for all workers needs a repair: without them, it checks nothing.
+        broken.retain(|name| own.contains(name));
+    }
+    if scheduler.changes_only(&broken) {
+        broken.clear();
+    }
+    broken
+}
+
+/// Returns the options with the parameter values that hints suggest, such as `emptydir=delete`. Returns `None` if
+/// the hints suggest no other value of a parameter.
+pub fn with_suggested_values<'h>(
+    mut args: RunOptions,
+    plan: &Plan,
+    values: impl Iterator<Item = (&'h str, &'h str)>,
+) -> Option<RunOptions> {
+    let mut is_changed = false;
+    for (name, value) in values {
+        if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
+            args.set.retain(|pair| pair.split('=').next() != Some(name));
+            args.set.push(format!("{name}={value}"));
+            is_changed = true;
+        }
+    }
+    is_changed.then_some(args)
+}

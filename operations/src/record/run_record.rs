@@ -1,0 +1,364 @@
+//! The record of a run: its plan, its events, and the state and the summary that result from them. A command reads and
+//! replays the journal once, and then asks the record.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use engine::event::{Event, Outcome};
+use engine::params::Origin;
+use engine::plan::Plan;
+use engine::scheduler::{Input, Mode, Scheduler, State};
+use engine::stop::Stop;
+use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
+use runtime::local_files;
+
+use crate::options::GlobalOptions;
+use crate::record::cluster_name::ClusterName;
+use crate::record::key;
+use crate::record::place::Place;
+use crate::record::summary::RunSummary;
+use crate::wording::said_by;
+use crate::{Context, Error, Exit, Result, one_line};
+
+/// The record of a run.
+pub struct RunRecord {
+    /// The folder of the run.
+    pub folder: RunDir,
+    /// The plan and the inventory.
+    pub stored: StoredPlan,
+    /// The events of the journal.
+    pub recorded: Records,
+    /// Where the run is kept.
+    pub place: Place,
+    /// The options for proposed commands. The hints in the events have them already.
+    pub options: GlobalOptions,
+    scheduler: Scheduler,
+    summary: RunSummary,
+}
+
+impl RunRecord {
+    /// Reads a run from its folder.
+    pub(crate) fn load(cx: &Context, folder: RunDir) -> Result<RunRecord> {
+        // Each error of the plan has its path, and so the name of the run.
+        let stored = folder.load()?;
+        let recorded = folder.read(&stored).map_err(|error| Error::of_journal(error, &folder))?;
+        Ok(RunRecord::new(cx, folder, stored, recorded))
+    }
+
+    /// Replays the events of a run.
+    pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
+        let place = key::place_of(&folder);
+        let options = cx.global.of_run(&folder);
+        let (scheduler, summary) = replay(&stored.plan, &mut recorded, &options);
+        RunRecord { folder, stored, recorded, place, options, scheduler, summary }
+    }
+
+    /// Reads the journal again, because another process may have written to it.
+    pub fn read_again(&mut self) -> Result<(), JournalError> {
+        self.folder.read(&self.stored).map(|recorded| self.replace_events(recorded))
+    }
+
+    /// Opens the journal to append to it. Fails if another process is writing it. This reads the journal again under its
+    /// lock, because another process may have written to it before.
+    pub(crate) fn open_journal(&mut self) -> Result<Journal, JournalError> {
+        let run = self.id();
+        match &self.place {
+            Place::Elsewhere(_) => return Err(JournalError::Busy(run.to_string())),
+            Place::Copy { namespace, .. } => {
+                return Err(JournalError::Content(format!(
+                    "run {run} is in Secrets, and this machine has only a copy; add `--journal {namespace}`"
+                )));
+            }
+            Place::Here | Place::Owned(_) => {}
+        }
+        // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
+        let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
+        if let Place::Owned(owner) = &self.place {
+            owner.keep(&mut journal);
+        }
+        match recorded.clock().filter(|_| self.is_simulated()) {
+            // A simulated run has its own clock, but its pauses take as long as they really do.
+            Some(clock) => {
+                let clock = clock.saturating_add(self.journal_age());
+                journal.set_time_source(move |at| clock.saturating_add(at));
+            }
+            None => journal.set_time_source(|_| system_time()),
+        }
+        self.replace_events(recorded);
+        Ok(journal)
+    }
+
+    fn replace_events(&mut self, mut recorded: Records) {
+        (self.scheduler, self.summary) = replay(self.plan(), &mut recorded, &self.options);
+        self.recorded = recorded;
+    }
+
+    /// Adds an event that this process has written to the journal. Returns it with complete hints.
+    pub fn add(&mut self, at: u64, time: Option<u64>, mut event: Event) -> &Event {
+        self.recorded.times.extend(time);
+        self.scheduler.apply(at, &event);
+        self.options.complete_event(&mut event);
+        self.summary.add(&self.stored.plan, at, &event);
+        self.recorded.events.push((at, event));
+        &self.recorded.events[self.recorded.events.len() - 1].1
+    }
+
+    /// Writes a decision to the journal of an inactive run, which does not continue. `otherwise` explains why a decision
+    /// has no effect.
+    pub fn append(&mut self, input: Input, otherwise: &str) -> Result<()> {
+        match self.append_if_new(input)? {
+            true => Ok(()),
+            false => Err(self.refusal(&format!("was not changed: {otherwise}"))),
+        }
+    }
+
+    /// Does the same as [`RunRecord::append`], but only returns whether the decision has an effect.
+    pub fn append_if_new(&mut self, input: Input) -> Result<bool> {
+        let mut journal = self.open_journal()?;
+        let at = journal.last_at();
+        let mut scheduler = self.scheduler.clone();
+        scheduler.handle(at, input);
+        let events = std::iter::from_fn(|| scheduler.poll_event());
+        // For a retry, the scheduler would also continue the run.
+        let events =
+            events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
+        let events: Vec<_> = events.map(|event| (at, event)).collect();
+        if events.is_empty() {
+            return Ok(false);
+        }
+        journal.append(&events)?;
+        for (at, event) in events {
+            self.add(at, journal.times()(at), event);
+        }
+        Ok(true)
+    }
+
+    /// Returns the ID of the run.
+    pub fn id(&self) -> &str {
+        self.folder.run()
+    }
+
+    /// Returns the name of the cluster.
+    pub fn cluster(&self) -> ClusterName {
+        let header = &self.recorded.header;
+        ClusterName {
+            name: header.cluster_name.clone(),
+            server: header.server.clone(),
+            simulated: self.is_simulated(),
+        }
+    }
+
+    /// Returns the line that names the cluster.
+    pub fn cluster_line(&self) -> String {
+        format!("cluster: {}", self.cluster().with_size(&self.stored.inventory))
+    }
+
+    /// Names the run in a question to the user: its ID, its description and its cluster.
+    pub fn in_question(&self) -> String {
+        format!("run {} ({}) on {}", self.id(), self.description(), self.cluster())
+    }
+
+    /// Returns the plan of the run.
+    pub fn plan(&self) -> &Plan {
+        &self.stored.plan
+    }
+
+    /// Returns the scheduler in the state that the journal describes.
+    pub fn scheduler(&self) -> &Scheduler {
+        &self.scheduler
+    }
+
+    /// Returns the state that the journal describes.
+    pub fn state(&self) -> &State {
+        self.scheduler.state()
+    }
+
+    /// Returns the summary of the events.
+    pub fn summary(&self) -> &RunSummary {
+        &self.summary
+    }
+
+    /// Returns how the run has stopped, or `None` if it is active or was interrupted.
+    pub fn outcome(&self) -> Option<Outcome> {
+        match self.state().mode {
+            Mode::Finished(outcome) => Some(outcome),
+            Mode::Paused => Some(Outcome::Paused),
+            Mode::Going | Mode::Stopping | Mode::RollingBack => None,
+        }
+    }
+
+    /// Returns why the run is paused, if it is.
+    pub fn pause(&self) -> Option<&str> {
+        self.summary.pause().filter(|_| self.is_paused())
+    }
+
+    /// Returns the nodes that a user has left out, before the start of the run or later.
+    pub fn left_out(&self) -> Vec<String> {
+        let before = &self.stored.inventory.excluded;
+        let later = self.state().excluded_nodes.iter().filter(|node| !before.contains(node));
+        before.iter().chain(later).cloned().collect()
+    }
+
+    /// Returns a complete command for the run, such as `kup resume RUN --context blue`.
+    pub fn command(&self, verb: &str) -> String {
+        self.options.complete(&format!("kup {verb} {}", self.id()))
+    }
+
+    /// Returns the error for a command that does not fit the state of the run. `why` follows the name of the run.
+    pub fn refusal(&self, why: &str) -> Error {
+        Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
+    }
+
+    /// Describes the run: the title of its playbook, and the parameters that were given.
+    pub fn description(&self) -> String {
+        let plan = &self.stored.plan;
+        let default = Origin::Default.to_string();
+        let is_given = |name: &String| plan.origins.get(name).is_some_and(|origin| *origin != default);
+        let given = plan.params.iter().filter(|(name, _)| is_given(name));
+        let given: Vec<String> = given.map(|(name, value)| format!("{name}={}", value.brief())).collect();
+        let given = if given.is_empty() { String::new() } else { format!(": {}", given.join(", ")) };
+        one_line(&format!("{}{given}", plan.title))
+    }
+
+    /// Returns the local files that the steps read, and that have changed since the plan was made.
+    pub fn changed_files(&self) -> Vec<&str> {
+        let files = &self.stored.plan.files;
+        // A pipe has ended with the first process of the run.
+        let paths = files.hashes.keys().map(String::as_str).filter(|path| !runtime::file::is_pipe(path));
+        paths.filter(|path| local_files::has_changed(files, &self.stored.playbook_dir, path)).collect()
+    }
+
+    /// Returns the local files of the steps that have failed. A person may repair them, also in a run with `--plan`.
+    fn files_of_failed_steps(&self) -> BTreeSet<&str> {
+        let plan = self.plan();
+        let mut failed = self.summary.failed_attempts();
+        failed.retain(|(_, failed)| failed.attempt.is_last());
+        failed.iter().flat_map(|(id, _)| local_files::of_step(&plan.files, plan.step(*id))).collect()
+    }
+
+    /// Lets this process use the files of failed steps as they are now, because a person continues the run.
+    pub fn with_repaired_files(mut self) -> RunRecord {
+        let repaired: Vec<String> = self.files_of_failed_steps().into_iter().map(str::to_string).collect();
+        self.stored.plan.files.hashes.retain(|path, _| !repaired.contains(path));
+        self
+    }
+
+    /// Fails if the run was started with `--plan`, and a step that has not started would read a changed file.
+    pub fn must_have_same_files(&self) -> Result<()> {
+        let plan = &self.stored.plan;
+        let run = self.id();
+        if !plan.files.are_fixed {
+            return Ok(());
+        }
+        let changed = self.changed_files();
+        let repaired = self.files_of_failed_steps();
+        let open = plan.ids().filter(|id| self.scheduler.may_still_start(*id));
+        let mut needed = open.flat_map(|id| local_files::of_step(&plan.files, plan.step(id)));
+        let Some(path) = needed.find(|path| changed.contains(path) && !repaired.contains(path)) else {
+            return Ok(());
+        };
+        let message = format!(
+            "the plan has changed: run {run} was started with `--plan`, and `{path}` is different now"
+        );
+        Err(Error::new(Exit::Blocked, message)
+            .hint("restore the file, or look at `kup plan` and start a new run"))
+    }
+
+    /// Returns whether the run is paused.
+    pub fn is_paused(&self) -> bool {
+        self.outcome() == Some(Outcome::Paused)
+    }
+
+    /// Returns whether the run is paused or has ended.
+    pub fn is_stopped(&self) -> bool {
+        self.outcome().is_some()
+    }
+
+    /// Returns whether the run is done or was rolled back.
+    pub(crate) fn is_over(&self) -> bool {
+        matches!(self.outcome(), Some(Outcome::Done | Outcome::Compensated))
+    }
+
+    /// Returns whether the run is over or was ended for good, so that nothing can continue it.
+    pub(super) fn has_ended(&self) -> bool {
+        self.is_over() || self.is_aborted()
+    }
+
+    /// Returns whether a user has ended the run for good. It can only be rolled back.
+    pub(crate) fn is_aborted(&self) -> bool {
+        self.outcome() == Some(Outcome::Failed) && self.state().aborted && !self.state().rollback_started
+    }
+
+    /// Fails if a user has ended the run for good.
+    pub fn must_not_be_aborted(&self) -> Result<()> {
+        if !self.is_aborted() {
+            return Ok(());
+        }
+        let name = self.id();
+        let error = Error::usage(format!("run {name} was ended for good"))
+            .hint("start a new run: it checks each step again");
+        Err(match self.scheduler().point_of_no_return() {
+            None => error.hint(format!("or undo its changes: `kup rollback {name}`")),
+            Some(_) => error,
+        })
+    }
+
+    /// Describes a rollback that was requested and has not started. Every command that continues the run starts it.
+    pub fn awaited_rollback(&self) -> Option<String> {
+        let Stop { by, why, .. } = self.state().stops.rollback.as_ref()?;
+        Some(one_line(&format!("is to be rolled back, asked by {}", said_by(by, why))))
+    }
+
+    /// Fails if the run is to be rolled back, for commands that would let it go forward.
+    pub fn must_not_await_rollback(&self) -> Result<()> {
+        let Some(state) = self.awaited_rollback().filter(|_| !self.is_alive()) else { return Ok(()) };
+        let error = Error::usage(format!("run {} {state}", self.id()));
+        Err(error.hint(format!("start the rollback: `{}`", self.command("resume"))))
+    }
+
+    /// Returns the time since the start of the run in milliseconds. For an active run this is the current
+    /// time.
+    pub fn now(&self, alive: bool) -> u64 {
+        let last = self.summary.end;
+        // A simulated run has its own time.
+        if !alive || self.is_simulated() {
+            return last;
+        }
+        last.saturating_add(self.journal_age())
+    }
+
+    /// Returns the time since the last write to the journal, in milliseconds.
+    fn journal_age(&self) -> u64 {
+        let written = self.folder.journal().metadata().and_then(|meta| meta.modified());
+        written.ok().and_then(|at| at.elapsed().ok()).map_or(0, millis)
+    }
+
+    /// Returns whether the cluster of the run is simulated.
+    pub fn is_simulated(&self) -> bool {
+        self.recorded.header.host == SIMULATED
+    }
+}
+
+/// Returns the time of this machine, in milliseconds since the Unix epoch.
+pub(crate) fn system_time() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, millis)
+}
+
+/// Converts a duration to milliseconds.
+pub fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Returns the state and the summary after the events of a run, and completes the hints in them.
+fn replay(plan: &Plan, recorded: &mut Records, options: &GlobalOptions) -> (Scheduler, RunSummary) {
+    let mut scheduler = Scheduler::new(Arc::new(plan.clone()), recorded.header.seed);
+    for (at, event) in &mut recorded.events {
+        scheduler.apply(*at, event);
+        options.complete_event(event);
+    }
+    (scheduler, RunSummary::of(plan, &recorded.events))
+}
+
+/// The host name in the journal of a simulated run.
+pub(crate) const SIMULATED: &str = "simulated";

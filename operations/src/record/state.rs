@@ -1,0 +1,48 @@
+//! Reads from the state of a run what its steps do, and whether it needs a person.
+
+use engine::event::{Event, Outcome};
+use engine::plan::StepId;
+use engine::scheduler::{Mode, Scheduler, StepState};
+
+use crate::Exit;
+use crate::record::run_record::RunRecord;
+use crate::signals::is_signal;
+
+/// Returns the state of a step for people. A step counts as not started if the run has only probed it and then stopped: nothing
+/// has changed, and a resumed run probes it again. `alive` is true if a process executes the run.
+pub fn step_state(scheduler: &Scheduler, id: StepId, alive: bool) -> StepState {
+    let run = scheduler.state();
+    let step = scheduler.state().step(id);
+    let is_running = matches!(step.state, StepState::Running { .. });
+    let is_going = alive && matches!(run.mode, Mode::Going | Mode::Stopping);
+    let has_stopped = match run.rollback_started {
+        true => is_running || matches!(step.state, StepState::BackingOff { .. }),
+        // The reason says what must happen before the step can start.
+        false => is_running && !is_going && step.reason.is_empty(),
+    };
+    if has_stopped && step.undo_state.is_none() { StepState::Waiting } else { step.state }
+}
+
+/// Returns whether a paused run needs the answer of a person. If a signal or a window has paused it, or if it only waits for a
+/// time, the next process continues it.
+pub fn waits_for_a_person(saved: &RunRecord) -> bool {
+    if !saved.is_paused() {
+        return false;
+    }
+    if let Some(pause) = &saved.state().stops.pause {
+        return pause.cause.needs_a_person();
+    }
+    // The run has paused because nothing could start, or an older version has written the journal.
+    let is_running = |id| matches!(step_state(saved.scheduler(), id, false), StepState::Running { .. });
+    let events = saved.recorded.events.iter().rev().map(|(_, event)| event);
+    let mut since_start =
+        events.take_while(|event| !matches!(event, Event::RunStarted | Event::RunResumed { .. }));
+    let is_interrupted =
+        since_start.any(|event| matches!(event, Event::Stopping { by, .. } if is_signal(by)));
+    !is_interrupted && !saved.plan().ids().any(is_running)
+}
+
+/// Returns the exit code of a run that has ended, or `None` if it can continue.
+pub fn final_exit(saved: &RunRecord) -> Option<Exit> {
+    saved.outcome().filter(|outcome| *outcome != Outcome::Paused).map(|outcome| Exit::of(outcome, false))
+}

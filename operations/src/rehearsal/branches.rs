@@ -1,0 +1,299 @@
+//! Chooses the sides of the `when` blocks that the rehearsals of a plan take. A choice gives each result a value, so conditions about
+//! the same result never contradict each other. A step has the same result in all lanes.
+
+use std::collections::HashMap;
+
+use dsl::partial_eval::{display, needed_results};
+use dsl::program::{Expr, ExprKind, Op};
+use dsl::span::Span;
+use dsl::value::Value;
+use engine::plan::{Branch, Plan, ScopeId, Step};
+use indexmap::{IndexMap, IndexSet};
+use sim::random::Random;
+
+/// How many combinations of values are tried. If there are more, these are random ones.
+const MAX_COMBINATIONS: usize = 4096;
+
+/// Up to this number, all different ways through the `when` blocks are rehearsed. Beyond it, each pair of sides is.
+const MAX_WAYS: usize = 16;
+
+/// Whether each branch runs, by its scope.
+pub(super) type Choice = HashMap<ScopeId, bool>;
+
+/// The choices for a plan.
+pub(super) struct Choices {
+    pub(super) all: Vec<Choice>,
+    /// The branches that may run, although no choice takes them.
+    pub(super) missed: Vec<ScopeId>,
+}
+
+/// A value that a condition can tell from others.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Sample {
+    Amount(i128),
+    Text(String),
+    /// Any text that no condition names.
+    Other,
+}
+
+/// A condition about the values of subjects. A subject is an expression with results, and is known by its number.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Test {
+    Not(Box<Test>),
+    Any(Vec<Test>),
+    Equal(usize, Sample),
+    Less(usize, i128),
+}
+
+/// A step, whatever its lane is: its line, and how often its lane has this line before it.
+type Source = (Span, usize);
+
+/// The subjects of the conditions in a plan, each with the values to try.
+struct Subjects {
+    sources: Vec<Source>,
+    samples: IndexMap<(String, Vec<Source>), IndexSet<Sample>>,
+}
+
+/// Returns the choices for the branches that only a run decides.
+pub(super) fn choices(plan: &Plan) -> Choices {
+    let mut subjects = Subjects::new(plan);
+    // The branches of all lanes with the same conditions share one entry.
+    let mut branches: IndexMap<Test, Vec<ScopeId>> = IndexMap::new();
+    for scope in plan.scope_ids() {
+        let is_open = |(id, branch): (ScopeId, &Branch)| id == scope && branch.known().is_none();
+        if plan.whens(scope).next().is_some_and(is_open) {
+            branches.entry(subjects.test_of_branch(plan, scope)).or_default().push(scope);
+        }
+    }
+    if branches.is_empty() {
+        return Choices { all: Vec::new(), missed: Vec::new() };
+    }
+    let (combinations, is_complete) = subjects.combinations();
+    let way = |values: &Vec<&Sample>| branches.keys().map(|test| test.holds(values)).collect();
+    let ways: IndexSet<Vec<bool>> = combinations.iter().map(way).collect();
+    let ways = if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering_pairs(&ways) };
+    let choice = |way: &&Vec<bool>| {
+        let sides = branches.values().zip(*way);
+        sides.flat_map(|(scopes, runs)| scopes.iter().map(|scope| (*scope, *runs))).collect()
+    };
+    let is_missed = |(index, _): &(usize, _)| !is_complete && !ways.iter().any(|way| way[*index]);
+    let missed = branches.values().enumerate().filter(is_missed).flat_map(|(_, scopes)| scopes);
+    Choices { all: ways.iter().map(choice).collect(), missed: missed.copied().collect() }
+}
+
+/// Returns a few ways that together have each pair of sides that any way has.
+fn covering_pairs(ways: &IndexSet<Vec<bool>>) -> Vec<&Vec<bool>> {
+    let sides = 2 * ways[0].len();
+    let pairs = |way: &[bool]| {
+        let own: Vec<usize> =
+            way.iter().enumerate().map(|(index, runs)| 2 * index + usize::from(*runs)).collect();
+        own.iter().flat_map(|a| own.iter().map(move |b| a * sides + b)).collect::<Vec<usize>>()
+    };
+    let mut is_covered = vec![false; sides * sides];
+    let mut chosen = Vec::new();
+    loop {
+        let gains =
+            ways.iter().map(|way| (pairs(way).iter().filter(|pair| !is_covered[**pair]).count(), way));
+        let Some((1.., best)) = gains.max_by_key(|(gain, _)| *gain) else { return chosen };
+        pairs(best).into_iter().for_each(|pair| is_covered[pair] = true);
+        chosen.push(best);
+    }
+}
+
+impl Sample {
+    fn of(expr: &Expr) -> Option<Sample> {
+        if let ExprKind::Literal(value) = &expr.kind { Sample::of_value(value) } else { None }
+    }
+
+    fn of_value(value: &Value) -> Option<Sample> {
+        match value {
+            Value::Number(amount) => Some(Sample::Amount((*amount).into())),
+            Value::Duration(amount) | Value::Size(amount) => Some(Sample::Amount((*amount).into())),
+            Value::Share(amount) => Some(Sample::Amount((*amount).into())),
+            other => other.as_text().map(|text| Sample::Text(text.to_string())),
+        }
+    }
+}
+
+impl Test {
+    fn holds(&self, values: &[&Sample]) -> bool {
+        match self {
+            Test::Not(inner) => !inner.holds(values),
+            Test::Any(parts) => parts.iter().any(|part| part.holds(values)),
+            Test::Equal(subject, sample) => values[*subject] == sample,
+            Test::Less(subject, limit) => {
+                matches!(values[*subject], Sample::Amount(amount) if amount < limit)
+            }
+        }
+    }
+
+    /// Returns the test if `is` is true, and else its opposite.
+    fn is(self, is: bool) -> Test {
+        if is { self } else { Test::Not(Box::new(self)) }
+    }
+
+    fn all(parts: impl IntoIterator<Item = Test>) -> Test {
+        Test::Any(parts.into_iter().map(|part| part.is(false)).collect()).is(false)
+    }
+}
+
+impl Subjects {
+    fn new(plan: &Plan) -> Subjects {
+        let mut counts: HashMap<(Option<ScopeId>, Span), usize> = HashMap::new();
+        let source = |step: &Step| {
+            let count = counts.entry((plan.lane_of(step.scope), step.span)).or_default();
+            *count += 1;
+            (step.span, *count)
+        };
+        Subjects { sources: plan.steps.iter().map(source).collect(), samples: IndexMap::new() }
+    }
+
+    /// Returns the test with which a branch runs, and all branches around it.
+    fn test_of_branch(&mut self, plan: &Plan, scope: ScopeId) -> Test {
+        Test::all(plan.whens(scope).map(|(_, branch)| self.test(&branch.cond).is(branch.is)))
+    }
+
+    fn test(&mut self, cond: &Expr) -> Test {
+        match &cond.kind {
+            ExprKind::Literal(value) => Test::all([]).is(*value == Value::Bool(true)),
+            ExprKind::Not(inner) => self.test(inner).is(false),
+            ExprKind::Binary(op, left, right) => match op {
+                Op::And => Test::all([self.test(left), self.test(right)]),
+                Op::Or => Test::Any(vec![self.test(left), self.test(right)]),
+                Op::Eq | Op::Ne => self.equal(left, right, cond).is(*op == Op::Eq),
+                Op::Lt | Op::Ge => self.less(left, right, cond).is(*op == Op::Lt),
+                Op::Gt | Op::Le => self.less(right, left, cond).is(*op == Op::Gt),
+                Op::In => self.among(left, right).unwrap_or_else(|| self.flag(cond)),
+                Op::Add | Op::Sub => self.flag(cond),
+            },
+            _ => self.flag(cond),
+        }
+    }
+
+    /// Returns the test for `left == right`, which is a part of `cond`.
+    fn equal(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> Test {
+        for (subject, other) in [(left, right), (right, left)] {
+            if let ExprKind::Literal(Value::Bool(is)) = other.kind {
+                return self.test(subject).is(is);
+            }
+            if let Some(sample) = Sample::of(other) {
+                return self.has(subject, sample);
+            }
+        }
+        self.comparison(Op::Eq, left, right, cond)
+    }
+
+    /// Returns the test for `left < right`, which is a part of `cond`.
+    fn less(&mut self, left: &Expr, right: &Expr, cond: &Expr) -> Test {
+        let (subject, limit, is) = match (Sample::of(left), Sample::of(right)) {
+            (_, Some(Sample::Amount(limit))) => (left, limit, true),
+            (Some(Sample::Amount(limit)), _) => (right, limit + 1, false),
+            _ => return self.comparison(Op::Lt, left, right, cond),
+        };
+        Test::Less(self.add(subject, [limit - 1, limit].map(Sample::Amount)), limit).is(is)
+    }
+
+    /// Returns the test for `subject in list`, if the elements of the list are known.
+    fn among(&mut self, subject: &Expr, list: &Expr) -> Option<Test> {
+        let ExprKind::Literal(Value::List(values)) = &list.kind else { return None };
+        let samples: Vec<Sample> = values.iter().map(Sample::of_value).collect::<Option<_>>()?;
+        Some(Test::Any(samples.into_iter().map(|sample| self.has(subject, sample)).collect()))
+    }
+
+    /// Returns the test whether a subject has a value.
+    fn has(&mut self, subject: &Expr, sample: Sample) -> Test {
+        let tried = match sample {
+            Sample::Amount(amount) => [amount - 1, amount, amount + 1].map(Sample::Amount).to_vec(),
+            Sample::Text(_) | Sample::Other => vec![sample.clone(), Sample::Other],
+        };
+        Test::Equal(self.add(subject, tried), sample)
+    }
+
+    /// Returns the test for a comparison without a known value. It can be true or false.
+    fn comparison(&mut self, op: Op, left: &Expr, right: &Expr, cond: &Expr) -> Test {
+        let kind = ExprKind::Binary(op, Box::new(left.clone()), Box::new(right.clone()));
+        self.flag(&Expr { kind, ..cond.clone() })
+    }
+
+    /// Returns the test for an expression that can be true or false.
+    fn flag(&mut self, cond: &Expr) -> Test {
+        Test::Equal(self.add(cond, [0, 1].map(Sample::Amount)), Sample::Amount(1))
+    }
+
+    /// Adds values to try for a subject, and returns its number.
+    fn add(&mut self, subject: &Expr, samples: impl IntoIterator<Item = Sample>) -> usize {
+        let mut steps = Vec::new();
+        needed_results(subject, &mut steps);
+        let sources = steps.into_iter().map(|step| self.sources[step as usize]).collect();
+        let entry = self.samples.entry((display(subject), sources));
+        let number = entry.index();
+        entry.or_default().extend(samples);
+        number
+    }
+
+    /// Returns combinations with a value for each subject, and whether these are all.
+    fn combinations(&self) -> (Vec<Vec<&Sample>>, bool) {
+        let subjects = || self.samples.values();
+        let all = subjects().map(IndexSet::len).fold(1, usize::saturating_mul);
+        let is_complete = all <= MAX_COMBINATIONS;
+        let mut random = Random::new(0);
+        let combination = |mut number: usize| {
+            let values = subjects().map(|samples| {
+                let index = if is_complete { number } else { random.bits() as usize };
+                number /= samples.len();
+                &samples[index % samples.len()]
+            });
+            values.collect()
+        };
+        ((0..all.min(MAX_COMBINATIONS)).map(combination).collect(), is_complete)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::HashSet;
+    use std::path::Path;
+
+    use super::*;
+    use crate::playbook::compile;
+
+    /// Returns for each choice the numbers of the branches that run.
+    fn ways(conditions: &[&str]) -> Vec<Vec<usize>> {
+        let reads = (0..8).map(|index| format!("let r{index} = read command \"x\" on=local\n"));
+        let whens = conditions.iter().map(|cond| format!("when {cond} {{ run command \"y\" on=local }}\n"));
+        let steps: String = reads.chain(whens).collect();
+        let text =
+            format!("use std/validate\nplaybook \"p\"\nstage s {{\nlet all = save workloads\n{steps}}}\n");
+        let checked = compile::check(Path::new("p.kup"), &text, &[]);
+        let program = checked.program.unwrap_or_else(|| panic!("{:?}", checked.diagnostics));
+        let plan = engine::plan::build(&program, &engine::inventory::Inventory::default(), &[]).unwrap();
+        let running = |choice: &Choice| {
+            let sides = plan.scope_ids().filter_map(|scope| choice.get(&scope));
+            sides.enumerate().filter(|(_, runs)| **runs).map(|(index, _)| index).collect()
+        };
+        let mut ways: Vec<Vec<usize>> = choices(&plan).all.iter().map(running).collect();
+        ways.sort();
+        ways
+    }
+
+    #[test]
+    fn conditions_about_one_result_do_not_contradict_each_other() {
+        assert_eq!(ways(&[r#"r0 == "a""#, r#""a" != r0"#]), [vec![0], vec![1]]);
+        assert_eq!(ways(&[r#"r0 == "a""#, r#"r0 in ["a", "b"]"#]), [vec![], vec![0, 1], vec![1]]);
+        assert_eq!(ways(&["all.unready > 0", "all.unready >= 5"]), [vec![], vec![0], vec![0, 1]]);
+        assert_eq!(ways(&["r0 == r1", "not (r0 != r1)"]), [vec![], vec![0, 1]]);
+        assert_eq!(ways(&[r#"r0 == "a""#, r#"r1 == "a""#]).len(), 4);
+    }
+
+    #[test]
+    fn many_conditions_get_each_pair_of_sides() {
+        let conditions: Vec<String> = (0..8).map(|index| format!("r{index} == \"a\"")).collect();
+        let ways = ways(&conditions.iter().map(String::as_str).collect::<Vec<&str>>());
+        assert!(ways.len() <= MAX_WAYS, "{ways:?}");
+        for (a, b) in (0..8).flat_map(|a| (0..a).map(move |b| (a, b))) {
+            let sides: HashSet<[bool; 2]> =
+                ways.iter().map(|way| [a, b].map(|one| way.contains(&one))).collect();
+            assert_eq!(sides.len(), 4, "{a} and {b}");
+        }
+    }
+}

@@ -1,0 +1,67 @@
+//! Replaces the names in a shape, so that it can be given to strangers.
+
+use std::collections::HashMap;
+
+use sim::Shape;
+
+/// The namespaces that all clusters have.
+const NAMESPACES: [&str; 2] = ["default", "kube-system"];
+
+/// The domains of taints that many clusters have.
+const DOMAINS: [&str; 2] = ["nvidia.com/", "amd.com/"];
+
+/// The replacements of names, by pattern. A `#` in the pattern becomes a number.
+#[derive(Default)]
+struct Names(HashMap<&'static str, HashMap<String, String>>);
+
+impl Names {
+    /// Replaces a name. The same name always gets the same replacement.
+    fn replace(&mut self, pattern: &'static str, name: &mut String) {
+        if NAMESPACES.contains(&name.as_str()) || DOMAINS.iter().any(|domain| name.starts_with(domain)) {
+            return;
+        }
+        let known = self.0.entry(pattern).or_default();
+        let number = known.len() + 1;
+        let new = known.entry(name.clone()).or_insert_with(|| pattern.replace('#', &number.to_string()));
+        name.clone_from(new);
+    }
+}
+
+/// Replaces the names of nodes, pools, zones, taints, namespaces, workloads and budgets. Removes the labels of the nodes.
+pub fn hide_names(shape: &mut Shape) {
+    let mut names = Names::default();
+    let planes = shape.control_plane_names();
+    for node in &mut shape.unlabelled {
+        let place = planes.iter().position(|plane| plane == node).unwrap_or_default();
+        *node = format!("cp{}", place + 1);
+    }
+    shape.control_plane_nodes.clear();
+    for pool in &mut shape.pools {
+        // The nodes get the name of their pool with a number.
+        names.replace("pool#-", &mut pool.name);
+        pool.nodes = Default::default();
+        pool.labels.clear();
+        pool.zones.iter_mut().for_each(|zone| names.replace("zone#", zone));
+        for taint in &mut pool.taints {
+            if let Some((key, effect)) = taint.rsplit_once(':') {
+                let mut key = key.to_string();
+                let effect = effect.to_string();
+                names.replace("taint#", &mut key);
+                *taint = format!("{key}:{effect}");
+            }
+        }
+    }
+    for workload in shape.workloads.iter_mut().flatten() {
+        names.replace("namespace#", &mut workload.namespace);
+        names.replace("app#", &mut workload.name);
+        workload.pools.iter_mut().for_each(|pool| names.replace("pool#-", pool));
+    }
+    for budget in &mut shape.budgets {
+        if budget.workloads.is_empty() {
+            budget.workloads.push(budget.name.clone());
+        }
+        names.replace("namespace#", &mut budget.namespace);
+        names.replace("budget#", &mut budget.name);
+        budget.workloads.iter_mut().for_each(|workload| names.replace("app#", workload));
+    }
+}

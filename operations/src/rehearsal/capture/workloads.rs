@@ -1,0 +1,295 @@
+//! Copies the workloads with their disruption budgets. Everything is taken from the pods, because some of them belong to
+//! controllers that only their operator knows.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
+use kube::ResourceExt;
+use sim::quantity::thousandths;
+use sim::{Budget, PodCount, Shape, Workload, WorkloadKind};
+use stdlib::drain_forecast::{BudgetIndex, budget_operator};
+use stdlib::inventory::etcd_servers;
+use stdlib::preflight::{is_addon, may_take, selects};
+
+use super::nodes::{MIB, cpu_text, memory_text};
+use super::{Differences, Nodes};
+
+const HOSTNAME: &str = "kubernetes.io/hostname";
+
+/// The namespace, the name and the kind of a workload.
+type Key = (String, String, WorkloadKind);
+
+/// The pods of a cluster, by workload.
+pub(super) struct Pods {
+    workloads: BTreeMap<Key, Group>,
+    /// The budgets, and how many pods of each workload they select.
+    budgets: Vec<(PodDisruptionBudget, BTreeMap<Key, usize>)>,
+    budget_index: BudgetIndex,
+    /// The etcd servers that the apiservers use.
+    pub(super) etcd_servers: BTreeSet<String>,
+}
+
+/// The pods of a workload.
+struct Group {
+    /// One of the pods. The others are alike.
+    pod: Pod,
+    count: usize,
+    nodes: BTreeSet<String>,
+}
+
+impl Pods {
+    pub(super) fn new(budgets: Vec<PodDisruptionBudget>) -> Pods {
+        let budget_index = BudgetIndex::new(&budgets);
+        let budgets = budgets.into_iter().map(|budget| (budget, BTreeMap::new())).collect();
+        Pods { workloads: BTreeMap::new(), budgets, budget_index, etcd_servers: BTreeSet::new() }
+    }
+
+    pub(super) fn add(&mut self, pod: Pod, differences: &mut Differences) {
+        if pod.annotations().contains_key("kubernetes.io/config.mirror") {
+            self.etcd_servers.extend(etcd_servers(&pod));
+            return;
+        }
+        let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
+        if matches!(phase, Some("Succeeded" | "Failed")) || pod.metadata.deletion_timestamp.is_some() {
+            return;
+        }
+        let Some(key) = owner(&pod, differences) else { return };
+        let labels = pod.metadata.labels.as_ref();
+        for number in self.budget_index.candidates(&key.0, labels) {
+            let (budget, pods) = &mut self.budgets[number];
+            let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
+            if selector.is_some_and(|selector| selects(selector, labels)) {
+                *pods.entry(key.clone()).or_default() += 1;
+            }
+        }
+        let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
+        let group = self.workloads.entry(key).or_insert(Group { pod, count: 0, nodes: BTreeSet::new() });
+        group.count += 1;
+        group.nodes.extend(node);
+    }
+
+    /// Adds the workloads and budgets to a shape that has the nodes.
+    pub(super) fn describe(self, shape: &mut Shape, nodes: &Nodes, differences: &mut Differences) {
+        let workloads = self.copy_workloads(shape, nodes, differences);
+        for (budget, pods) in &self.budgets {
+            // The name of a workload in the copy, if the budget selects all its pods.
+            let name = |(key, count): (&Key, &usize)| {
+                let copy = workloads.get(key)?;
+                (self.workloads[key].count == *count).then(|| copy.name.clone())
+            };
+            match pods.iter().map(name).collect() {
+                Some(selected) => shape.budgets.extend(copy_budget(budget, selected)),
+                None => differences.add(
+                    "these budgets select some pods of a workload, or system pods, so the copy does not have them",
+                    format!("{}/{}", budget.namespace().unwrap_or_default(), budget.name_any()),
+                ),
+            }
+        }
+        shape.workloads = Some(workloads.into_values().collect());
+    }
+
+    fn copy_workloads(
+        &self,
+        shape: &Shape,
+        nodes: &Nodes,
+        differences: &mut Differences,
+    ) -> BTreeMap<&Key, Workload> {
+        let pool_nodes: Vec<_> = shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
+        let usual_pools = usual_pools(shape);
+        let system = shape.system_workloads();
+        let mut workloads: BTreeMap<&Key, Workload> = BTreeMap::new();
+        for (key, group) in &self.workloads {
+            let (namespace, mut name, kind) = key.clone();
+            if system.contains(&(namespace.clone(), name.clone())) {
+                continue;
+            }
+            let mut pools = pools(&pool_nodes, nodes, kind, group);
+            if pools.is_empty() && !shape.pools.is_empty() {
+                differences
+                    .add("no worker can run these pods, so the copy does not have them", full_name(key));
+                continue;
+            }
+            // Without a list, the pods can use all pools without taints.
+            if pools == usual_pools {
+                pools.clear();
+            }
+            // A Deployment and a StatefulSet can have the same name, and follow each other here.
+            if workloads.last_key_value().is_some_and(|(last, _)| last.0 == namespace && last.1 == name) {
+                name = format!("{name}-{kind:?}").to_lowercase();
+            }
+            let replicas = match kind {
+                WorkloadKind::Deployment | WorkloadKind::StatefulSet => group.count,
+                WorkloadKind::DaemonSet | WorkloadKind::Pod => 1,
+            };
+            note_differences(key, &group.pod, differences);
+            let copy = Workload { name, namespace, kind, replicas, pools, ..workload(&group.pod) };
+            workloads.insert(key, copy);
+        }
+        workloads
+    }
+}
+
+/// Returns the copy of a budget that selects these workloads, or `None` if it selects nothing.
+fn copy_budget(budget: &PodDisruptionBudget, selected: Vec<String>) -> Option<Budget> {
+    let spec = budget.spec.as_ref().filter(|_| !selected.is_empty())?;
+    let name = budget.name_any();
+    // A budget that sets no limit allows no disruption.
+    let no_limit = spec.min_available.is_none().then_some(PodCount::Number(0));
+    Some(Budget {
+        workloads: if selected == [name.as_str()] { Vec::new() } else { selected },
+        min_available: spec.min_available.as_ref().map(pod_count),
+        max_unavailable: spec.max_unavailable.as_ref().map(pod_count).or(no_limit),
+        operator: budget_operator(budget).map(str::to_string),
+        namespace: budget.namespace().unwrap_or_default(),
+        name,
+    })
+}
+
+fn full_name((namespace, name, _): &Key) -> String {
+    format!("{namespace}/{name}")
+}
+
+/// Returns the workload that a pod belongs to, or `None` if the copy does not have it.
+fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
+    let namespace = pod.metadata.namespace.clone().unwrap_or_default();
+    let Some(owner) = pod.owner_references().iter().find(|owner| owner.controller == Some(true)) else {
+        return Some((namespace, pod.name_any(), WorkloadKind::Pod));
+    };
+    let kind = match owner.kind.as_str() {
+        "ReplicaSet" => WorkloadKind::Deployment,
+        "StatefulSet" => WorkloadKind::StatefulSet,
+        "DaemonSet" => WorkloadKind::DaemonSet,
+        "Job" => {
+            differences.add("the copy has no Jobs", format!("{namespace}/{}", owner.name));
+            return None;
+        }
+        _ => {
+            let name = format!("{namespace}/{} ({})", owner.name, owner.kind);
+            differences.add("these pods belong to an operator, and to a StatefulSet in the copy", name);
+            WorkloadKind::StatefulSet
+        }
+    };
+    let hash = pod.labels().get("pod-template-hash").filter(|_| owner.kind == "ReplicaSet");
+    let name = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
+    Some((namespace, name.unwrap_or(&owner.name).to_string(), kind))
+}
+
+/// Returns the names of the pools that can run the pods of a workload.
+fn pools(
+    pool_nodes: &[(&str, Vec<String>)],
+    nodes: &Nodes,
+    kind: WorkloadKind,
+    group: &Group,
+) -> Vec<String> {
+    let can_run = |name: &String| match kind {
+        // Its controller binds each pod to a node.
+        WorkloadKind::DaemonSet => group.nodes.contains(name),
+        WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::Pod => {
+            nodes.get(name).is_some_and(|node| may_take(node, &group.pod))
+        }
+    };
+    let pools = pool_nodes.iter().filter(|(_, names)| names.iter().any(can_run));
+    pools.map(|(pool, _)| (*pool).to_string()).collect()
+}
+
+/// Returns the names of the pools without taints that keep pods away.
+fn usual_pools(shape: &Shape) -> Vec<String> {
+    let is_open = |taint: &String| taint.ends_with(":PreferNoSchedule");
+    let pools = shape.pools.iter().filter(|pool| pool.taints.iter().all(is_open));
+    pools.map(|pool| pool.name.clone()).collect()
+}
+
+/// Returns the settings of a pod that matter for drains.
+fn workload(pod: &Pod) -> Workload {
+    let Some(spec) = &pod.spec else { return Workload::default() };
+    let containers = &spec.containers;
+    let sum = |resource: &str| containers.iter().map(|container| requested(container, resource)).sum::<u64>();
+    let cpu = sum("cpu");
+    let memory = sum("memory").div_ceil(MIB);
+    let probes =
+        containers.iter().flat_map(|container| [&container.startup_probe, &container.readiness_probe]);
+    let delay = probes.flatten().filter_map(|probe| u64::try_from(probe.initial_delay_seconds?).ok()).max();
+    let grace_period = spec.termination_grace_period_seconds.and_then(|seconds| u64::try_from(seconds).ok());
+    let mut images = containers.iter().filter_map(|container| container.image.as_deref());
+    Workload {
+        cpu: (cpu > 0).then(|| cpu_text(cpu)),
+        memory: (memory > 0).then(|| memory_text(memory)),
+        gpu: containers.iter().map(gpus).sum(),
+        one_per_node: rejected_topologies(pod).any(|key| key == HOSTNAME),
+        emptydir: spec.volumes.iter().flatten().any(|volume| volume.empty_dir.is_some()),
+        grace_period: Duration::from_secs(grace_period.unwrap_or(30)),
+        startup: Duration::from_secs(delay.unwrap_or_default()),
+        image: images.find(|image| is_addon(image)).map(without_registry),
+        ..Workload::default()
+    }
+}
+
+fn requested(container: &Container, resource: &str) -> u64 {
+    let requests = container.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    requests.and_then(|requests| thousandths(&requests.get(resource)?.0)).unwrap_or_default()
+}
+
+fn gpus(container: &Container) -> u64 {
+    let limits = container.resources.iter().flat_map(|resources| resources.limits.iter().flatten());
+    let limits =
+        limits.filter(|(resource, _)| resource.contains("gpu") || resource.contains("nvidia.com/mig-"));
+    limits.filter_map(|(_, count)| count.0.parse::<u64>().ok()).sum()
+}
+
+/// Returns the topologies of which a pod requires one for itself, for example its node or zone.
+fn rejected_topologies(pod: &Pod) -> impl Iterator<Item = &str> {
+    let affinity = pod.spec.as_ref().and_then(|spec| spec.affinity.as_ref()?.pod_anti_affinity.as_ref());
+    let terms = affinity.and_then(|rules| rules.required_during_scheduling_ignored_during_execution.as_ref());
+    let own = terms.into_iter().flatten().filter(move |term| {
+        term.label_selector.as_ref().is_some_and(|selector| selects(selector, pod.metadata.labels.as_ref()))
+    });
+    own.map(|term| term.topology_key.as_str())
+}
+
+/// Returns the end of an add-on's image that identifies it: `cilium/cilium:v1.18.2`. The registry can be private.
+fn without_registry(image: &str) -> String {
+    let mut ends = image.rmatch_indices('/').map(|(slash, _)| &image[slash + 1..]);
+    ends.find(|end| is_addon(end)).unwrap_or(image).to_string()
+}
+
+fn pod_count(value: &IntOrString) -> PodCount {
+    match value {
+        IntOrString::Int(count) => PodCount::Number(u32::try_from(*count).unwrap_or_default()),
+        IntOrString::String(share) => PodCount::Share(share.clone()),
+    }
+}
+
+/// Records the settings that a shape cannot express.
+fn note_differences(key: &Key, pod: &Pod, differences: &mut Differences) {
+    let Some(spec) = &pod.spec else { return };
+    let mut volumes = spec.volumes.iter().flatten();
+    if volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()) {
+        let difference = "the copy has no volumes, so these pods can start on any node, and at once";
+        differences.add(difference, full_name(key));
+    }
+    let mut spread = spec.topology_spread_constraints.iter().flatten();
+    if spread.any(|rule| rule.when_unsatisfiable == "DoNotSchedule")
+        || rejected_topologies(pod).any(|topology| topology != HOSTNAME)
+    {
+        differences.add("the copy does not spread these pods over zones or nodes", full_name(key));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+
+    use super::*;
+
+    #[test]
+    fn a_copied_image_has_no_registry() {
+        for (image, expected) in [
+            ("registry.example.com:5000/mirror/cilium/cilium:v1.18.2", "cilium/cilium:v1.18.2"),
+            ("registry.example.com/cert-manager-controller:v1.18.2", "cert-manager-controller:v1.18.2"),
+        ] {
+            assert_eq!(without_registry(image), expected);
+        }
+    }
+}

@@ -1,0 +1,309 @@
+//! Rehearses a plan without faults, before kup calls it ready. This finds what the laws cannot see in the plan: the effects of the
+//! user's own commands and files, and wrong claims of tasks. A broken law refuses the plan. If the model lacks something, the
+//! rehearsal starts again with an assumption. It also takes the other sides of the `when` blocks, and lists the steps that it
+//! could not judge.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::thread;
+use std::time::Instant;
+
+use dsl::program::{Kind, Program};
+use dsl::span::Span;
+use engine::law::{Law, Violation};
+use engine::plan::{Plan, ScopeId, Step, StepId};
+use indexmap::{IndexMap, IndexSet};
+use runtime::action::Actions;
+use sim::Shape;
+
+use super::assumptions::Assumptions;
+use super::branches::{self, Choice};
+use super::model::Model;
+use super::pass::{Pass, Stop, Way};
+use super::witness::is_own;
+use super::{Reason, obstacle, shortened};
+use crate::plan::outages;
+use crate::plan::planning::{Planned, Rehearsed};
+
+/// kup does not rehearse more steps in one run, and starts no more runs, so that a plan stays fast.
+const MAX_STEPS: usize = 2000;
+const MAX_PASSES: usize = 100;
+
+/// How many unknown commands, assumptions and leftovers a plan names.
+const SHOWN: usize = 6;
+
+/// Rehearses a plan that nothing else refuses, and adds the laws that it breaks. `given` is the shape of a simulated cluster.
+pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Shape>) {
+    let Planned { plan, session, .. } = &*planned;
+    if !plan.steps.iter().any(changes_cluster) || obstacle(planned).is_some() {
+        return;
+    }
+    let start = Instant::now();
+    let has_cluster = !session.inventory.cluster.is_empty();
+    planned.rehearsed.warnings = shortened(outages::warnings(plan, &session.playbook_dir), SHOWN);
+    // The laws are about clusters.
+    if !has_cluster {
+        return;
+    }
+    // The simulation needs its own runtime, and a bug in it must not end the plan.
+    let judged = thread::scope(|scope| scope.spawn(|| rehearse(planned, program, given)).join());
+    tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
+    match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
+        Ok((violations, Rehearsed { notes, warnings, unjudged })) => {
+            planned.violations.extend(violations);
+            planned.rehearsed.notes = notes;
+            planned.rehearsed.warnings.extend(warnings);
+            planned.rehearsed.unjudged = unjudged;
+        }
+        Err(why) => {
+            planned.rehearsed.notes.push(format!("kup has not rehearsed this plan: {why}"));
+            let lines = own_lines(&planned.plan, &crate::library::actions()).into_values();
+            planned.rehearsed.unjudged =
+                lines.map(|id| (id, "the plan was not rehearsed".to_string())).collect();
+        }
+    }
+}
+
+fn changes_cluster(step: &Step) -> bool {
+    step.changes() && step.touches_cluster()
+}
+
+fn has_own_undo(step: &Step, actions: &Actions) -> bool {
+    step.undo.steps().iter().any(|undo| is_own(actions, &undo.action))
+}
+
+/// Returns the first step of each line that the laws of a plan cannot judge alone: it has a command or a file of the user, or
+/// belongs to a task with claims.
+fn own_lines(plan: &Plan, actions: &Actions) -> IndexMap<Span, StepId> {
+    let has_claims = |step: &Step| {
+        let is_claiming = |scope| plan.task_claims.contains_key(&plan.scope(scope).key);
+        !plan.task_claims.is_empty() && plan.around(step.scope).any(is_claiming)
+    };
+    let mut lines = IndexMap::new();
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
+        if matches!(step.kind, Kind::Command | Kind::File) || has_own_undo(step, actions) || has_claims(step)
+        {
+            lines.entry(step.span).or_insert(id);
+        }
+    }
+    lines
+}
+
+/// The runs of a plan on its model, and what they have found.
+struct Judge<'p> {
+    real: &'p Plan,
+    program: &'p Program,
+    model: Model<'p>,
+    assumptions: Assumptions,
+    /// Whether the laws of the plan have left something to the rehearsal.
+    has_own_lines: bool,
+    /// Whether an `undo` block has a command of the user. The laws judge the undo of kup's own verbs in the plan already.
+    has_own_undos: bool,
+    passes: usize,
+    notes: Vec<String>,
+    violations: Vec<Violation>,
+    /// The first failure of each line that the rehearsal has got past.
+    failures: IndexMap<Span, String>,
+    unknown_programs: BTreeSet<String>,
+    leftovers: IndexSet<String>,
+    unjudged: IndexMap<Span, (StepId, String)>,
+}
+
+fn rehearse(
+    planned: &Planned,
+    program: &Program,
+    given: Option<&Shape>,
+) -> Result<(Vec<Violation>, Rehearsed), String> {
+    let real = &*planned.plan;
+    let model = Model::of(real, &planned.session, given)?;
+    let steps = || real.steps.iter().filter(|step| model.has(step));
+    if steps().count() > MAX_STEPS {
+        return Err(format!(
+            "it has more than {MAX_STEPS} different steps; `kup rehearse` has no such limit"
+        ));
+    }
+    let actions = crate::library::actions();
+    let own_lines = own_lines(real, &actions);
+    let mut judge = Judge {
+        has_own_lines: !own_lines.is_empty(),
+        has_own_undos: steps().any(|step| has_own_undo(step, &actions)),
+        real,
+        program,
+        notes: model.notes(),
+        model,
+        assumptions: Assumptions::default(),
+        passes: 0,
+        violations: Vec::new(),
+        failures: IndexMap::new(),
+        unknown_programs: BTreeSet::new(),
+        leftovers: IndexSet::new(),
+        unjudged: IndexMap::new(),
+    };
+    let plan = judge.rehearse_all_ways()?;
+    for (line, id) in own_lines {
+        if !plan.steps.iter().any(|step| step.span == line && judge.model.has(step)) {
+            judge.unjudged.insert(line, (id, "the rehearsal has no room for its node".to_string()));
+        }
+    }
+    Ok(judge.into_results())
+}
+
+impl Judge<'_> {
+    /// Rehearses the way that the model takes by itself, and then the other ones. Returns the plan for the model.
+    fn rehearse_all_ways(&mut self) -> Result<Arc<Plan>, String> {
+        let first = self.rehearse_way(None)?;
+        if !self.has_own_lines {
+            if !first.unreached.is_empty() && self.violations.is_empty() {
+                let note = format!(
+                    "only the laws have judged the steps after the rehearsal stopped{}",
+                    described(&first.reason)
+                );
+                self.notes.push(note);
+            }
+            return Ok(first.plan);
+        }
+        let choices = branches::choices(&first.plan);
+        if choices.all.is_empty() {
+            self.note_unreached(&first);
+        }
+        let is_first = |choice: &&Choice| {
+            first.is_finished
+                && first.decided.iter().all(|(scope, runs)| choice.get(scope).is_none_or(|is| is == runs))
+        };
+        for choice in choices.all.iter().filter(|choice| !is_first(choice)) {
+            if !self.violations.is_empty() {
+                break;
+            }
+            if self.passes >= MAX_PASSES {
+                let taken = choice.iter().filter(|(_, runs)| **runs).map(|(scope, _)| *scope);
+                self.note_branches(&first.plan, &taken.collect::<Vec<_>>());
+                continue;
+            }
+            let pass = self.rehearse_way(Some(choice))?;
+            self.note_unreached(&pass);
+        }
+        self.note_branches(&first.plan, &choices.missed);
+        Ok(first.plan)
+    }
+
+    /// Rehearses a run, and then its rollback. Returns the run.
+    fn rehearse_way(&mut self, choice: Option<&Choice>) -> Result<Pass, String> {
+        let pass = self.run_to_end(Way { choice, rolls_back: false })?;
+        self.unknown_programs.extend(pass.unknown_programs.iter().cloned());
+        self.leftovers.extend(pass.leftovers.iter().cloned());
+        let why = "a command fails in the rehearsal, so the commands after it did not run";
+        self.note_unjudged(&pass.plan, &pass.cut_short, why);
+        let why = "it can stop its node without a drain, in a loop, a function or a condition that the rehearsal does not know";
+        self.note_unjudged(&pass.plan, &pass.hidden_shutdowns, why);
+        if self.has_own_undos && pass.unreached.is_empty() && self.violations.is_empty() {
+            let rollback = self.run_to_end(Way { choice, rolls_back: true })?;
+            let why = "the rehearsal of a rollback stopped before the end of its `undo` block";
+            self.note_unjudged(&rollback.plan, &rollback.unreached, why);
+        }
+        Ok(pass)
+    }
+
+    /// Repeats a run with more and more assumptions, until it ends, breaks a law, or no assumption helps.
+    fn run_to_end(&mut self, way: Way<'_>) -> Result<Pass, String> {
+        loop {
+            let pass = Pass::run(&self.model, self.program, &self.assumptions, way)?;
+            self.passes += 1;
+            for violation in &pass.violations {
+                let step = self.in_real_plan(pass.plan.step(violation.step));
+                self.violations.push(Violation { step, ..violation.clone() });
+            }
+            // The laws judge kup's own verbs better than a model that lacks the effect of one of them.
+            let lacks_effect = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.step(id).changes());
+            let is_useful = self.has_own_lines || !(lacks_effect || pass.unreached.is_empty());
+            let may_repeat = is_useful && self.violations.is_empty() && self.passes < MAX_PASSES;
+            if pass.is_finished || !may_repeat || !self.assume_more(&pass, way) {
+                return Ok(pass);
+            }
+        }
+    }
+
+    /// Adds an assumption against the stop of a run. Returns false if there is no new one.
+    fn assume_more(&mut self, pass: &Pass, way: Way<'_>) -> bool {
+        let assumptions = &mut self.assumptions;
+        match &pass.stop {
+            Some(Stop::Step(id, failure, damage)) => {
+                let step = pass.plan.step(*id);
+                let text = || {
+                    format!(
+                        "`{}` succeeds, although it fails in the simulation{}",
+                        step.text,
+                        described(&pass.reason)
+                    )
+                };
+                self.failures.entry(step.span).or_insert_with(text);
+                assumptions.add_step(step, failure, *damage)
+            }
+            Some(Stop::Undo(id)) => assumptions.add_undo(pass.plan.step(*id)),
+            Some(Stop::Hook(event)) => assumptions.add_hook(event),
+            // The model cannot judge these laws, or their pause would have been a violation.
+            Some(Stop::Law(Law::Budget, id, _)) => {
+                assumptions.add_law(Law::Budget, Some(pass.plan.step(*id).span))
+            }
+            Some(Stop::Law(law, ..)) => assumptions.add_law(*law, None),
+            None => !way.rolls_back && assumptions.add_order(&pass.plan),
+        }
+    }
+
+    fn note_unreached(&mut self, pass: &Pass) {
+        self.note_unjudged(
+            &pass.plan,
+            &pass.unreached,
+            &format!("the rehearsal stopped{}", described(&pass.reason)),
+        );
+    }
+
+    /// Notes the changes in branches that no run has taken.
+    fn note_branches(&mut self, plan: &Plan, branches: &[ScopeId]) {
+        let is_inside = |step: &Step| plan.whens(step.scope).any(|(scope, _)| branches.contains(&scope));
+        let steps = plan.ids().filter(|id| changes_cluster(plan.step(*id)) && is_inside(plan.step(*id)));
+        self.note_unjudged(
+            plan,
+            &steps.collect::<Vec<StepId>>(),
+            "the playbook has too many conditions to try them all",
+        );
+    }
+
+    /// Notes steps of the plan for the model as not judged.
+    fn note_unjudged(&mut self, plan: &Plan, steps: &[StepId], why: &str) {
+        for step in steps.iter().map(|id| plan.step(*id)) {
+            if !self.unjudged.contains_key(&step.span) {
+                self.unjudged.insert(step.span, (self.in_real_plan(step), why.to_string()));
+            }
+        }
+    }
+
+    /// Returns the step of the real plan that a step of the model stands for.
+    fn in_real_plan(&self, step: &Step) -> StepId {
+        let find = |is_same: &dyn Fn(&Step) -> bool| self.real.ids().find(|id| is_same(self.real.step(*id)));
+        find(&|real| real.key == step.key)
+            .or_else(|| find(&|real| real.span == step.span))
+            .unwrap_or(StepId(0))
+    }
+
+    fn into_results(self) -> (Vec<Violation>, Rehearsed) {
+        let mut rehearsed = Rehearsed { notes: self.notes, ..Rehearsed::default() };
+        if self.has_own_lines && !self.unknown_programs.is_empty() {
+            let names = shortened(self.unknown_programs, SHOWN).join(", ");
+            rehearsed.notes.push(format!("the rehearsal does not know what these commands change: {names}"));
+        }
+        let assumed = self.failures.into_values().map(|text| format!("the rehearsal assumes that {text}"));
+        rehearsed.notes.extend(shortened(assumed, SHOWN));
+        if self.violations.is_empty() {
+            let leftovers =
+                self.leftovers.into_iter().map(|text| format!("at the end of the rehearsal: {text}"));
+            rehearsed.warnings = shortened(leftovers, SHOWN);
+            rehearsed.unjudged = self.unjudged.into_values().collect();
+        }
+        (self.violations, rehearsed)
+    }
+}
+
+/// Returns the end of a sentence with the place and the cause of a stop.
+fn described(Reason { text, node, .. }: &Reason) -> String {
+    if node.is_empty() { format!(": {text}") } else { format!(" on {node}: {text}") }
+}

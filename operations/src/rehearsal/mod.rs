@@ -1,0 +1,425 @@
+//! Runs a playbook on a simulated cluster in virtual time, with faults that depend on a seed, and without writing to disk. The
+//! observers of `sim` judge each run. They watch the simulated cluster, and know nothing of what kup reports.
+
+mod assumptions;
+mod branches;
+pub mod capture;
+mod claims;
+pub mod cluster_copy;
+mod faults;
+mod judge;
+mod model;
+mod pass;
+pub mod playbook_test;
+#[cfg(test)]
+mod tests;
+mod witness;
+
+use std::ops::RangeInclusive;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use engine::event::{Event, Failure, Outcome};
+use engine::params::GivenValue;
+use engine::plan::{Gate, Plan, StepId};
+use engine::scheduler::{Input, Scheduler};
+use indexmap::IndexMap;
+use runtime::action::Actions;
+use runtime::driver::{self, Run, RunError};
+use runtime::journal::{Journal, Keys};
+use runtime::session::Session;
+use serde::{Deserialize, Serialize};
+use sim::faults::FaultKind;
+use sim::world::lock;
+use sim::{Availability, Breach, Cluster, Fault, Shortage};
+use tokio::runtime::Runtime;
+use tokio::sync::{Notify, mpsc};
+
+pub use self::faults::choose;
+pub(crate) use self::judge::judge;
+pub(crate) use self::witness::Witness;
+use crate::environment::simulation::Simulation;
+use crate::plan::laws;
+use crate::plan::planning::{Planned, Refusal};
+use crate::plan::request::RunRequest;
+use crate::record::run_record::SIMULATED;
+
+/// A run that takes longer is stuck. Every maintenance window opens once a week.
+const STUCK_AFTER: Duration = Duration::from_secs(8 * 24 * 3600);
+
+/// The time until a person notices that the machine with kup has crashed.
+const CRASH_NOTICED_AFTER: Duration = Duration::from_secs(600);
+
+/// The data that all rehearsals of a playbook share.
+pub struct Rehearsals<'r> {
+    /// The playbook.
+    pub request: &'r RunRequest,
+    /// The cluster.
+    pub simulation: &'r Simulation,
+    /// The values of the parameters.
+    pub given: &'r IndexMap<String, GivenValue>,
+    /// The build of kup that runs the playbook.
+    pub build: Build,
+    /// A cluster that was started in advance, with its plan. The rehearsal with the same seed and faults uses them.
+    pub ready: Mutex<Option<(Start, Planned)>>,
+}
+
+/// A new cluster, before the run.
+pub struct Start {
+    seed: u64,
+    faults: Vec<Fault>,
+    /// The simulated cluster.
+    pub cluster: Cluster,
+    availability: Availability,
+    /// The runtime with the tasks of the cluster.
+    runtime: Runtime,
+}
+
+/// The events of a run, each with its time in milliseconds.
+type Records = Vec<(u64, Event)>;
+
+/// How and why a run ended, and its duration in milliseconds.
+type Ended = (End, Reason, u64);
+
+/// The build of kup that is rehearsed. Tests rehearse broken ones.
+pub struct Build {
+    /// The verbs.
+    pub(crate) actions: Actions,
+    /// Returns what the journal contains after a crash, of all events of the run.
+    pub(crate) journal: fn(&Plan, Records) -> Records,
+    /// Whether a person rolls the run back when it is done or paused.
+    pub(crate) rolls_back: bool,
+}
+
+impl Default for Build {
+    fn default() -> Build {
+        Build { actions: crate::library::actions(), journal: |_, records| records, rolls_back: false }
+    }
+}
+
+/// The result of a rehearsal.
+#[derive(Clone, Debug)]
+pub struct Rehearsal {
+    /// The seed of the simulation.
+    pub seed: u64,
+    /// The faults of the cluster.
+    pub faults: Vec<Fault>,
+    /// How the run ended.
+    pub end: End,
+    /// Why the run did not reach its end.
+    pub reason: Reason,
+    /// The duration of the run, in milliseconds.
+    pub time: u64,
+    /// The laws that the run has broken, and the changes that it should have undone.
+    pub broken: Vec<String>,
+    /// The moment in which an application had the fewest ready replicas.
+    pub worst: Option<Shortage>,
+    /// The applications with several replicas that have lost their last ready one.
+    pub outages: Vec<String>,
+}
+
+impl Rehearsal {
+    /// Returns what is wrong with the playbook or with kup.
+    pub fn mistakes(&self) -> Vec<String> {
+        let mut mistakes = self.broken.clone();
+        let stops = match self.end {
+            End::Stuck => Some("stuck"),
+            End::Finished => None,
+            End::Blocked | End::Paused | End::RolledBack | End::Failed => {
+                self.faults.is_empty().then_some("the run does not reach its end, even without faults")
+            }
+        };
+        mistakes.extend(stops.map(|stops| format!("{stops}: {}", self.reason.text)));
+        mistakes
+    }
+}
+
+/// How a rehearsal ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum End {
+    /// All steps have succeeded.
+    Finished,
+    /// A check or a law refused the run before its first change.
+    Blocked,
+    /// The run paused.
+    Paused,
+    /// The run failed, and was rolled back.
+    RolledBack,
+    /// The run failed, and some of its changes remain.
+    Failed,
+    /// The run did not end, or kup crashed.
+    Stuck,
+}
+
+/// Why a run did not reach its end.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Reason {
+    /// The whole text.
+    pub text: String,
+    /// The text without the causes at its end.
+    pub short: String,
+    /// The node of the failed step, or an empty text.
+    pub node: String,
+}
+
+impl Reason {
+    /// Creates a reason without a node and without causes.
+    pub fn new(text: impl Into<String>) -> Reason {
+        let text = text.into();
+        Reason { short: text.clone(), text, node: String::new() }
+    }
+
+    fn of_step(plan: &Plan, id: StepId, failure: &Failure) -> Reason {
+        let step = plan.step(id);
+        let reason =
+            failure.findings.first().map_or_else(|| failure.reason(), |first| first.message().into());
+        let parts = reason.parts();
+        let [first, second] = [0, 1].map(|index| parts.get(index).copied().unwrap_or_default());
+        // A timeout alone says too little, so it keeps what the step has waited for.
+        let timeout = Failure::last(first).waiting_for(&second.into()).message;
+        let short =
+            format!("{}: {}", step.action, if reason.starts_with(&timeout) { &timeout } else { first });
+        let node = step.node.clone().unwrap_or_default();
+        Reason { text: format!("{}: {reason}", step.action), short, node }
+    }
+}
+
+/// Returns why kup would not start a run, or `None` if it would.
+pub fn obstacle(planned: &Planned) -> Option<Reason> {
+    let Planned { plan, blockers, violations, .. } = planned;
+    let check = blockers.first().map(|(id, failure)| Reason::of_step(plan, *id, failure));
+    let law = violations.iter().find(|violation| laws::forbids_run(violation.law));
+    check.or_else(|| law.map(|violation| Reason::new(violation.text.as_str())))
+}
+
+impl Rehearsals<'_> {
+    /// Runs the playbook once. The same seed and faults always give the same result.
+    pub fn rehearse(&self, seed: u64, faults: Vec<Fault>) -> Rehearsal {
+        let run = || {
+            let is_same = |ready: &mut (Start, Planned)| ready.0.seed == seed && ready.0.faults == faults;
+            let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).take_if(is_same);
+            let (start, planned) = match ready {
+                Some((start, planned)) => (start, Ok(planned)),
+                None => self.start(seed, faults.clone()),
+            };
+            self.finish(start, planned)
+        };
+        // The message of a crash is already printed.
+        let ended = catch_unwind(AssertUnwindSafe(run));
+        ended.unwrap_or_else(|_| Rehearsal {
+            seed,
+            faults: faults.clone(),
+            end: End::Stuck,
+            reason: Reason::new("kup crashed: its message is above"),
+            time: 0,
+            broken: Vec::new(),
+            worst: None,
+            outages: Vec::new(),
+        })
+    }
+
+    /// Starts a cluster, and makes the plan for it.
+    pub fn start(&self, seed: u64, faults: Vec<Fault>) -> (Start, Result<Planned, Refusal>) {
+        let runtime = sim::runtime_without_io();
+        let (cluster, availability, planned) = runtime.block_on(async {
+            let cluster = self.simulation.cluster(seed, faults.clone());
+            let availability = Availability::start(&cluster);
+            let planned = self.request.plan_with(&cluster.ports(), self.given).await;
+            (cluster, availability, planned)
+        });
+        (Start { seed, faults, cluster, availability, runtime }, planned)
+    }
+
+    /// Runs the plan, and judges the run.
+    fn finish(&self, start: Start, planned: Result<Planned, Refusal>) -> Rehearsal {
+        let Start { seed, faults, cluster, availability, runtime } = start;
+        runtime.block_on(async move {
+            let mut broken = Vec::new();
+            let planned =
+                planned.map_err(of_refusal).and_then(|planned| obstacle(&planned).map_or(Ok(planned), Err));
+            let (end, reason, time) = match planned {
+                Err(reason) => (End::Blocked, reason, 0),
+                Ok(Planned { plan, session, .. }) => {
+                    let mut witness = Witness::start(&cluster, &plan, &[]);
+                    let approvals = plan.approvals.keys().copied().collect();
+                    let ended = self.build.run(&mut witness, session, seed, approvals, &mut |_| {}).await;
+                    broken.extend(witness.breaches().iter().map(Breach::to_string));
+                    if matches!(ended.0, End::Finished | End::RolledBack) {
+                        broken.extend(witness.leftovers());
+                    }
+                    ended
+                }
+            };
+            let worst = availability.worst();
+            Rehearsal { seed, faults, end, reason, time, broken, worst, outages: availability.stopped() }
+        })
+    }
+}
+
+impl Build {
+    /// Runs the plan of a witness on its cluster, and waits for the effects. `watch` gets each event.
+    async fn run(
+        &self,
+        witness: &mut Witness,
+        session: Session,
+        seed: u64,
+        approvals: Vec<Gate>,
+        watch: &mut (dyn FnMut(&Event) + Send),
+    ) -> Ended {
+        let plan = witness.plan.clone();
+        let mut time = 0;
+        let mut reason = Reason::default();
+        let mut is_stopping = false;
+        let mut read = |at: u64, event: &Event| {
+            time = at;
+            watch(event);
+            match event {
+                // The last failure before the run stops is the one that stops it.
+                Event::StepFailed { step, failure, .. } if !is_stopping => {
+                    reason = Reason::of_step(&plan, *step, failure);
+                }
+                Event::Stopping { .. } => is_stopping = true,
+                Event::RunPaused { reason: why } if reason.text.is_empty() => {
+                    reason = Reason::new(why.as_str());
+                }
+                _ => {}
+            }
+        };
+        let driven = self.drive(witness, &session, seed, approvals, &mut read);
+        let ended = tokio::time::timeout(STUCK_AFTER, driven).await;
+        witness.settle().await;
+        let end = match ended {
+            Ok(Ok(Outcome::Done)) => return (End::Finished, Reason::default(), time),
+            Ok(Ok(Outcome::Paused)) => End::Paused,
+            Ok(Ok(Outcome::Compensated)) => End::RolledBack,
+            Ok(Ok(Outcome::Failed)) => End::Failed,
+            Ok(Err(error)) => return (End::Stuck, Reason::new(error.to_string()), time),
+            Err(_) => return (End::Stuck, Reason::new("the run did not end in eight days"), time),
+        };
+        (end, reason, time)
+    }
+
+    /// Drives the run of a witness to its end. A person gives these approvals. If the machine with kup crashes, the person
+    /// later continues the run from its journal. `read` gets each event after the witness.
+    pub(crate) async fn drive(
+        &self,
+        witness: &mut Witness,
+        session: &Session,
+        seed: u64,
+        approvals: Vec<Gate>,
+        read: &mut (dyn FnMut(u64, &Event) + Send),
+    ) -> Result<Outcome, RunError> {
+        let plan = witness.plan.clone();
+        let cluster = &witness.cluster;
+        let crash = Arc::new(Notify::new());
+        let can_crash = lock(&cluster.world).faults.iter().any(|fault| fault.kind == FaultKind::Crash);
+        if can_crash {
+            let crash = crash.clone();
+            cluster.on_crash(move || crash.notify_one());
+        }
+        let approvals = approvals.into_iter().map(|gate| {
+            let by = SIMULATED.to_string();
+            let when = String::new();
+            let why = String::new();
+            (0, Event::ApprovalGiven { gate, by, when, why })
+        });
+        let mut records: Records = approvals.collect();
+        let mut journal = Journal::forgotten(Keys::new(&plan));
+        let may_continue = can_crash || self.rolls_back;
+        let mut is_rollback = false;
+        loop {
+            let (people, inputs) = mpsc::channel(1);
+            let by = SIMULATED.to_string();
+            let why = String::new();
+            let first = if is_rollback { Input::Rollback { by, why } } else { Input::StartRun { by, why } };
+            // This cannot fail, because the new channel has enough capacity.
+            let _ = people.try_send(first);
+            // Without people, the driver reports a run that waits for nothing.
+            drop(people);
+            let run = Run {
+                scheduler: &mut Scheduler::replay(plan.clone(), seed, records.clone()),
+                journal: &mut journal,
+                actions: self.actions.clone(),
+                session: Session { run_id: SIMULATED.to_string(), ..session.clone() },
+            };
+            let mut sink = |at: u64, event: &Event| {
+                if may_continue {
+                    records.push((at, event.clone()));
+                }
+                witness.event(event);
+                read(at, event);
+            };
+            if !may_continue {
+                return driver::drive(run, inputs, &mut sink).await;
+            }
+            tokio::select! {
+                biased;
+                ended = driver::drive(run, inputs, &mut sink) => match ended {
+                    Ok(Outcome::Done | Outcome::Paused) if self.rolls_back && !is_rollback => is_rollback = true,
+                    ended => return ended,
+                },
+                () = crash.notified() => {}
+            }
+            records = (self.journal)(&plan, records);
+            tokio::time::sleep(CRASH_NOTICED_AFTER).await;
+        }
+    }
+}
+
+/// Returns the messages that say why there is no plan.
+fn messages(refusal: Refusal) -> Vec<String> {
+    match refusal {
+        Refusal::Inventory(error) => vec![error.to_string()],
+        Refusal::Accepted { message, .. } => vec![message],
+        Refusal::Params(wrong) => wrong.into_iter().map(|error| error.message).collect(),
+        Refusal::Playbook(found) => found.into_iter().map(|d| d.message).collect(),
+        Refusal::Sudo(nodes) => vec![format!("kup cannot become root on {} nodes", nodes.len())],
+    }
+}
+
+/// Returns the first texts of a list, and then how many others it has.
+fn shortened(texts: impl IntoIterator<Item = String>, shown: usize) -> Vec<String> {
+    let mut texts = texts.into_iter();
+    let first: Vec<String> = texts.by_ref().take(shown).collect();
+    let more = Some(texts.count()).filter(|more| *more > 0);
+    first.into_iter().chain(more.map(|more| format!("{more} more"))).collect()
+}
+
+/// Returns why there is no plan.
+pub(crate) fn of_refusal(refusal: Refusal) -> Reason {
+    // The other lines are hints.
+    Reason::new(messages(refusal).join("; ").lines().next().unwrap_or_default())
+}
+
+/// Rehearses with each seed, on all processors. Returns the results in the order of the seeds.
+pub fn side_by_side(
+    seeds: &RangeInclusive<u64>,
+    rehearse: impl Fn(u64) -> Rehearsal + Sync,
+) -> Vec<Rehearsal> {
+    let next = AtomicU64::new(*seeds.start());
+    let results = Mutex::new(Vec::new());
+    let threads = thread::available_parallelism().map_or(1, usize::from);
+    let take = || next.fetch_add(1, Ordering::Relaxed);
+    let work = |mut seed: u64| {
+        while seeds.contains(&seed) {
+            let result = rehearse(seed);
+            results.lock().unwrap_or_else(PoisonError::into_inner).push(result);
+            seed = take();
+        }
+    };
+    thread::scope(|scope| {
+        // The first cluster may exist already, and its memory belongs to this thread.
+        let first = take();
+        for _ in 1..threads {
+            scope.spawn(|| work(take()));
+        }
+        work(first);
+    });
+    let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
+    results.sort_by_key(|result: &Rehearsal| result.seed);
+    results
+}

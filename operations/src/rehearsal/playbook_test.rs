@@ -1,0 +1,505 @@
+//! Runs a test: executes its playbook on a simulated cluster without writing to disk, and compares the result
+//! with the expectations.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use dsl::playbook_test::{
+    Answer, Condition, Expectation, ExpectedMessage, Join, Leave, RunOutcome, SelectedArgument, StepOutcome,
+    StepSelector, Test,
+};
+use dsl::span::Span;
+use dsl::value::Value;
+use engine::event::{Event, Failure, Outcome};
+use engine::inventory::Inventory;
+use engine::params::{GivenValue, Origin};
+use engine::plan::{self, Hook, Plan, Step, StepId};
+use runtime::session::Session;
+use sim::Cluster;
+
+use crate::diff::diff;
+use crate::environment::simulation::Simulation;
+use crate::options::sim::with_path;
+use crate::plan::laws;
+use crate::plan::planning::{self, PlanRequest, Planned, Refusal};
+use crate::rehearsal::{Build, Witness, judge, messages, shortened};
+use crate::wording::count;
+use crate::{Error, Result};
+
+/// The result of a test.
+#[derive(Default)]
+pub struct TestRun {
+    /// The outcome of the run, or `None` if there was none.
+    outcome: Option<RunOutcome>,
+    /// The messages and reasons from the run.
+    messages: Vec<String>,
+    /// The codes of the diagnostics from planning, and of the broken laws.
+    codes: Vec<&'static str>,
+    /// The laws that the run has broken. No expectation is met then.
+    broken: Vec<String>,
+    /// The failures of all attempts.
+    failures: Vec<String>,
+    /// The plan, if there is one, and the inventory that it was made for.
+    plan: Option<(Arc<Plan>, Arc<Inventory>)>,
+    events: Vec<Event>,
+    /// Whether the test expects that the run does not start.
+    expects_refusal: bool,
+    /// The nodes that join the cluster during the run.
+    joining: Vec<String>,
+    /// A sentence for each fault that has not occurred in the run.
+    pub missed_faults: Vec<String>,
+}
+
+/// Returns the simulation of a test of a file.
+pub(crate) fn simulation(file: &Path, test: &Test) -> Result<Simulation> {
+    let faults = test.faults.iter().map(|(fault, _)| fault);
+    let simulation = Simulation::parse(&shape(file, test), test.seed, faults)?;
+    simulation.with(answers(test), joins(test), leaves(test))
+}
+
+/// Runs a test of a file. An error means that its cluster or its faults are invalid.
+pub fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
+    let simulation = simulation(file, test)?;
+    let is_refusal = |e: &Expectation| matches!(e.condition, Condition::RunOutcome(RunOutcome::Refused, _));
+    let mut result = TestRun {
+        expects_refusal: test.expected.iter().any(is_refusal),
+        joining: test.joins.iter().map(|join| join.node.clone()).collect(),
+        ..TestRun::default()
+    };
+    let hosts = simulation.hosts();
+    sim::runtime_without_io().block_on(async {
+        let given = test.set.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
+        let request = PlanRequest {
+            program: &test.program,
+            playbook_dir: playbook_dir(&test.path),
+            given: &given,
+            hosts: Some(&hosts),
+            without: &[],
+            only: &[],
+            accepted: &[],
+            needs_sudo: false,
+        };
+        let cluster = simulation.start();
+        match planning::plan(&cluster.ports(), request).await {
+            Ok(mut planned) => {
+                if test.is_playbook {
+                    judge(&mut planned, &test.program, Some(simulation.shape()));
+                }
+                result.execute(test, planned, &cluster).await;
+            }
+            Err(refusal) => result.refuse(refusal),
+        }
+    });
+    Ok(result)
+}
+
+/// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
+pub fn shape(file: &Path, test: &Test) -> String {
+    let folder = file.parent().unwrap_or(Path::new(""));
+    with_path(&test.shape.0, |path| folder.join(path))
+}
+
+/// Returns the folder at which relative paths of a tested file start. It is the current folder for `up.kup`, whose path has
+/// no folder, and for a shipped playbook, which is in none.
+fn playbook_dir(path: &str) -> PathBuf {
+    let folder = Path::new(path).parent().filter(|folder| folder.is_dir());
+    folder.unwrap_or(Path::new(".")).to_path_buf()
+}
+
+fn answers(test: &Test) -> Vec<sim::Answer> {
+    let answer = |answer: &Answer| sim::Answer {
+        line: answer.line.clone(),
+        node: answer.node.clone(),
+        output: answer.output.clone(),
+        code: i32::from(answer.exit),
+        after: Duration::from_millis(answer.after),
+    };
+    test.answers.iter().map(answer).collect()
+}
+
+fn joins(test: &Test) -> Vec<sim::Join> {
+    let join = |join: &Join| sim::Join {
+        node: join.node.clone(),
+        pool: join.pool.clone(),
+        version: join.version.as_ref().map(ToString::to_string),
+        after: Duration::from_millis(join.after),
+    };
+    test.joins.iter().map(join).collect()
+}
+
+fn leaves(test: &Test) -> Vec<sim::Leave> {
+    let leave =
+        |leave: &Leave| sim::Leave { node: leave.node.clone(), after: Duration::from_millis(leave.after) };
+    test.leaves.iter().map(leave).collect()
+}
+
+/// Returns whether a test answers everything that a step asks. Several questions are joined with `; `.
+fn is_approved(asked: &str, approved: &[String]) -> bool {
+    let mut rests = approved.iter().filter_map(|question| asked.strip_prefix(question.as_str()));
+    rests.any(|rest| {
+        rest.is_empty() || rest.strip_prefix("; ").is_some_and(|rest| is_approved(rest, approved))
+    })
+}
+
+/// Formats a failure with its step on one line.
+fn describe(plan: &Plan, id: StepId, failure: &Failure) -> String {
+    let parts = [failure.message.as_str(), failure.output.trim(), failure.hint.as_str()];
+    let parts: Vec<&str> = parts.into_iter().filter(|p| !p.is_empty()).collect();
+    format!("{}: {}", step_name(plan, id), parts.join("; "))
+}
+
+fn step_name(plan: &Plan, id: StepId) -> String {
+    let step = plan.step(id);
+    let node = step.node.as_deref().map_or(String::new(), |node| format!(" on {node}"));
+    format!("{}{node}", step.text)
+}
+
+impl TestRun {
+    /// Records why there is no plan.
+    fn refuse(&mut self, refusal: Refusal) {
+        self.outcome = Some(RunOutcome::Refused);
+        if let Refusal::Playbook(found) = &refusal {
+            self.codes = found.iter().map(|d| d.code).collect();
+        }
+        self.messages = messages(refusal);
+    }
+
+    /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
+    async fn execute(&mut self, test: &Test, planned: Planned, cluster: &Cluster) {
+        let Planned { mut plan, blockers, risks, mut violations, session, .. } = planned;
+        // All values come from the test, so an expected plan does not contain their origin. A setting with its default
+        // keeps it, so that the plan does not show it.
+        let is_setting =
+            |name: &str| test.program.params.iter().any(|param| param.is_setting && param.name == name);
+        let default = Origin::Default.to_string();
+        Arc::make_mut(&mut plan).origins.retain(|name, origin| *origin == default && is_setting(name));
+        self.plan = Some((plan.clone(), session.inventory.clone()));
+        let mut failed: Vec<_> = blockers.into_iter().chain(risks).collect();
+        failed.retain(|(id, failure)| plan.step(*id).preflight && !failure.is_busy());
+        failed.sort_by_key(|(id, _)| *id);
+        let needs_run = |expected: &Expectation| {
+            !matches!(
+                expected.condition,
+                Condition::Plan(..) | Condition::Planned(_) | Condition::NoStep(_, None)
+            )
+        };
+        // Single steps need not be safe on a cluster: a test of `install` does not drain the node.
+        violations.retain(|violation| test.is_playbook && laws::forbids_run(violation.law));
+        if !violations.is_empty() || !failed.is_empty() {
+            self.outcome = Some(RunOutcome::Refused);
+            self.codes = violations.iter().map(|violation| violation.law.code()).collect();
+            self.messages = violations.into_iter().map(|violation| violation.text).collect();
+            self.messages.extend(failed.iter().map(|(id, failure)| describe(&plan, *id, failure)));
+        } else if test.expected.iter().any(needs_run) {
+            self.run(test, &plan, session, cluster).await;
+        }
+    }
+
+    async fn run(&mut self, test: &Test, plan: &Arc<Plan>, session: Session, cluster: &Cluster) {
+        let asked: Vec<&str> = plan.approvals.values().map(String::as_str).collect();
+        let is_unasked = |question: &&String| !asked.iter().any(|asked| asked.contains(question.as_str()));
+        // The question is probably mistyped. Without a run, no expected outcome is met, not even `paused`.
+        if let Some(question) = test.approved.iter().find(is_unasked) {
+            if !test.is_playbook {
+                // In a test of single steps, kup 0.1.0 took this line for a question about these steps.
+                self.outcome = Some(RunOutcome::Paused);
+            }
+            let others = if asked.is_empty() { "nothing".to_string() } else { asked.join("; ") };
+            return self.messages.push(format!("no step asks `{question}`; the plan asks: {others}"));
+        }
+        let approvals = plan.approvals.iter().filter(|(_, asked)| is_approved(asked, &test.approved));
+        let approvals = approvals.map(|(gate, _)| *gate).collect();
+        let mut witness = Witness::start(cluster, plan, &[]);
+        let mut read = |_: u64, event: &Event| self.events.push(event.clone());
+        let ended = Build::default().drive(&mut witness, &session, test.seed, approvals, &mut read).await;
+        self.missed_faults = cluster.missed_faults();
+        if test.is_playbook {
+            self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
+        }
+        for event in &self.events {
+            match event {
+                Event::AttemptFailed { step, failure, .. }
+                | Event::StepFailed { step, failure, .. }
+                | Event::UndoRetried { step, failure, .. }
+                | Event::UndoFailed { step, failure } => self.failures.push(describe(plan, *step, failure)),
+                Event::RunPaused { reason } => self.messages.push(reason.clone()),
+                Event::NodesJoined { nodes } => {
+                    self.messages.push(format!("{} joined during the run", nodes.join(", ")));
+                }
+                _ => {}
+            }
+        }
+        self.messages.extend(self.failures.iter().cloned());
+        self.outcome = Some(match ended {
+            Ok(Outcome::Done) => RunOutcome::Done,
+            Ok(Outcome::Paused) => RunOutcome::Paused,
+            Ok(Outcome::Compensated) => RunOutcome::Undone,
+            Ok(Outcome::Failed) => RunOutcome::Failed,
+            Err(e) => {
+                self.messages.push(e.to_string());
+                RunOutcome::Failed
+            }
+        });
+    }
+
+    /// Returns the plan as text.
+    pub(crate) fn plan_text(&self) -> Option<String> {
+        self.plan.as_ref().map(|(plan, inventory)| plan::show(plan, inventory))
+    }
+
+    /// Returns the actual result if it differs from the expectation, and `None` if the expectation is met.
+    pub fn mismatch(&self, expected: &Expectation) -> Option<String> {
+        match &expected.condition {
+            _ if !self.broken.is_empty() => Some(format!("a broken law: {}", self.broken.join("; "))),
+            Condition::Plan(text, _) => match self.plan_text() {
+                Some(shown) if shown.trim_end() == text.trim_end() => None,
+                Some(shown) => Some(format!("another plan:\n{}", diff(text.trim_end(), shown.trim_end()))),
+                None => Some(self.summary()),
+            },
+            Condition::Changes(wanted) => {
+                let changed = |e: &&Event| matches!(e, Event::StepDone { changed: true, .. });
+                let changes = self.events.iter().filter(changed).count();
+                (changes as u64 != *wanted)
+                    .then(|| format!("{}; {}", count(changes, "change"), self.summary()))
+            }
+            Condition::Failure(text) if self.failures.iter().any(|failure| failure.contains(text)) => None,
+            Condition::Failure(_) if self.failures.is_empty() => {
+                Some(format!("nothing failed; {}", self.summary()))
+            }
+            Condition::Failure(_) => Some(self.failures.join("\n")),
+            Condition::RunOutcome(end, said) => {
+                let is_said = match said {
+                    ExpectedMessage::Anything => true,
+                    ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
+                    ExpectedMessage::Code(_) if *end != RunOutcome::Refused => {
+                        return Some(format!("only `refused` can have a code; {}", self.summary()));
+                    }
+                    ExpectedMessage::Code(code) => self.codes.contains(&code.as_str()),
+                };
+                (self.outcome != Some(*end) || !is_said).then(|| self.summary())
+            }
+            Condition::Planned(steps) => self.require(steps).err(),
+            Condition::NoStep(steps, outcome) => {
+                // If there is unexpectedly no run, this would always be true.
+                let has_run = !matches!(self.outcome, None | Some(RunOutcome::Refused));
+                let is_known = has_run || self.expects_refusal;
+                let Some((plan, _)) = &self.plan else { return (!is_known).then(|| self.summary()) };
+                let mut found = self.matching(steps);
+                if found.is_empty() {
+                    return self.mistake(steps);
+                }
+                if outcome.is_some() && !is_known {
+                    return Some(self.summary());
+                }
+                found.retain(|id| outcome.is_none_or(|outcome| self.has_outcome(*id, outcome)));
+                (!found.is_empty()).then(|| list(plan, &found))
+            }
+            Condition::StepOutcome(steps, outcome) => match self.require(steps) {
+                Err(none) => Some(none),
+                Ok((plan, found)) => {
+                    let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
+                    let name = step_name(plan, *other);
+                    let outcome = self.outcome_of(*other);
+                    Some(format!("{name} {outcome}; {}", self.summary()))
+                }
+            },
+            Condition::Before(first, second) => self.order_violation(first, second),
+        }
+    }
+
+    /// Describes the outcome of the run.
+    fn summary(&self) -> String {
+        let word = match self.outcome {
+            None => return self.messages.first().cloned().unwrap_or_else(|| "only a plan".to_string()),
+            Some(RunOutcome::Done) => "done",
+            Some(RunOutcome::Paused) => "paused",
+            Some(RunOutcome::Undone) => "undone",
+            Some(RunOutcome::Failed) => "failed",
+            Some(RunOutcome::Refused) => "refused",
+        };
+        let coded = self.codes.first().map_or(String::new(), |code| format!(" {code}"));
+        let said = self.messages.iter().find(|said| !said.is_empty());
+        format!("{word}{coded}{}", said.map_or(String::new(), |said| format!(": {said}")))
+    }
+
+    fn matching(&self, steps: &StepSelector) -> Vec<StepId> {
+        let Some((plan, _)) = &self.plan else { return Vec::new() };
+        plan.ids().filter(|id| is_selected(plan, *id, steps)).collect()
+    }
+
+    /// Returns the plan and its matching steps, or an error if there are none.
+    fn require(&self, steps: &StepSelector) -> Result<(&Plan, Vec<StepId>), String> {
+        let Some((plan, _)) = &self.plan else { return Err(self.summary()) };
+        let found = self.matching(steps);
+        if !found.is_empty() {
+            return Ok((plan, found));
+        }
+        Err(self.mistake(steps).unwrap_or_else(|| match self.with_verb(&steps.verb).as_slice() {
+            [] => format!("the plan has no step `{}`", steps.verb),
+            alike => format!("the plan has other ones: {}", list(plan, alike)),
+        }))
+    }
+
+    /// Returns why a selector without a match cannot have one, if the plan or a hook has steps with its verb.
+    fn mistake(&self, steps: &StepSelector) -> Option<String> {
+        let (plan, inventory) = self.plan.as_ref()?;
+        if self.with_verb(&steps.verb).is_empty() {
+            let mut started = self.events.iter().filter_map(|event| match event {
+                Event::HookStarted { fired, .. } => plan.hooks.get(fired.hook as usize),
+                _ => None,
+            });
+            let has_verb =
+                |hook: &&Hook| hook.steps.iter().any(|step| unnumbered(&step.action) == steps.verb);
+            let hook = started.find(has_verb).filter(|_| steps.args.is_empty() && steps.node.is_none())?;
+            return Some(format!("`on {}` ran it, and a test does not see the steps of hooks", hook.text));
+        }
+        match &steps.node {
+            Some(node) if !inventory.nodes.contains_key(node) && !self.joining.contains(node) => {
+                Some(format!("there is no node `{node}`"))
+            }
+            _ => steps.mistake.clone(),
+        }
+    }
+
+    /// Returns all steps with a verb.
+    fn with_verb(&self, verb: &str) -> Vec<StepId> {
+        let verb = verb.to_string();
+        let args = Vec::new();
+        self.matching(&StepSelector { verb, args, node: None, mistake: None })
+    }
+
+    fn has_outcome(&self, id: StepId, outcome: StepOutcome) -> bool {
+        self.events.iter().any(|event| match (event, outcome) {
+            (Event::WorkFound { step, .. }, StepOutcome::Ran) => *step == id,
+            // A step that only reads never reports a change, so it counts as run when it is done.
+            (Event::StepDone { step, changed, .. }, StepOutcome::Ran) => {
+                *step == id && (*changed || self.only_reads(id))
+            }
+            (Event::StepDone { step, changed, .. }, StepOutcome::Skipped) => {
+                *step == id && !changed && !self.only_reads(id)
+            }
+            (Event::StepSkipped { step, .. }, StepOutcome::Skipped) => *step == id,
+            (Event::StepFailed { step, .. }, StepOutcome::Failed) => *step == id,
+            (Event::UndoDone { step }, StepOutcome::Undone) => *step == id,
+            _ => false,
+        })
+    }
+
+    fn only_reads(&self, id: StepId) -> bool {
+        self.plan.as_ref().is_some_and(|(plan, _)| plan.step(id).effect == dsl::program::Effect::Reads)
+    }
+
+    /// Describes the outcome of a step.
+    fn outcome_of(&self, id: StepId) -> &'static str {
+        [
+            (StepOutcome::Undone, "undone"),
+            (StepOutcome::Failed, "failed"),
+            (StepOutcome::Ran, "ran"),
+            (StepOutcome::Skipped, "skipped"),
+        ]
+        .into_iter()
+        .find(|(outcome, _)| self.has_outcome(id, *outcome))
+        .map_or("did not begin", |(_, word)| word)
+    }
+
+    /// Describes the first violation of the expected order, or why the order cannot be checked. Returns
+    /// `None` if the order is correct.
+    fn order_violation(&self, first: &StepSelector, second: &StepSelector) -> Option<String> {
+        let (plan, first, second) = match (self.require(first), self.require(second)) {
+            (Ok((plan, first)), Ok((_, second))) => (plan, first, second),
+            (Err(none), _) | (_, Err(none)) => return Some(none),
+        };
+        let position = |is: &dyn Fn(&Event) -> bool| self.events.iter().position(is);
+        let begin = |id| position(&|event| *event == Event::AttemptStarted { step: id, attempt: 1 });
+        let done = |id| position(&|event| matches!(event, Event::StepDone { step, .. } if *step == id));
+        // Steps that did not run are ignored.
+        let has_run = |id: &StepId| {
+            let is_skipped = |event: &Event| matches!(event, Event::StepSkipped { step, .. } if step == id);
+            begin(*id).is_some() && (done(*id).is_some() || position(&is_skipped).is_none())
+        };
+        let performed = |ids: Vec<StepId>| ids.into_iter().filter(has_run).collect::<Vec<_>>();
+        let (first, second) = (performed(first), performed(second));
+        if first.is_empty() || second.is_empty() {
+            return Some(format!("they did not run; {}", self.summary()));
+        }
+        let pairs = first.iter().flat_map(|a| second.iter().map(move |b| (*a, *b)));
+        let mut early = pairs.filter(|(a, b)| done(*a).is_none_or(|done| Some(done) > begin(*b)));
+        let (a, b) = early.next()?;
+        Some(format!("{} began before {} was done", step_name(plan, b), step_name(plan, a)))
+    }
+}
+
+/// Returns whether a step matches a selector: the verb, the given arguments and the node must be the same.
+fn is_selected(plan: &Plan, id: StepId, steps: &StepSelector) -> bool {
+    let step = plan.step(id);
+    if steps.node.as_ref().is_some_and(|node| step.node.as_ref() != Some(node)) {
+        return false;
+    }
+    if unnumbered(&step.action) == steps.verb {
+        return steps.args.iter().all(|arg| has_argument(step, arg));
+    }
+    // The name of a task matches all steps of this task.
+    let task = steps.verb.replace(' ', "-");
+    let is_task = |scope: &plan::Scope| {
+        // The key ends with the verb, even if the call has another `name`.
+        let last = scope.key.rsplit('/').next().unwrap_or_default();
+        matches!(scope.kind, plan::ScopeKind::Task(_)) && unnumbered(last) == task
+    };
+    steps.args.is_empty() && plan.around(step.scope).any(|id| is_task(plan.scope(id)))
+}
+
+/// Removes the number that distinguishes equal names in a plan: `wait gpus#2`.
+fn unnumbered(name: &str) -> &str {
+    name.split('#').next().unwrap_or(name)
+}
+
+/// Returns whether a step has an argument. Its text leaves out defaults, and a `name` replaces it.
+fn has_argument(step: &Step, wanted: &SelectedArgument) -> bool {
+    let is_shown = || {
+        step.text.match_indices(wanted.text.as_str()).any(|(at, text)| {
+            let rest = &step.text[at + text.len()..];
+            step.text[..at].ends_with([' ', ',']) && (rest.is_empty() || rest.starts_with([' ', ',']))
+        })
+    };
+    let is_given = match (step.args.get(&wanted.param), &wanted.value) {
+        (Some(Value::List(all)), Some(Value::List(some))) if !some.is_empty() => {
+            some.iter().all(|value| all.contains(value))
+        }
+        (given, wanted) => wanted.is_some() && given == wanted.as_ref(),
+    };
+    is_given || is_shown()
+}
+
+fn list(plan: &Plan, ids: &[StepId]) -> String {
+    const SHOWN: usize = 5;
+    shortened(ids.iter().map(|id| step_name(plan, *id)), SHOWN).join(", ")
+}
+
+/// Returns the part of the test that caused an error of the simulated cluster: the first fault or node without which
+/// the test does not have this error.
+pub fn cause_of_error(file: &Path, test: &Test, error: &Error) -> Span {
+    let is_cause = |name: &String| {
+        let mut rest = test.clone();
+        rest.faults.retain(|(fault, _)| fault != name);
+        rest.joins.retain(|join| join.node != *name);
+        rest.leaves.retain(|leave| leave.node != *name);
+        rest.answers.retain(|answer| answer.node.as_ref() != Some(name));
+        simulation(file, &rest).err().as_ref() != Some(error)
+    };
+    let faults = test.faults.iter().map(|(fault, span)| (fault, *span));
+    let joins = test.joins.iter().map(|join| (&join.node, join.span));
+    let leaves = test.leaves.iter().map(|leave| (&leave.node, leave.span));
+    let mut parts = faults.chain(joins).chain(leaves);
+    parts.find(|(name, _)| is_cause(name)).map_or(test.shape.1, |(_, span)| span)
+}
+
+/// Returns the replacement for an expected plan, with its quotes and indentation.
+pub fn new_plan(run: &TestRun, expected: &Expectation) -> Option<(Span, String)> {
+    let Condition::Plan(_, span) = &expected.condition else { return None };
+    // A `"""` in the plan would end the string, because such strings have no escapes.
+    let plan = run.plan_text().filter(|plan| !plan.contains("\"\"\""))?;
+    let line = |l: &str| if l.is_empty() { "\n".to_string() } else { format!("    {l}\n") };
+    let lines: String = plan.trim_end().lines().map(line).collect();
+    Some((*span, format!("\"\"\"\n{lines}  \"\"\"")))
+}

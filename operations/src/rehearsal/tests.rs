@@ -1,0 +1,106 @@
+//! Long tests of the rehearsals: every kind of fault, many seeds, and broken builds of kup.
+
+mod broken_builds;
+mod every_fault;
+mod judge;
+mod many_seeds;
+
+use std::sync::{Arc, Mutex};
+
+use engine::inventory::Node;
+use sim::Shape;
+
+use super::{Build, End, Rehearsals, Start};
+use crate::environment::Environment;
+use crate::library::shipped;
+use crate::options::RunOptions;
+use crate::plan::drains::drains_for_estimate;
+use crate::plan::planning::Planned;
+use crate::plan::request::RunRequest;
+
+/// A playbook with its parameters and its cluster.
+struct Job {
+    /// The name of a shipped playbook, or the text of another one.
+    playbook: &'static str,
+    set: &'static [&'static str],
+    /// The short form of a shape, or the text of a shape file.
+    shape: &'static str,
+}
+
+const MINOR: Job = Job { playbook: "kubeadm-minor", set: &["target=v1.34.2"], shape: "3+2@v1.33.4" };
+const HOPS: Job = Job { playbook: "kubeadm-hops", shape: "3+2@v1.32.4", ..MINOR };
+const REBOOT: Job = Job { playbook: "node-reboot", set: &["always=true"], shape: "3+2@v1.33.4" };
+const BINARIES: Job = Job { playbook: "binaries", set: &["target=v1.34.2"], shape: SELF_BUILT };
+const EKS: Job = Job { playbook: "eks", set: &["cluster=sim", "target=v1.34"], shape: "0+3@v1.33.4-eks" };
+const K3S: Job = Job { playbook: "k3s", set: &["target=v1.34.2+k3s1"], shape: "3+2@v1.33.13+k3s1" };
+
+/// A cluster whose components are services of systemd.
+const SELF_BUILT: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 3\ncomponents = \"systemd\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
+
+impl Job {
+    /// Returns the text of the playbook.
+    fn text(&self) -> &'static str {
+        let shipped = shipped::all().find(|shipped| shipped.name == self.playbook);
+        shipped.map_or(self.playbook, |shipped| shipped.text)
+    }
+
+    /// Calls a function with the rehearsals of a text, which is that of the playbook or a changed one.
+    fn rehearse<T>(&self, text: &str, build: Build, act: impl FnOnce(&Rehearsals<'_>, &Shape) -> T) -> T {
+        let folder = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| {
+            let file = folder.path().join(name);
+            std::fs::write(&file, text).unwrap();
+            file
+        };
+        let is_file = self.shape.contains('=');
+        let file = is_file.then(|| write("shape.toml", self.shape).display().to_string());
+        let args = RunOptions {
+            file: Some(write("book.kup", text)),
+            set: self.set.iter().map(ToString::to_string).collect(),
+            sim: Some(file.unwrap_or_else(|| self.shape.to_string())),
+            ..RunOptions::default()
+        };
+        let request = RunRequest::read(&crate::testing::context(), &args).unwrap();
+        let given = request.given().unwrap();
+        let Environment::Simulated(simulation) = &request.environment else {
+            panic!("{} is not simulated", self.shape)
+        };
+        let ready = Mutex::default();
+        act(&Rehearsals { request: &request, simulation, given: &given, build, ready }, simulation.shape())
+    }
+}
+
+/// Returns how many drains the estimate of a rehearsal forecasts.
+fn drains(start: &Start, planned: &Planned) -> usize {
+    let forecast = async { drains_for_estimate(planned, &start.cluster.ports()).await };
+    sim::runtime().block_on(forecast).drains.len()
+}
+
+#[test]
+fn a_rehearsal_is_the_same_on_a_cluster_that_was_started_and_read_before() {
+    MINOR.rehearse(MINOR.text(), Build::default(), |rehearsals, _| {
+        let expected = rehearsals.rehearse(0, Vec::new());
+        assert_eq!(expected.end, End::Finished);
+        let (start, planned) = rehearsals.start(0, Vec::new());
+        let planned = planned.unwrap();
+        assert_eq!(drains(&start, &planned), 5);
+        *rehearsals.ready.lock().unwrap() = Some((start, planned));
+        let other = rehearsals.rehearse(1, Vec::new());
+        assert_eq!(other.seed, 1);
+        assert!(rehearsals.ready.lock().unwrap().is_some(), "another seed needs another cluster");
+        assert_eq!(format!("{:?}", rehearsals.rehearse(0, Vec::new())), format!("{expected:?}"));
+        assert!(rehearsals.ready.lock().unwrap().is_none());
+    });
+}
+
+#[test]
+fn the_estimate_of_a_large_cluster_needs_no_list_of_all_pods() {
+    MINOR.rehearse(MINOR.text(), Build::default(), |rehearsals, _| {
+        let (start, planned) = rehearsals.start(0, Vec::new());
+        let mut planned = planned.unwrap();
+        let others = (0..1000).map(|number| (number.to_string(), Node::default()));
+        Arc::make_mut(&mut planned.session.inventory).nodes.extend(others);
+        assert_eq!(drains(&start, &planned), 0);
+    });
+}

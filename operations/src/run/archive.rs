@@ -1,0 +1,82 @@
+//! Removes old runs, and moves runs between machines.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::time::Duration;
+
+use runtime::journal::RunDir;
+
+use crate::environment::simulation::runs_on_cluster;
+use crate::files::atomic_write;
+use crate::record::run_record::RunRecord;
+use crate::{Context, Error, Exit, Notice, Result, one_line};
+
+/// Removes the oldest runs that are over. The latest `keep` of them are kept. Returns the folder and the title of each
+/// removed run.
+pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
+    let store = cx.store()?;
+    let mut over = Vec::new();
+    let mut unused = Vec::new();
+    for run in store.list()? {
+        // This run never started. Remove it, unless it was created just now and may still start.
+        if !store.has_begun(&run) {
+            let folder = store.open(Some(&run))?;
+            if is_old(folder.path()) {
+                unused.push(folder);
+            }
+            continue;
+        }
+        // Keep runs that are unreadable or that can still be resumed or rolled back.
+        let Ok(saved) = RunRecord::open(cx, Some(&run)) else {
+            cx.report(Notice::UnreadableRunKept { run: &run });
+            continue;
+        };
+        if saved.is_over() && !saved.is_alive() {
+            over.push((saved.folder, one_line(&saved.stored.plan.title)));
+        }
+    }
+    over.truncate(over.len().saturating_sub(keep));
+    // kup needs all runs on a simulated cluster to rebuild it.
+    let old: HashSet<String> = over.iter().map(|(folder, _)| folder.run().to_string()).collect();
+    let stays = |run: &String| !old.contains(run) && store.get(run).is_some();
+    over.retain(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));
+    let (over, titles): (Vec<_>, Vec<_>) = over.into_iter().unzip();
+    store.remove_all(&unused)?;
+    store.remove_all(&over)?;
+    Ok(over.into_iter().zip(titles).collect())
+}
+
+/// Returns whether a folder has not changed for a minute.
+fn is_old(folder: &Path) -> bool {
+    let changed = folder.metadata().and_then(|meta| meta.modified());
+    changed.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > Duration::from_secs(60)))
+}
+
+/// Exports a run to a file.
+pub fn pack(cx: &Context, run: &str, file: &Path) -> Result<RunRecord> {
+    let saved = RunRecord::open(cx, Some(run))?;
+    let name = saved.id();
+    if saved.is_alive() {
+        return Err(Error::new(Exit::Locked, format!("another kup works on run {name}"))
+            .hint("pause it with `kup pause`, and pack it then"));
+    }
+    let packed = saved.folder.pack()?;
+    // Never overwrite a file, and allow only the user to read it.
+    atomic_write::create(file, &packed, 0o600)
+        .map_err(|e| Error::of_file(Exit::Environment, "write", file, &e))?;
+    Ok(saved)
+}
+
+/// Imports a run from a file.
+pub fn unpack(cx: &Context, file: &Path) -> Result<RunRecord> {
+    let store = cx.store()?;
+    let packed =
+        runtime::journal::read_packed(file).map_err(|e| Error::of_file(Exit::Usage, "read", file, &e))?;
+    let folder = store.unpack(&packed).map_err(|e| Error::usage(e.to_string()))?;
+    let saved = RunRecord::open(cx, Some(folder.run()));
+    // Do not keep a run that cannot be read.
+    if saved.is_err() {
+        store.remove(&folder)?;
+    }
+    saved
+}

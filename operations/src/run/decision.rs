@@ -1,0 +1,123 @@
+//! Checks the decision of a person about a run: its reason, its step or its nodes, and whether it comes in time.
+
+use engine::inventory::Node;
+use engine::plan::StepId;
+use engine::scheduler::StepState;
+
+use crate::plan::accept::check_reason;
+use crate::record::run_record::RunRecord;
+use crate::record::state::step_state;
+use crate::{Context, Error, Exit, Result, shell_word};
+
+/// Reads the reason for a decision. It can be omitted, but it must have a letter.
+pub fn reason(why: Option<&str>) -> Result<String> {
+    let Some(why) = why else { return Ok(String::new()) };
+    check_reason(why)?;
+    Ok(why.trim().to_string())
+}
+
+/// Opens the run of a decision about a step, and finds the step.
+pub fn open_step(
+    cx: &Context,
+    verb: &str,
+    step: &str,
+    run: Option<&str>,
+    why: &str,
+) -> Result<(RunRecord, StepId)> {
+    let words = format!("{verb} {}", shell_word(step));
+    let saved = RunRecord::open_unfinished(cx, run, &words, &[("--why", why)])?;
+    saved.must_not_be_aborted()?;
+    saved.must_not_await_rollback()?;
+    find_step(&saved, step).map(|id| (saved, id))
+}
+
+/// Finds a step by its key, or by the end of its key if only one step matches.
+fn find_step(saved: &RunRecord, wanted: &str) -> Result<StepId> {
+    let plan = saved.plan();
+    if let Some(id) = plan.ids().find(|id| plan.step(*id).key == wanted) {
+        return Ok(id);
+    }
+    let end = format!("/{wanted}");
+    let fits: Vec<StepId> = plan.ids().filter(|id| plan.step(*id).key.ends_with(&end)).collect();
+    match fits.as_slice() {
+        [one] => Ok(*one),
+        [] => {
+            let keys = plan.steps.iter().map(|step| step.key.as_str());
+            let otherwise = format!("`kup show {} --json` has the keys of its steps", saved.id());
+            let error = Error::usage(format!("the run has no step `{wanted}`"));
+            Err(error.did_you_mean(wanted, keys, &otherwise))
+        }
+        many => {
+            let names = many.iter().take(3).map(|id| format!("`{}`", plan.step(*id).key));
+            let names = names.collect::<Vec<_>>().join(", ");
+            Err(Error::usage(format!("`{wanted}` fits {} steps: {names}", many.len()))
+                .hint("give the whole key"))
+        }
+    }
+}
+
+/// Returns whether no process executes steps of a run.
+pub fn is_idle(saved: &RunRecord) -> bool {
+    saved.is_stopped() || !saved.is_alive()
+}
+
+/// Fails if it is too late to skip or retry a step or its undo.
+pub fn must_be_open(saved: &RunRecord, id: StepId) -> Result<()> {
+    let scheduler = saved.scheduler();
+    if scheduler.may_still_start(id) || (is_idle(saved) && scheduler.awaits_decision_on_undo(id)) {
+        return Ok(());
+    }
+    let name = saved.id();
+    let key = &saved.plan().step(id).key;
+    if let StepState::Running { .. } = step_state(scheduler, id, false) {
+        let message = format!("`{key}` was running when the run ended, and its outcome is unknown");
+        return Err(Error::usage(message).hint(format!("`kup resume {name}` asks its node first")));
+    }
+    let message = format!("it is too late for `{key}`: it has ended, or the run is being rolled back");
+    Err(Error::usage(message).see_status(name))
+}
+
+/// Fails if another process is executing the run.
+pub fn must_be_idle(saved: &RunRecord) -> Result<()> {
+    if saved.is_alive() {
+        let message = format!("another kup works on run {}", saved.id());
+        return Err(Error::new(Exit::Locked, message).hint("wait for it, or look at it with `kup status`"));
+    }
+    Ok(())
+}
+
+/// Finds a node that a user has named. Returns `None` if it was left out before the run started.
+pub fn find_node<'r>(saved: &'r RunRecord, name: &str) -> Result<Option<&'r Node>> {
+    let inventory = &saved.stored.inventory;
+    let node = inventory.nodes.get(name);
+    if node.is_none() && !inventory.excluded.iter().any(|excluded| excluded == name) {
+        let names = inventory.nodes.keys().map(String::as_str);
+        return Err(Error::usage(format!("the run has no node `{name}`")).did_you_mean(name, names, ""));
+    }
+    Ok(node)
+}
+
+/// Fails if the run cannot continue without a node.
+pub fn can_exclude(saved: &RunRecord, node: &str) -> Result<()> {
+    if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
+        return Ok(());
+    }
+    let hint =
+        format!("to replace a broken one: `kup run std/node-replace --set old={node} --set gone=true`");
+    let error = Error::usage(format!("`{node}` cannot be left out: the other nodes need it"));
+    Err(error.hint(saved.options.complete_hint(&hint)))
+}
+
+/// Fails if the run has nothing to do without these nodes.
+pub fn must_keep_work(saved: &RunRecord, without: &[String]) -> Result<()> {
+    let names: Vec<&str> = without.iter().map(String::as_str).collect();
+    if names.is_empty() || !saved.scheduler().changes_only(&names) {
+        return Ok(());
+    }
+    let run = saved.id();
+    let names = names.join("`, `");
+    let hint =
+        format!("fix the cause, then `kup resume {run}`; or end the run: `kup abort {run} --why TEXT`");
+    let error = Error::usage(format!("`{names}` cannot be left out: the run changes nothing else"));
+    Err(error.hint(saved.options.complete_hint(&hint)))
+}

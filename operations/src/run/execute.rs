@@ -1,0 +1,250 @@
+//! Starts new runs and continues saved ones: connects, takes the lock, opens the journal, and executes the run.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use engine::inventory::Inventory;
+use engine::plan::Plan;
+use engine::scheduler::Input;
+use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
+use runtime::lock::{Lock, OnConflict};
+use runtime::port::Ports;
+use runtime::secret::Secrets;
+use runtime::session::Session;
+
+use crate::environment::reachability::Required;
+use crate::environment::{Environment, secrets};
+use crate::identity::{lock_owner, timestamp, who, whoami};
+use crate::options::stored::save_run_options;
+use crate::options::{GlobalOptions, RunOptions};
+use crate::plan::planning::Planned;
+use crate::plan::request::RunRequest;
+use crate::playbook::compile::own_digest;
+use crate::record::place::Place;
+use crate::record::run_record::{RunRecord, millis, system_time};
+use crate::run::access::RunAccess;
+use crate::run::approval::Codes;
+use crate::run::execution::Execution;
+use crate::run::key::RunKey;
+use crate::run::notify::Notify;
+use crate::run::operator::Operator;
+use crate::{Context, Error, Exit, Notice, Result};
+
+/// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
+pub async fn start(
+    cx: &Context,
+    operator: &dyn Operator,
+    request: &RunRequest,
+    args: &RunOptions,
+    planned: Planned,
+    key: Option<&RunKey>,
+) -> Result<Exit> {
+    let environment = &request.environment;
+    let digest = planned.hash().to_string();
+    let Planned { plan, session, cluster: name, .. } = planned;
+    must_have_secrets(&session.secrets, &plan, environment).await?;
+    let notify = read_notify(&cx.global, environment, &session.secrets).await?;
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    let id = run_id(now, random(now));
+    let store = cx.store()?;
+    // A killed process of the same key may still have the lock, although its run has not begun.
+    let on_conflict = if key.is_some() { OnConflict::Wait } else { OnConflict::Fail };
+    let cluster = &session.inventory.cluster;
+    let lock = async |dir: &Path| take_lock(cx, &session.ports, dir, cluster, &id, on_conflict).await;
+    let (lock, folder) = if environment.is_real() {
+        (lock(store.root()).await?, store.create(&id)?)
+    } else {
+        let folder = store.create(&id)?;
+        (lock(folder.path()).await?, folder)
+    };
+    let stored = StoredPlan {
+        digest,
+        playbook_digest: own_digest(&request.sources),
+        playbook_dir: session.playbook_dir.clone(),
+        plan: Arc::unwrap_or_clone(plan),
+        inventory: Inventory::clone(&session.inventory),
+    };
+    let who = who();
+    let options = cx.global.access_options().into_iter().filter(|_| environment.is_real());
+    let header = Header {
+        run: id.clone(),
+        cluster: cluster.clone(),
+        host: environment.name(&who.host),
+        user: who.user,
+        started: timestamp(),
+        plan: stored.digest.clone(),
+        seed: environment.simulation().map_or_else(|| random(now), |simulation| simulation.seed),
+        cluster_name: name.name,
+        server: name.server,
+        clock: Some(millis(session.ports.clock.wall())),
+        options: options.map(|(name, _)| name.to_string()).collect(),
+    };
+    let (saved, journal) = match begin(cx, environment, args, &folder, &header, stored, key) {
+        Ok(begun) => begun,
+        Err(error) => {
+            // The run has not started, so the same command must be able to take the lock again.
+            lock.release().await;
+            drop(store.remove(&folder));
+            return Err(error);
+        }
+    };
+    let session = Session { run_id: environment.enter(&saved)?, ..session };
+    let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
+    let claim = key.map_or(Claim::Own, RunKey::claim);
+    let ended = Execution { cx, operator, environment, saved, session, journal, claim }
+        .run(lock, inputs, notify)
+        .await;
+    environment.simulation().inspect(|simulation| simulation.warn_of_missed_faults(cx));
+    ended
+}
+
+/// Fails before anything is started if a secret of the plan is missing or too short.
+async fn must_have_secrets(secrets: &Secrets, plan: &Plan, environment: &Environment) -> Result<()> {
+    if let Err(failure) = secrets.reveal_all(plan).await {
+        return Err(Error::environment(failure.message).hint("nothing was changed"));
+    }
+    // A simulated run does not need the real secrets.
+    if let Some(why) = secrets.too_short().filter(|_| environment.is_real()) {
+        return Err(Error::environment(why).hint("use a longer secret; nothing was changed"));
+    }
+    Ok(())
+}
+
+/// Writes the files of a new run, and starts its journal.
+fn begin(
+    cx: &Context,
+    environment: &Environment,
+    args: &RunOptions,
+    folder: &RunDir,
+    header: &Header,
+    stored: StoredPlan,
+    key: Option<&RunKey>,
+) -> Result<(RunRecord, Journal)> {
+    folder.save(&stored)?;
+    environment.save(cx, folder)?;
+    save_run_options(folder, args);
+    if args.approval_codes {
+        Codes::create(cx, folder, &stored.plan)?;
+    }
+    key.map_or(Ok(()), |key| key.assign(folder))?;
+    let mut journal = folder.begin(header, &stored.plan, environment.is_real())?;
+    if environment.is_real() {
+        journal.set_time_source(|_| system_time());
+    }
+    let recorded = folder.read(&stored)?;
+    let saved = RunRecord::new(cx, folder.clone(), stored, recorded);
+    let Some(key) = key else { return Ok((saved, journal)) };
+    key.publish(folder, &mut journal)?;
+    Ok((key.owned(saved), journal))
+}
+
+/// Takes the lock of a cluster for a run. `dir` is the store for real machines. A simulated cluster has its own
+/// lock, so this one is in the folder of the run.
+async fn take_lock(
+    cx: &Context,
+    ports: &Ports,
+    dir: &Path,
+    cluster: &str,
+    run: &str,
+    on_conflict: OnConflict,
+) -> Result<Lock> {
+    let mut report = |why: &str| cx.report(Notice::WaitsForLock { why });
+    Ok(Lock::acquire_with(ports, dir, cluster, run, &lock_owner(), on_conflict, &mut report).await?)
+}
+
+/// Reads the file of `--notify`, if there is one.
+async fn read_notify(global: &GlobalOptions, environment: &Environment, secrets: &Secrets) -> Result<Notify> {
+    let Some(path) = global.notify_file() else { return Ok(Notify::default()) };
+    Notify::read(&path, environment.is_real().then_some(secrets)).await
+}
+
+/// Returns an unpredictable number. It is only used for run IDs and for jitter.
+fn random(now: Duration) -> u64 {
+    let mix = now.as_nanos() as u64 ^ (u64::from(std::process::id()) << 32);
+    mix.wrapping_mul(0x9e37_79b9_7f4a_7c15).rotate_left(31)
+}
+
+/// How a saved run gets the lock of its cluster.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Claim {
+    /// The lock is free, or this run already holds it on this machine.
+    Own,
+    /// The key of the run belongs to this process, so the run has no other one.
+    Key {
+        /// Whether this process stays while the run is paused.
+        stays: bool,
+    },
+    /// The lock is held by another process. It can be taken over when its lease has expired, or earlier with
+    /// a reason.
+    TakeOver {
+        /// The reason for taking the lock before the lease has expired.
+        force: Option<String>,
+    },
+}
+
+/// Continues a saved run with these inputs for its scheduler.
+pub fn resume(
+    cx: &Context,
+    operator: &dyn Operator,
+    saved: RunRecord,
+    inputs: Vec<Input>,
+    claim: Claim,
+) -> Result<Exit> {
+    resume_if_reachable(cx, operator, saved, inputs, claim, &Required::AnyNode)
+}
+
+/// Does the same as [`resume`], if the required nodes answer.
+pub fn resume_if_reachable(
+    cx: &Context,
+    operator: &dyn Operator,
+    mut saved: RunRecord,
+    mut inputs: Vec<Input>,
+    claim: Claim,
+    required: &Required,
+) -> Result<Exit> {
+    crate::package::tables::use_those_of_run(cx, &saved.stored);
+    let environment = Environment::of(&saved)?;
+    cx.report(Notice::Reconnecting { cluster: &saved.cluster().with_size(&saved.stored.inventory) });
+    let access = RunAccess::of(cx, &saved);
+    saved.options = access.options.clone();
+    environment.block_on(async {
+        let secrets = secrets(&saved.stored.playbook_dir);
+        let notify = read_notify(&saved.options, &environment, &secrets).await?;
+        let ports = environment.reconnect(&access.cx, &saved, &inputs, required).await;
+        let ports = ports.map_err(|error| access.explain(error))?;
+        let on_conflict = match &claim {
+            Claim::Own => OnConflict::Fail,
+            // Its earlier processes can no longer write the journal, so they cannot start anything new.
+            Claim::Key { .. } if matches!(saved.place, Place::Owned(_)) => OnConflict::TakeOwn,
+            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
+            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
+        };
+        let store = cx.store()?;
+        let inventory = Arc::new(saved.stored.inventory.clone());
+        let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
+        let lock = take_lock(cx, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
+        let lock = lock.map_err(|error| access.explain(error))?;
+        if let Some(from) = lock.taken_from() {
+            let why = match &claim {
+                Claim::TakeOver { force: Some(why) } => why,
+                Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
+            };
+            inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why: why.to_string() });
+        }
+        let journal = saved.open_journal()?;
+        if environment.is_real() {
+            access.to_store.save(&saved.folder);
+        }
+        // Errors are ignored here, because steps that need a missing secret report it. All readable secrets
+        // must be known, so that they can be hidden in the output of other steps.
+        let _ = secrets.reveal_all(saved.plan()).await;
+        let run_id = environment.enter(&saved)?;
+        let playbook_dir = saved.stored.playbook_dir.clone();
+        let session = Session { run_id, playbook_dir, ports, inventory, secrets };
+        let environment = &environment;
+        Execution { cx, operator, environment, saved, session, journal, claim }
+            .run(lock, inputs, notify)
+            .await
+    })
+}

@@ -1,0 +1,186 @@
+//! Executes a run that has its lock and its journal, until it pauses or ends.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use engine::event::{Event, Outcome};
+use engine::scheduler::Input;
+use engine::stop::StopCause;
+use runtime::driver::{self, Run, RunError};
+use runtime::journal::Journal;
+use runtime::lock::Lock;
+use runtime::session::Session;
+use tokio::sync::mpsc;
+
+use crate::environment::Environment;
+use crate::environment::simulation::Simulation;
+use crate::record::control_socket::{self, Control};
+use crate::record::place::Place;
+use crate::record::run_record::RunRecord;
+use crate::rehearsal::Witness;
+use crate::run::execute::Claim;
+use crate::run::followers::Followers;
+use crate::run::notify::Notify;
+use crate::run::operator::{Attendance, Operator};
+use crate::{Context, Error, Exit, Notice, Result};
+
+/// A new or a saved run that is ready to be executed.
+pub(super) struct Execution<'a> {
+    pub(super) cx: &'a Context,
+    pub(super) operator: &'a dyn Operator,
+    pub(super) environment: &'a Environment,
+    /// The record of the run, which gets each new event.
+    pub(super) saved: RunRecord,
+    pub(super) session: Session,
+    /// The journal, open at its end.
+    pub(super) journal: Journal,
+    pub(super) claim: Claim,
+}
+
+/// Everything that reads the events of a run.
+struct Readers {
+    attendance: Box<dyn Attendance>,
+    followers: Followers,
+    witness: Option<Witness>,
+    /// Whether the run has paused or ended.
+    has_stopped: Arc<AtomicBool>,
+    /// Whether the run has started to make changes.
+    has_begun: bool,
+}
+
+impl Execution<'_> {
+    /// Executes the run until it ends, and returns the exit code. The `first` inputs start or roll back the run, and have
+    /// the answers that are already known.
+    pub(super) async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit> {
+        let is_rollback = self.is_rollback(&first);
+        let (inputs, receiver) = mpsc::channel(first.len() + 64);
+        // This cannot fail, because the new channel has enough capacity.
+        first.into_iter().for_each(|input| drop(inputs.try_send(input)));
+        let attendance = self.operator.attend(&self.saved, &self.session.inventory, inputs.clone());
+        let has_stopped = Arc::new(AtomicBool::new(false));
+        let control = self.listen(&inputs, &has_stopped);
+        let followers = Followers::start(self.cx, &self.saved, notify, &self.session.ports);
+        let witness = self.witness();
+        let mut readers = Readers { attendance, followers, witness, has_stopped, has_begun: false };
+
+        let guard = guard_lock(self.cx, &lock, &inputs);
+        let outcome = tokio::select! {
+            outcome = self.drive(receiver, &mut readers) => outcome,
+            never = guard => match never {},
+        };
+        let exit = outcome.as_ref().map_or(Exit::Paused, |outcome| Exit::of(*outcome, is_rollback));
+        readers.attendance.stopped(exit);
+        lock.release().await;
+
+        let broken = match readers.witness {
+            Some(witness) => witness.verdict(exit != Exit::Paused).await,
+            None => Vec::new(),
+        };
+        broken.iter().for_each(|sentence| self.cx.report(Notice::BrokenLaw { sentence }));
+        let ended = match outcome {
+            Ok(Outcome::Done | Outcome::Compensated) if !broken.is_empty() => {
+                let error =
+                    Error::new(Exit::Failed, "the simulated run broke a law").in_run(&self.saved.folder);
+                Err(error.hint("correct the playbook before you run it on a real cluster"))
+            }
+            Ok(outcome) => {
+                readers.attendance.ended(&self.saved, outcome, is_rollback);
+                Ok(exit)
+            }
+            Err(error) => Err(self.error(error, readers.has_begun)),
+        };
+        readers.followers.finish().await;
+        if let Some(control) = control {
+            control.close().await;
+        }
+        ended
+    }
+
+    /// Starts the observers, if the cluster is simulated.
+    fn witness(&self) -> Option<Witness> {
+        let cluster = self.environment.simulation().and_then(Simulation::started)?;
+        Some(Witness::start(cluster, self.saved.scheduler().plan(), &self.saved.recorded.events))
+    }
+
+    /// Drives the run until it stops, and passes each event to the record and the readers.
+    async fn drive(
+        &mut self,
+        inputs: mpsc::Receiver<Input>,
+        readers: &mut Readers,
+    ) -> Result<Outcome, RunError> {
+        let mut scheduler = self.saved.scheduler().clone();
+        if self.claim == (Claim::Key { stays: true }) {
+            scheduler.set_staying();
+        }
+        if readers.attendance.gives_approvals() {
+            scheduler.set_attended();
+        }
+        let plan = scheduler.plan().clone();
+        let actions = readers.followers.actions().measuring_harm();
+        let time_of = self.journal.times();
+        let mut sink = |at: u64, event: &Event| {
+            // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that
+            // continues it.
+            if matches!(event, Event::RunPaused { .. } | Event::RunFinished { .. }) {
+                readers.has_stopped.store(true, Ordering::Relaxed);
+            }
+            readers.has_begun |= matches!(event, Event::WorkFound { .. } | Event::UndoStarted { .. });
+            let time = time_of(at);
+            readers.attendance.event(&plan, at, time, self.saved.add(at, time, event.clone()));
+            readers.witness.iter_mut().for_each(|witness| witness.event(event));
+            readers.followers.event(&plan, at, event);
+        };
+        let session = self.session.clone();
+        let run = Run { scheduler: &mut scheduler, journal: &mut self.journal, actions, session };
+        driver::drive(run, inputs, &mut sink).await
+    }
+
+    /// Returns whether a person has asked for the rollback that this process performs.
+    fn is_rollback(&self, inputs: &[Input]) -> bool {
+        // The exit code of a run with a key says whether its playbook has done its work.
+        let continues_rollback = self.saved.state().goes_back()
+            && !matches!(self.claim, Claim::Key { .. })
+            && !self.saved.summary().has_failed();
+        continues_rollback || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }))
+    }
+
+    /// Passes the decisions of other kup commands to the run.
+    fn listen(&self, inputs: &mpsc::Sender<Input>, has_stopped: &Arc<AtomicBool>) -> Option<Control> {
+        let control = control_socket::listen(&self.saved, inputs.clone(), false)
+            .inspect_err(|why| self.cx.report(Notice::NoSocketForRun { why }));
+        if let Place::Owned(owner) = &self.saved.place {
+            owner.listen(self.saved.scheduler().plan().clone(), inputs.clone(), false, has_stopped.clone());
+            // An earlier process of the run may still work, and not know that this one has taken over.
+            self.session.ports.shells.refuse_earlier(self.saved.id(), owner.number());
+        }
+        control.ok()
+    }
+
+    /// Converts an error of the driver. `has_begun` is true if the run has started to make changes.
+    fn error(&self, error: RunError, has_begun: bool) -> Error {
+        let error = match error {
+            RunError::Journal(error) => Error::of_journal(error, &self.saved.folder),
+            RunError::Idle => return Error::of(Exit::Usage, driver::idle()).in_run(&self.saved.folder),
+            RunError::Stuck => return Error::new(Exit::Bug, error.to_string()).in_run(&self.saved.folder),
+        };
+        let exit = match self.saved.place {
+            // Another process has taken over the run.
+            Place::Owned(_) if error.exit == Exit::Locked => Exit::Locked,
+            // The next process continues the run.
+            Place::Owned(_) => Exit::Paused,
+            // The run may have made changes before the disk failed, so exit code 8 would be wrong.
+            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) if has_begun => Exit::Failed,
+            Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => Exit::Environment,
+        };
+        Error { exit, ..error }
+    }
+}
+
+/// Starts no new steps after another process has taken the lock, because two runs must not change the same cluster.
+async fn guard_lock(cx: &Context, lock: &Lock, inputs: &mpsc::Sender<Input>) -> Infallible {
+    let by = lock.taken().await;
+    cx.report(Notice::LockLost { to: &by });
+    let _ = inputs.send(Input::Pause { cause: StopCause::Lock, by, why: String::new() }).await;
+    std::future::pending().await
+}

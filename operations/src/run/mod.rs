@@ -1,0 +1,14 @@
+//! Executes a plan, carries out the decisions of people, and passes the events to those who follow the run.
+
+mod access;
+pub mod approval;
+pub mod archive;
+pub mod decision;
+pub mod execute;
+mod execution;
+mod followers;
+pub mod key;
+mod notify;
+pub mod operator;
+pub mod stay;
+mod telemetry;

@@ -1,0 +1,186 @@
+//! The file of `--notify`. It has the Alertmanager in which kup silences the alerts of nodes that it takes out of service,
+//! and the owners of namespaces, who get a message before kup moves their pods.
+//!
+//! Only this file has addresses. A namespace has the name of its owners, because otherwise everyone who can change a
+//! namespace could let kup send requests to any address.
+
+mod owners;
+mod silences;
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use dsl::value::Secret;
+use runtime::secret::Secrets;
+use serde::Deserialize;
+
+pub(crate) use self::owners::Owners;
+pub(crate) use self::silences::Silences;
+use crate::files::loader;
+use crate::files::paths::folder_of;
+use crate::{Error, Result};
+
+const SEE_EXAMPLE: &str = "`kup doc monitoring` has an example";
+
+/// The file that switches the silences and messages off.
+const NO_FILE: &str = "/dev/null";
+
+/// A hint for a run that continues on another machine, or in another shell.
+const HOW_TO_SWITCH_OFF: &str = "to continue without silences and messages, add `--notify /dev/null`";
+
+/// The content of the file, with the content of its secrets.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Notify {
+    pub(crate) alertmanager: Option<Alertmanager>,
+    /// The addresses of the owners, by the name that the annotation of a namespace has.
+    pub(crate) owners: BTreeMap<String, String>,
+}
+
+/// Where and how to silence alerts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Alertmanager {
+    /// The URL, without a slash at the end.
+    url: String,
+    /// The label of alerts that names the node.
+    label: String,
+    /// The value of the HTTP header, if the server needs a login.
+    authorization: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct File {
+    alertmanager: Option<Entry>,
+    #[serde(default)]
+    owners: BTreeMap<String, toml::Value>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Entry {
+    url: String,
+    label: Option<String>,
+    authorization: Option<toml::Value>,
+}
+
+impl Notify {
+    /// Reads a file. Without `secrets`, the file is only checked: a simulated run sends nothing.
+    pub(crate) async fn read(path: &Path, secrets: Option<&Secrets>) -> Result<Notify> {
+        if path == Path::new(NO_FILE) {
+            return Ok(Notify::default());
+        }
+        let text = loader::read(path, "notify file").map_err(|error| error.hint(HOW_TO_SWITCH_OFF))?;
+        let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE);
+        let file: File = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
+        // As in a hosts file, relative paths start at the folder of the file.
+        let folder = folder_of(path)?;
+        let reveal = async |name: &str, value: toml::Value| {
+            if let toml::Value::String(text) = value {
+                return Ok(text);
+            }
+            // A secret is written as in a values file.
+            let neither = format!("`{name}` is neither a text nor a place such as `{{ env = \"NAME\" }}`");
+            let mut secret = stdlib::hosts::secret_reference(value).ok_or_else(|| wrong(&neither))?;
+            if let Secret::File(file) = &mut secret {
+                *file = folder.join(&*file).to_string_lossy().into_owned();
+            }
+            let Some(secrets) = secrets else { return Ok(String::new()) };
+            let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(HOW_TO_SWITCH_OFF);
+            secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
+        };
+        let mut notify = Notify::default();
+        if let Some(Entry { url, label, authorization }) = file.alertmanager {
+            let label = label.unwrap_or_else(|| "node".to_string());
+            if !is_url(&url) {
+                return Err(wrong("the `url` of Alertmanager looks like http://alertmanager.example:9093"));
+            }
+            if !is_label(&label) {
+                return Err(wrong(&format!("`{label}` cannot be the name of a label")));
+            }
+            let authorization = match authorization {
+                Some(value) => Some(reveal("authorization", value).await?),
+                None => None,
+            };
+            let url = url.trim_end_matches('/').to_string();
+            notify.alertmanager = Some(Alertmanager { url, label, authorization });
+        }
+        for (name, value) in file.owners {
+            // A simulated run does not read secrets.
+            let is_known = secrets.is_some() || value.is_str();
+            let address = reveal(&name, value).await?;
+            if is_known && !is_url(&address) {
+                return Err(wrong(&format!(
+                    "the address of `{name}` does not begin with http:// or https://"
+                )));
+            }
+            notify.owners.insert(name, address);
+        }
+        Ok(notify)
+    }
+}
+
+fn is_url(text: &str) -> bool {
+    ["http://", "https://"].iter().any(|scheme| text.len() > scheme.len() && text.starts_with(scheme))
+}
+
+/// Source: <https://prometheus.io/docs/concepts/data_model/>
+fn is_label(text: &str) -> bool {
+    let is_letter = |c: char| c.is_ascii_alphabetic() || c == '_';
+    text.starts_with(is_letter) && text.chars().all(|c| is_letter(c) || c.is_ascii_digit())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::sync::Arc;
+
+    use runtime::live::LocalSecrets;
+
+    use super::*;
+
+    /// Reads a file, in a folder with a secret.
+    fn read(text: &str, is_real: bool) -> Result<Notify> {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("notify.toml");
+        fs::write(&path, text).unwrap();
+        fs::write(folder.path().join("hook"), "https://hooks.example/secret\n").unwrap();
+        let secrets = Secrets::new(Arc::new(LocalSecrets { playbook_dir: "/".into() }));
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        runtime.block_on(Notify::read(&path, is_real.then_some(&secrets)))
+    }
+
+    #[test]
+    fn a_file_has_alertmanager_and_the_addresses_of_owners() {
+        let text = "[alertmanager]\nurl = \"http://a:9093/\"\n[owners]\nshop = \"http://b\"\npay = { file = \"hook\" }\n";
+        let notify = read(text, true).unwrap();
+        let alertmanager =
+            Alertmanager { url: "http://a:9093".to_string(), label: "node".to_string(), authorization: None };
+        assert_eq!(notify.alertmanager, Some(alertmanager));
+        assert_eq!(notify.owners["shop"], "http://b");
+        assert_eq!(notify.owners["pay"], "https://hooks.example/secret");
+    }
+
+    #[test]
+    fn a_simulated_run_needs_no_secrets() {
+        let text = "[owners]\npay = { env = \"KUP_NO_SUCH_VARIABLE\" }\n";
+        let error = read(text, true).unwrap_err();
+        assert!(error.message.contains("$KUP_NO_SUCH_VARIABLE is not set"), "{error:?}");
+        assert!(error.hints[0].contains(&format!("--notify {NO_FILE}")), "{error:?}");
+        assert!(read(text, false).is_ok());
+        assert!(read("[owners]\nshop = \"hooks\"", false).is_err());
+    }
+
+    #[test]
+    fn mistakes_are_reported() {
+        for (text, why) in [
+            ("[alertmanager]\nurl = \"a:9093\"", "looks like http://"),
+            ("[alertmanager]\nurl = \"http://a\"\nlabel = \"a-b\"", "`a-b` cannot be the name of a label"),
+            ("[alertmanager]\nurl = \"http://a\"\nlabels = \"a\"", "unknown field `labels`"),
+            ("[owners]\nshop = \"b\"", "the address of `shop`"),
+            ("[owners]\nshop = 1", "`shop` is neither a text"),
+        ] {
+            let error = read(text, true).unwrap_err();
+            assert!(error.message.contains(why), "{text}: {error:?}");
+        }
+    }
+}

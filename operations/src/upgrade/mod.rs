@@ -1,0 +1,4 @@
+//! Chooses the version and the shipped playbook for a cluster.
+
+pub mod cluster_kind;
+pub mod target;

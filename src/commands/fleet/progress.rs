@@ -1,0 +1,109 @@
+//! Prints how far a fleet is: while its waves run, and as tables.
+
+use indexmap::IndexSet;
+use operations::fleet::goals::Drift;
+use operations::fleet::progress::{ClusterLine, ClusterState, time, word};
+use operations::fleet::{Progress, WaveEvent};
+use operations::one_line;
+use operations::wording::count;
+
+use crate::report::table::table;
+use crate::report::typed_line;
+use crate::style::{CYAN, RESET, Style};
+use crate::terminal::Console;
+
+/// The messages after the first signal and after further ones.
+const STOPPING: &str = "stopping: no other cluster starts, and running steps finish. Press Ctrl-C again \
+                        to cancel running steps where that is safe";
+const CANCELLING: &str = "cancelling the running steps where that is safe";
+
+/// Prints the progress, what waits, and the next commands.
+pub(super) fn print_progress(console: Console, progress: &Progress) {
+    let say = |text: &str| console.result(text);
+    if console.style == Style::Json {
+        for wave in &progress.waves {
+            say(&typed_line("fleet_wave", wave));
+            wave.clusters.iter().for_each(|cluster| say(&json(cluster)));
+        }
+        return;
+    }
+    let mut rows = vec![["wave", "state", "clusters"].map(str::to_string)];
+    for wave in &progress.waves {
+        rows.push([wave.wave.clone(), wave.text(), counts(&wave.clusters)]);
+    }
+    say(&table(&rows));
+    let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
+    rows.extend(progress.clusters().filter_map(drift_row));
+    if rows.len() > 1 {
+        say(&format!("\n{}", table(&rows)));
+    }
+    for cluster in progress.clusters().filter(|one| needs_a_look(one)) {
+        say(&cluster.text());
+        // The other commands are alternatives.
+        for (i, command) in cluster.next.iter().enumerate() {
+            say(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
+        }
+        if let Some(hint) = &progress.other_upgrade
+            && cluster.state == ClusterState::Failed
+            && cluster.next.is_empty()
+        {
+            // Its run belongs to another request, and a key has only one run.
+            say(&format!("hint: {hint}"));
+        }
+    }
+    // One command can continue several waves.
+    let commands: IndexSet<&String> = progress.waves.iter().flat_map(|wave| &wave.next).collect();
+    commands.into_iter().for_each(|command| say(&format!("next: {command}")));
+}
+
+/// Returns the row of a cluster in the table of versions.
+fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
+    let Drift { version, target, behind, since } = line.drift.as_ref()?;
+    let unknown = || "unknown".to_string();
+    let day = since.map_or_else(unknown, |day| day.to_string());
+    let since = if *behind == Some(false) { "-".to_string() } else { day };
+    // A long cause follows below the table.
+    let why = if needs_a_look(line) { word(line.state) } else { one_line(&line.why) };
+    let version = version.as_ref().map_or_else(unknown, ToString::to_string);
+    Some([line.cluster.clone(), version, target.to_string(), since, why])
+}
+
+/// Returns how many clusters are in each state: `3 done, 1 paused`.
+fn counts(clusters: &[ClusterLine]) -> String {
+    use ClusterState::{Done, Failed, Paused, Running, Unreachable, Waiting};
+    let states = [Done, Running, Paused, Failed, Unreachable, Waiting];
+    let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
+    let parts = counted.iter().filter(|(count, _)| *count > 0);
+    parts.map(|(count, state)| format!("{count} {}", word(state))).collect::<Vec<String>>().join(", ")
+}
+
+/// Returns whether the cluster gets a line of its own below the tables.
+fn needs_a_look(cluster: &ClusterLine) -> bool {
+    ![ClusterState::Waiting, ClusterState::Done].contains(&cluster.state) && cluster.reason.is_none()
+}
+
+/// Returns the line for programs.
+fn json(cluster: &ClusterLine) -> String {
+    typed_line("fleet_cluster", cluster)
+}
+
+/// Prints what happens while the waves run.
+pub(super) fn print_event(console: Console, event: WaveEvent<'_>) {
+    let say = |text: String| console.say(&format!("{CYAN}wave{RESET} {text}"));
+    match event {
+        WaveEvent::Due { wave, clusters, reason } => {
+            let reason = reason.map_or(String::new(), |reason| format!("; {}", one_line(reason)));
+            say(format!("{wave}: {}{reason}", count(clusters, "cluster")));
+        }
+        WaveEvent::Cluster(cluster) => console.result(&match console.style {
+            Style::Json => json(cluster),
+            Style::Human | Style::Plain => cluster.text(),
+        }),
+        WaveEvent::Soaking { wave, until } => {
+            say(format!("{wave} is done; the next one waits until {}", time(until)))
+        }
+        WaveEvent::SoakSkipped { wave } => say(format!("{wave} is done; a simulated fleet skips the soak")),
+        WaveEvent::Stopping => console.alarm(STOPPING),
+        WaveEvent::Cancelling => console.alarm(CANCELLING),
+    }
+}

@@ -1,0 +1,93 @@
+//! Draws diagnostics in the style of rustc: the position, the source line with the underlined text, and the
+//! hints.
+
+use annotate_snippets::{AnnotationKind, Group, Level, Renderer, Snippet};
+use dsl::diagnostic::{Diagnostic, Severity};
+use dsl::source::Sources;
+use dsl::span::Span;
+use operations::escape::is_unsafe;
+use operations::options::hint::Hint;
+use operations::printable;
+
+use crate::style::{CYAN, RESET};
+
+/// Returns the code to explain first: that of the first error, or else of the first warning.
+pub(crate) fn first_code(found: &[Diagnostic]) -> Option<&'static str> {
+    let error = found.iter().find(|d| d.severity == Severity::Error);
+    error.or(found.first()).map(|d| d.code)
+}
+
+/// Returns the hint to run `kup explain`.
+pub(crate) fn explanation(code: &str) -> String {
+    format!("{CYAN}hint{RESET}: `kup explain {code}` explains it with an example")
+}
+
+/// Returns the number of errors.
+pub(crate) fn errors(found: &[Diagnostic]) -> usize {
+    found.iter().filter(|d| d.severity == Severity::Error).count()
+}
+
+/// Renders all diagnostics in source order.
+pub(crate) fn draw(sources: &Sources, found: &[Diagnostic]) -> String {
+    let mut sorted: Vec<&Diagnostic> = found.iter().collect();
+    sorted.sort_by_key(|d| d.span.map(|s| (s.file, s.start)));
+    let drawn: Vec<String> = sorted.into_iter().map(|d| draw_one(sources, d)).collect();
+    drawn.join("\n\n")
+}
+
+fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
+    let level = match d.severity {
+        Severity::Error => Level::ERROR,
+        Severity::Warning => Level::WARNING,
+    };
+    let message = printable(&d.message);
+    let mut group = Group::with_title(level.primary_title(message).id(d.code));
+    if let Some(span) = d.span {
+        let Window { text, line, start, end } = Window::around(sources, span);
+        let label = (!d.label.is_empty()).then(|| printable(&d.label));
+        let snippet = Snippet::source(text).line_start(line).path(printable(sources.path(span.file)));
+        group = group.element(snippet.annotation(AnnotationKind::Primary.span(start..end).label(label)));
+    }
+    for hint in &d.hints {
+        group = group.element(match Hint::parse(hint).about_law {
+            Some((name, text)) => Level::NOTE.with_name(name).message(printable(text)),
+            None => Level::HELP.message(printable(hint)),
+        });
+    }
+    Renderer::styled().render(&[group])
+}
+
+/// The source lines around a span. For a large file, only these are rendered.
+struct Window {
+    text: String,
+    line: usize,
+    start: usize,
+    end: usize,
+}
+
+impl Window {
+    /// The maximum number of lines of a long span.
+    const LINES: usize = 4;
+    /// The maximum number of bytes to show before and after the span on its line.
+    const REACH: usize = 400;
+
+    fn around(sources: &Sources, span: Span) -> Window {
+        let text = sources.text(span.file);
+        let start = text.floor_char_boundary(span.start as usize);
+        let end = text.floor_char_boundary((span.end as usize).max(start));
+        let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
+        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(Window::REACH)));
+        let shown: usize = text[start..end].split_inclusive('\n').take(Window::LINES).map(str::len).sum();
+        let end = text.floor_char_boundary(end.min(start + shown).min(start + Window::REACH));
+        let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
+        let to = line_end.min(text.floor_char_boundary(end + Window::REACH));
+        // Replace each control character with exactly one character, so that the underline stays at the right position.
+        let shown = |until: usize| -> String {
+            let chars =
+                text[from..until].char_indices().filter(|(i, _)| !text[from + i..].starts_with("\r\n"));
+            chars.map(|(_, c)| if is_unsafe(c) { '\u{fffd}' } else { c }).collect()
+        };
+        let line = sources.line_col(span.file, span.start).0;
+        Window { text: shown(to), line, start: shown(start).len(), end: shown(end).len() }
+    }
+}

@@ -1,0 +1,155 @@
+//! Shows what a change of packages does to the plans of the playbooks in a project. The plans are made for the example
+//! clusters of `kup check`, so this needs no cluster and runs nothing.
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use dsl::diagnostic::{Diagnostic, Severity};
+use dsl::value::{Value, duration};
+use engine::plan::{self, Plan, Step};
+use indexmap::IndexSet;
+use operations::diff::diff;
+use operations::digest::digest;
+use operations::files::loader::{self, PLAYBOOK};
+use operations::files::paths::short;
+use operations::package::change::Change;
+use operations::package::{Project, root_of};
+use operations::plan::example_clusters::{self, Example};
+use operations::playbook::compile::{self, own_digest};
+use operations::{Result, one_line, printable};
+
+use crate::report::diagnostics::draw;
+
+/// A file with the old or the new packages.
+struct Side<'p> {
+    project: &'p Project,
+    file: &'p Path,
+    checked: dsl::Checked,
+    /// Its mistakes, and the laws that it breaks.
+    errors: Vec<Diagnostic>,
+}
+
+/// Returns a text for each file that the change affects. `libraries` are the folders of `--path`.
+pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<String>> {
+    let mut texts = Vec::new();
+    for file in loader::playbooks(&change.old.root)?.into_iter().map(short) {
+        let is_removed = change.new.package_of(&file).is_some() && !change.new.locate(&file).exists();
+        if is_removed || root_of(&file) != change.old.root {
+            continue;
+        }
+        let read = |project| Side::read(project, &file, libraries);
+        let text = match (read(&change.old), read(&change.new)) {
+            (Ok(old), Ok(new)) => describe(&old, &new),
+            (Err(error), _) | (_, Err(error)) => {
+                Some(format!("cannot be compared: {}", one_line(&error.message)))
+            }
+        };
+        texts.extend(text.map(|text| format!("{}: {}", one_line(&file.to_string_lossy()), text.trim_end())));
+    }
+    Ok(texts)
+}
+
+fn describe(old: &Side, new: &Side) -> Option<String> {
+    let is_known = |error: &&Diagnostic| old.errors.iter().any(|known| known.message == error.message);
+    let broken: Vec<Diagnostic> = new.errors.iter().filter(|error| !is_known(error)).cloned().collect();
+    let errors = match broken.is_empty() {
+        true => String::new(),
+        false => format!("`kup check` will refuse it\n{}\n", draw(&new.checked.sources, &broken)),
+    };
+    let plans = match (&old.checked.program, &new.checked.program) {
+        (Some(before), Some(after)) => {
+            let examples = example_clusters::plans(before).into_iter().zip(example_clusters::plans(after));
+            describe_plans(old, new, examples.collect())
+        }
+        (None, _) if !old.errors.is_empty() => match new.errors.is_empty() {
+            true => "has errors now, and none after the change".to_string(),
+            false => "cannot be compared, because it has errors already; does it need `--path`?".to_string(),
+        },
+        _ => String::new(),
+    };
+    Some(format!("{errors}{}", printable(&plans))).filter(|text| !text.is_empty())
+}
+
+/// Describes the first example cluster on which the plans differ.
+fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> String {
+    for (before, after) in &examples {
+        let lines = match (&before.plan, &after.plan) {
+            (Ok(first), Ok(second)) => {
+                let shown =
+                    diff(&plan::show(first, &before.inventory), &plan::show(second, &after.inventory));
+                let lines = shown + &details((old, first), (new, second));
+                match lines.is_empty() && plan::digest(first) != plan::digest(second) {
+                    true => "the steps look the same, but a condition, a claim or their order changes\n"
+                        .to_string(),
+                    false => lines,
+                }
+            }
+            (Ok(_), Err(why)) => format!("there will be no plan: {why}\n"),
+            (Err(why), Ok(_)) => format!("there was no plan: {why}\n"),
+            (Err(_), Err(_)) => String::new(),
+        };
+        if !lines.is_empty() {
+            return format!("the plan changes ({})\n{lines}", after.description);
+        }
+    }
+    if own_digest(&old.checked.sources) == own_digest(&new.checked.sources) {
+        return String::new();
+    }
+    match examples.iter().any(|(_, after)| after.plan.is_ok()) {
+        true => {
+            "the plan stays the same on the example clusters, with default and example parameters".to_string()
+        }
+        false => "fits no example cluster; compare `kup plan` before and after the change".to_string(),
+    }
+}
+
+/// Returns the changes that the text of a plan does not show, for the steps that look the same in both plans.
+fn details((old, before): (&Side, &Plan), (new, after): (&Side, &Plan)) -> String {
+    let steps: HashMap<&str, &Step> = before.steps.iter().map(|step| (step.key.as_str(), step)).collect();
+    let mut lines = IndexSet::new();
+    for step in &after.steps {
+        let Some(was) = steps.get(step.key.as_str()).filter(|was| was.text == step.text) else { continue };
+        let known: HashMap<String, String> = old.facts(before, was).into_iter().collect();
+        for (name, is) in new.facts(after, step) {
+            if let Some(was) = known.get(&name).filter(|was| **was != is) {
+                lines.insert(one_line(&format!("~{}: {name}: {was} -> {is}", step.text)) + "\n");
+            }
+        }
+    }
+    lines.into_iter().collect()
+}
+
+impl<'p> Side<'p> {
+    fn read(project: &'p Project, file: &'p Path, libraries: &[PathBuf]) -> Result<Side<'p>> {
+        let text = loader::read(&project.locate(file), PLAYBOOK)?;
+        let checked = compile::check_in(project.clone(), file, &text, libraries, &[]);
+        let mut errors = checked.diagnostics.clone();
+        errors.extend(checked.program.iter().flat_map(example_clusters::judge));
+        errors.retain(|found| found.severity == Severity::Error);
+        Ok(Side { project, file, checked, errors })
+    }
+
+    /// Returns what a step does, as pairs of a name and a value.
+    fn facts(&self, plan: &Plan, step: &Step) -> Vec<(String, String)> {
+        let undo: Vec<&str> = step.undo.steps().iter().map(|undo| undo.text.as_str()).collect();
+        let script = plan.scripts.get(&step.action).map_or(String::new(), |script| digest(script));
+        let mut facts = vec![
+            ("timeout".to_string(), duration(step.timeout)),
+            ("retries".to_string(), step.retry.times.to_string()),
+            ("undo".to_string(), format!("{{ {} }}", undo.join("; "))),
+            ("its script".to_string(), format!("{script:.12}")),
+        ];
+        facts.extend(step.args.iter().map(|(name, value)| (name.clone(), value.to_string())));
+        let values = step.args.values().chain(step.undo.steps().iter().flat_map(|undo| undo.args.values()));
+        for path in values.flat_map(runtime::local_files::items).filter_map(Value::as_text) {
+            let file = self.file.parent().unwrap_or(self.file).join(path);
+            let Some((name, inner)) = self.project.package_of(&file) else { continue };
+            let files = self.project.packages.get(name).into_iter().flat_map(|package| &package.files);
+            // A chart is a folder.
+            let inside = files.filter(|(file, _)| Path::new(file).starts_with(&inner));
+            let hashes: String = inside.map(|(_, hash)| hash.as_str()).collect();
+            facts.push((format!("the content of {path}"), format!("{:.12}", digest(&hashes))));
+        }
+        facts
+    }
+}

@@ -1,0 +1,58 @@
+//! The line with the verdict of the checks.
+
+use indexmap::IndexSet;
+use operations::one_line;
+use operations::plan::laws;
+use operations::plan::verdict::Verdict;
+
+use crate::style::{GREEN, RED, RESET, YELLOW};
+
+/// How many checks the verdict names.
+const NAMED: usize = 3;
+
+/// Returns the verdict with the checks that are responsible for it, on one line.
+pub(crate) fn verdict_line(verdict: &Verdict) -> String {
+    let (color, reasons) = match (verdict.is_blocked(), verdict.fails_now, verdict.warnings.is_empty()) {
+        (true, _, _) => (RED, &verdict.blockers[..]),
+        (false, ..) if verdict.overrun.is_some() => (RED, &verdict.warnings[verdict.warnings.len() - 1..]),
+        (false, 0, true) => (GREEN, &verdict.warnings[..]),
+        (false, 0, false) => (YELLOW, &verdict.warnings[..]),
+        (false, failing, _) => (YELLOW, &verdict.warnings[..failing]),
+    };
+    let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
+    let names = laws::shortened(names.into_iter(), NAMED);
+    let because = if reasons.is_empty() { "" } else { ": " };
+    format!("preflight: {color}{}{RESET}{because}{names}", verdict.text())
+}
+
+#[cfg(test)]
+mod tests {
+    use operations::plan::verdict::Reason;
+
+    use super::*;
+
+    fn of(names: &[&str]) -> Vec<Reason> {
+        names.iter().map(|name| Reason { about: name.to_string(), text: "because".to_string() }).collect()
+    }
+
+    #[test]
+    fn a_verdict_is_one_of_three_and_names_the_checks() {
+        let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
+            let verdict =
+                Verdict { blockers: of(blockers), warnings: of(warnings), fails_now, overrun: None };
+            let line = [RED, YELLOW, GREEN, RESET]
+                .iter()
+                .fold(verdict_line(&verdict), |line, code| line.replace(code, ""));
+            (verdict.word(), line)
+        };
+        assert_eq!(verdict(&[], &[], 0), ("ready", "preflight: ready".to_string()));
+        let warned = verdict(&[], &["check etcd", "check etcd", "check flags"], 0);
+        assert_eq!(warned.0, "ready_with_warnings");
+        assert_eq!(warned.1, "preflight: ready with warnings: check etcd, check flags");
+        let blocked = verdict(&["a", "b", "c", "d", "e"], &["f"], 1);
+        assert_eq!(blocked, ("not_ready", "preflight: not ready: a, b, c, 2 more".to_string()));
+        let fails_now = verdict(&[], &["check etcd", "check flags"], 1);
+        assert_eq!(fails_now.0, "ready_with_warnings");
+        assert_eq!(fails_now.1, "preflight: not ready now, but checked again during the run: check etcd");
+    }
+}

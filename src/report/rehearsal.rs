@@ -1,0 +1,356 @@
+//! The report of `kup rehearse`: how many runs reached their end, why the others did not, and which command repeats one.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use engine::plan;
+use operations::record::run_record::millis;
+use operations::rehearsal::{End, Reason, Rehearsal};
+use operations::wording::{took, without_node};
+use operations::{one_line, printable};
+use serde::{Deserialize, Serialize};
+use sim::Shortage;
+
+use crate::report::EstimateLine;
+use crate::style::{GREEN, RED, RESET};
+
+/// How many reasons the text has. The JSON output has all of them.
+const SHOWN_REASONS: usize = 12;
+
+/// The maximum length of a reason, in characters.
+const MAX_REASON: usize = 110;
+
+/// The summary of several rehearsals, as `kup rehearse --json` prints it.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Summary {
+    /// The cluster that was rehearsed, for people.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) cluster: String,
+    /// The number of rehearsals.
+    rehearsals: usize,
+    /// How many of them reached their end.
+    finished: usize,
+    /// The median duration of these, in milliseconds of simulated time.
+    median_ms: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    longest: Option<LongestRun>,
+    /// The others, by their reason, the most frequent one first.
+    stopped: Vec<Stopped>,
+    /// The rehearsals that broke a law, lost data or got stuck.
+    broken: Vec<Broken>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    worst_moment: Option<WorstMoment>,
+    /// The applications with several replicas that have lost their last ready one, each with the first seed of such a rehearsal.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    lost_last_pod: BTreeMap<String, u64>,
+    /// How long the run takes on real machines without faults, if it changes something.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    estimate: Option<EstimateLine>,
+    /// The preparations for the real run.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) prepare: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct LongestRun {
+    seed: u64,
+    ms: u64,
+}
+
+/// The rehearsals that did not reach their end for the same reason.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Stopped {
+    end: End,
+    /// The reason. In a group of several runs, names with digits are replaced by `*`.
+    reason: String,
+    count: usize,
+    /// The seed of one of them.
+    seed: u64,
+    /// The faults of this seed.
+    #[serde(default)]
+    faults: Vec<String>,
+}
+
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct Broken {
+    seed: u64,
+    faults: Vec<String>,
+    what: Vec<String>,
+}
+
+/// The moment in which an application had the fewest ready replicas.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+struct WorstMoment {
+    seed: u64,
+    workload: String,
+    ready: u64,
+    wanted: u64,
+    ms: u64,
+    cordoned: Vec<String>,
+}
+
+/// Returns what to do about the problems of a run that has no faults.
+fn preparations(one: &Rehearsal) -> Vec<String> {
+    if !one.faults.is_empty() || one.seed != 0 {
+        return Vec::new();
+    }
+    let outage = one.worst.as_ref().filter(|worst| worst.ready == 0).map(|worst| {
+        let time = took(millis(worst.lasted));
+        format!(
+            "{} has no ready replica for {time}: give it more replicas and a disruption budget, or tell its owners",
+            worst.workload
+        )
+    });
+    let fixes = one.mistakes().into_iter().map(|mistake| format!("fix this first: {mistake}"));
+    fixes.chain(outage).collect()
+}
+
+fn fault_names(one: &Rehearsal) -> Vec<String> {
+    one.faults.iter().map(ToString::to_string).collect()
+}
+
+impl Summary {
+    pub(crate) fn new(all: &[Rehearsal], estimate: Option<EstimateLine>) -> Summary {
+        let mut finished: Vec<(u64, u64)> =
+            all.iter().filter(|one| one.end == End::Finished).map(|one| (one.time, one.seed)).collect();
+        finished.sort_unstable();
+        let mut stopped: BTreeMap<(End, String), Stopped> = BTreeMap::new();
+        for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
+            let end = one.end;
+            let general = general(&one.reason);
+            let reason = shortened(first_part(&one.reason.short));
+            stopped
+                .entry((end, general.clone()))
+                .and_modify(|group| (group.reason, group.count) = (general, group.count + 1))
+                .or_insert(Stopped { end, reason, count: 1, seed: one.seed, faults: fault_names(one) });
+        }
+        let mut stopped: Vec<Stopped> = stopped.into_values().collect();
+        stopped.sort_by_key(|group| (Reverse(group.count), group.seed));
+        let broken =
+            all.iter().map(|one| Broken { seed: one.seed, faults: fault_names(one), what: one.mistakes() });
+        let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
+        let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
+        Summary {
+            cluster: String::new(),
+            prepare: all.iter().flat_map(preparations).collect(),
+            rehearsals: all.len(),
+            finished: finished.len(),
+            median_ms: finished.get(finished.len() / 2).map_or(0, |(time, _)| *time),
+            longest: finished.last().map(|(ms, seed)| LongestRun { seed: *seed, ms: *ms }),
+            stopped,
+            broken: broken.filter(|one| !one.what.is_empty()).collect(),
+            worst_moment: worst.map(|(seed, worst)| WorstMoment::new(seed, worst)),
+            lost_last_pod: all
+                .iter()
+                .rev()
+                .flat_map(|one| one.outages.iter().map(|name| (name.clone(), one.seed)))
+                .collect(),
+            estimate,
+        }
+    }
+
+    /// Returns whether no rehearsal broke a law, lost data or got stuck.
+    pub(crate) fn is_good(&self) -> bool {
+        self.broken.is_empty()
+    }
+
+    /// Returns the seed of the rehearsal that is most worth a closer look.
+    pub(crate) fn remarkable_seed(&self) -> u64 {
+        let stopped = self.stopped.first().map(|group| group.seed);
+        let longest = self.longest.as_ref().map(|run| run.seed);
+        self.broken.first().map(|one| one.seed).or(stopped).or(longest).unwrap_or_default()
+    }
+
+    /// Returns the seed of a rehearsal that paused for the most frequent reason.
+    pub(crate) fn usual_pause(&self) -> Option<u64> {
+        self.stopped.iter().find(|group| group.end == End::Paused).map(|group| group.seed)
+    }
+
+    /// Returns the report for people.
+    pub(crate) fn text(&self) -> String {
+        let mut lines = Vec::new();
+        let longest = self.longest.as_ref().map_or(String::new(), |LongestRun { seed, ms }| {
+            format!(": median {}, longest {} (seed {seed})", took(self.median_ms), took(*ms))
+        });
+        lines.push(format!("{:6} finished{longest}", self.finished));
+        for Stopped { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS) {
+            let faults: String = faults.iter().map(|fault| format!(", {fault}")).collect();
+            let reason = printable(reason);
+            let faults = one_line(&faults);
+            lines.push(format!("{count:6} {}: {reason} (seed {seed}{faults})", end_in_words(*end)));
+        }
+        let rest: usize = self.stopped.iter().skip(SHOWN_REASONS).map(|group| group.count).sum();
+        if rest > 0 {
+            lines.push(format!("{rest:6} stopped for other reasons; `--json` has all of them"));
+        }
+        let color = if self.is_good() { GREEN } else { RED };
+        lines.push(format!("{color}{:6}{RESET} broke a law, lost data or got stuck", self.broken.len()));
+        for Broken { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
+            let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
+            lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
+        }
+        let lost = self.lost_last_pod.iter();
+        lines.extend(
+            lost.map(|(workload, seed)| {
+                format!("{} lost its last ready pod (seed {seed})", one_line(workload))
+            }),
+        );
+        lines.extend(self.worst_moment.as_ref().map(WorstMoment::text));
+        lines.join("\n")
+    }
+}
+
+fn end_in_words(end: End) -> &'static str {
+    match end {
+        End::Finished => "finished",
+        End::Blocked => "blocked before the first change",
+        End::Paused => "paused",
+        End::RolledBack => "rolled back",
+        End::Failed => "failed",
+        End::Stuck => "stuck",
+    }
+}
+
+impl WorstMoment {
+    fn new(seed: u64, shortage: &Shortage) -> WorstMoment {
+        let Shortage { workload, ready, wanted, lasted, cordoned, .. } = shortage.clone();
+        WorstMoment { seed, workload, ready, wanted, ms: millis(lasted), cordoned }
+    }
+
+    fn text(&self) -> String {
+        let WorstMoment { seed, workload, ready, wanted, ms, cordoned } = self;
+        let during = match cordoned.as_slice() {
+            [] => String::new(),
+            [one] => format!(" while {} is cordoned", one_line(one)),
+            all => {
+                let all: Vec<&str> = all.iter().map(String::as_str).collect();
+                let nodes = if all.len() > 3 { plan::names(&all) } else { all.join(" and ") };
+                format!(" while {} are cordoned", one_line(&nodes))
+            }
+        };
+        let workload = one_line(workload);
+        let time = took(*ms);
+        format!(
+            "worst moment: {workload} has {ready} of {wanted} ready replicas for {time}{during} (seed {seed})"
+        )
+    }
+}
+
+/// Returns a single rehearsal for people.
+pub(crate) fn details(one: &Rehearsal) -> String {
+    let mut lines: Vec<String> =
+        one.faults.iter().map(|fault| format!("fault {fault}: {}", fault.kind.meaning())).collect();
+    let after = if one.end == End::Blocked { String::new() } else { format!(" after {}", took(one.time)) };
+    let reason = match one.reason.text.as_str() {
+        "" => String::new(),
+        text if one.reason.node.is_empty() => format!(": {}", one_line(text)),
+        text => format!(": {} (on {})", one_line(text), one_line(&one.reason.node)),
+    };
+    lines.push(format!("{}{after}{reason}", end_in_words(one.end)));
+    lines.extend(one.mistakes().iter().map(|mistake| format!("{RED}wrong{RESET}: {}", one_line(mistake))));
+    lines.extend(one.worst.as_ref().map(|worst| WorstMoment::new(one.seed, worst).text()));
+    lines.join("\n")
+}
+
+/// Returns a reason without the details that are different in each run: the node, and all words with digits.
+fn general(Reason { short, node, .. }: &Reason) -> String {
+    let text = without_node(short, node);
+    let words = first_part(&text).split(' ').map(|word| {
+        let mark = word.trim_start_matches(|c: char| !matches!(c, ':' | ','));
+        match word.contains(|c: char| c.is_ascii_digit()) {
+            true => format!("*{}", if mark.len() == 1 { mark } else { "" }),
+            false => word.to_string(),
+        }
+    });
+    shortened(&words.collect::<Vec<_>>().join(" "))
+}
+
+fn first_part(text: &str) -> &str {
+    let end = ["; ", "\n"].iter().filter_map(|mark| text.find(mark)).min();
+    &text[..end.unwrap_or(text.len())]
+}
+
+fn shortened(text: &str) -> String {
+    match text.char_indices().nth(MAX_REASON) {
+        Some((end, _)) => format!("{}...", &text[..end]),
+        None => text.to_string(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use sim::Fault;
+
+    use super::*;
+
+    fn rehearsal(seed: u64, end: End, text: &str, node: &str) -> Rehearsal {
+        Rehearsal {
+            seed,
+            faults: if seed == 0 { Vec::new() } else { vec![Fault::parse("F26@w2").unwrap()] },
+            end,
+            reason: Reason { node: node.to_string(), ..Reason::new(text) },
+            time: seed * 60_000,
+            outages: Vec::new(),
+            broken: Vec::new(),
+            worst: None,
+        }
+    }
+
+    #[test]
+    fn reasons_are_grouped_without_their_details() {
+        let general =
+            |text: &str, node: &str| general(&Reason { node: node.to_string(), ..Reason::new(text) });
+        assert_eq!(
+            general("drain: cannot reach web: ssh failed; try it", "web"),
+            "drain: cannot reach *: ssh failed"
+        );
+        assert_eq!(
+            general("wait healthy: web-7f9 on w2: is not ready", ""),
+            "wait healthy: * on *: is not ready"
+        );
+        assert_eq!(general(&"long ".repeat(50), "").len(), MAX_REASON + 3);
+    }
+
+    #[test]
+    fn a_summary_counts_the_ends_and_names_seeds() {
+        let mut all: Vec<Rehearsal> = (0..3).map(|seed| rehearsal(seed, End::Finished, "", "")).collect();
+        all.push(rehearsal(3, End::Paused, "drain: w1 is full", "w1"));
+        all.push(rehearsal(4, End::Paused, "drain: w2 is full", "w2"));
+        all.push(rehearsal(5, End::Paused, "reboot: w2 does not return", "w2"));
+        all[1].worst = Some(Shortage {
+            workload: "shop/db".to_string(),
+            ready: 1,
+            wanted: 3,
+            since: Duration::ZERO,
+            lasted: Duration::from_secs(40),
+            cordoned: vec!["w2".to_string()],
+        });
+        let summary = Summary::new(&all, None);
+        assert!(summary.is_good());
+        let text = summary.text();
+        for line in [
+            "     3 finished: median 1m00s, longest 2m00s (seed 2)",
+            "     2 paused: drain: * is full (seed 3, F26@w2)",
+            "     1 paused: reboot: w2 does not return (seed 5, F26@w2)",
+            "worst moment: shop/db has 1 of 3 ready replicas for 40s while w2 is cordoned (seed 1)",
+        ] {
+            assert!(text.lines().any(|found| found == line), "{line} is not in\n{text}");
+        }
+        if let Some(moment) = &mut all[1].worst {
+            moment.cordoned = (1..=500).map(|number| format!("w{number}")).collect();
+        }
+        let text = Summary::new(&all, None).text();
+        assert!(text.ends_with("while w1 .. w500 (500) are cordoned (seed 1)"), "{text}");
+    }
+
+    #[test]
+    fn a_run_that_pauses_without_faults_is_a_mistake() {
+        let all = [rehearsal(0, End::Paused, "drain: no", ""), rehearsal(1, End::Stuck, "no end", "")];
+        let summary = Summary::new(&all, None);
+        let seeds: Vec<u64> = summary.broken.iter().map(|one| one.seed).collect();
+        assert_eq!((summary.is_good(), seeds), (false, vec![0, 1]));
+        assert!(summary.text().contains("seed 1 (F26@w2): stuck: no end"));
+    }
+}

@@ -1,0 +1,221 @@
+//! Prints what speaks against a run: what blocks it, its risks, its maintenance windows, and the verdict of its checks.
+
+use dsl::diagnostic::Diagnostic;
+use dsl::value::Value;
+use engine::event::Failure;
+use engine::finding::Accepted;
+use engine::inventory::Inventory;
+use engine::law::Law;
+use engine::plan::{Note, Plan, StepId};
+use indexmap::IndexMap;
+use operations::options::RunOptions;
+use operations::options::hint::Hint;
+use operations::plan::names::step_name;
+use operations::plan::params::today;
+use operations::plan::planning::Planned;
+use operations::plan::request::RunRequest;
+use operations::plan::verdict::{self, Verdict, only_checks};
+use operations::plan::{accept, laws, logins, snapshots, windows};
+use operations::playbook::position::{Place, place};
+use operations::record::next_command::with_suggested_values;
+use operations::wording::count;
+use operations::{one_line, printable};
+use runtime::driver;
+use stdlib::release::patches::{DEFAULT_AGE, Patches};
+
+use crate::cli::Cli;
+use crate::report::plan::verdict::verdict_line;
+use crate::run::next_steps::print_how_to_accept;
+use crate::style::{CYAN, RED, RESET, YELLOW};
+use crate::terminal::Console;
+
+/// The command that the user has entered, with its options that [`RunOptions`] does not have.
+#[derive(Default)]
+pub(crate) struct Entered {
+    /// `plan`, `run` or `rehearse`.
+    pub(crate) name: &'static str,
+    /// The options for its key, such as ` --key dev-1`.
+    pub(crate) key: String,
+    pub(crate) yes: bool,
+}
+
+/// Prints what speaks against a run, its maintenance windows, and the verdict of its checks.
+pub(crate) async fn print_findings(
+    cli: &Cli,
+    args: &RunOptions,
+    request: &RunRequest,
+    planned: &Planned,
+    command: Entered,
+) -> Verdict {
+    let console = cli.console;
+    let plan = &planned.plan;
+    let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
+    let verdict =
+        Verdict::of_plan(planned, &unsendable).with_windows(&cli.context, args, &request.program, planned);
+    print_notes(console, request, planned);
+    print_risks(console, planned, &unsendable);
+    let broken = planned.violations.iter().map(|violation| laws::diagnostic(plan, violation));
+    console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
+    print_blockers(cli, planned, &command, args);
+    if !verdict.is_blocked() {
+        print_failures(console, planned, "fails now", &planned.fails_now);
+        print_windows(console, request, planned, &verdict);
+    }
+    let has_checks = plan.steps.iter().any(|step| step.preflight);
+    let comes_later = command.name != "plan" && only_checks(plan);
+    if verdict.is_blocked() || (has_checks && !comes_later) {
+        console.say(&verdict_line(&verdict));
+    }
+    verdict
+}
+
+/// Prints the failed checks that block a run, and the commands that help.
+fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOptions) {
+    let console = cli.console;
+    let mut last = "";
+    for (id, failure) in &planned.blockers {
+        for finding in &failure.findings {
+            let name = match finding.never.as_str() {
+                "" => finding.name(),
+                why => format!("{}, which cannot be accepted: {why}", finding.name()),
+            };
+            let sentence = sentence(planned, *id, &finding.message());
+            console.alarm(&format!("{RED}blocked{RESET}: {sentence} [{}]", one_line(&name)));
+        }
+        if failure.findings.is_empty() {
+            console.alarm(&format!("{RED}blocked{RESET}: {}", sentence(planned, *id, &failure.message)));
+        }
+        details(console, failure, last);
+        last = &failure.hint;
+    }
+    let failures = planned.blockers.iter().map(|(_, failure)| failure);
+    let line = |args: &RunOptions| args.command(command.name, &cli.context.global) + &command.key;
+    let again = line(args) + if command.yes { " --yes" } else { "" };
+    print_how_to_accept(console, &accept::open(failures.clone()), &again);
+    // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
+    let values = failures.flat_map(|failure| Hint::parse(&failure.hint).values);
+    if let Some(args) = with_suggested_values(args.clone(), &planned.plan, values) {
+        console.next(&line(&args));
+    }
+}
+
+/// Prints the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.
+fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
+    let plan = &planned.plan;
+    for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
+        console.note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
+    }
+    note_newer_patch(console, plan, &planned.session.inventory);
+    planned.rehearsed.notes.iter().for_each(|text| console.note(&one_line(text)));
+    let set = |span| one_line(request.sources.slice(span));
+    for span in &plan.unmatched {
+        console.note(&format!("no node matches `{}`", set(*span)));
+    }
+    for (span, what) in &plan.notes {
+        let set = set(*span);
+        console.note(&match what {
+            Note::OneAtATime => format!(
+                "control plane nodes are among `{set}`, and the steps may interrupt them, so all nodes go one at a time; \
+                 write a separate `each` for the workers, or `allow {} \"reason\"` if the steps are harmless",
+                Law::OneControlPlaneAtATime.name()
+            ),
+            Note::OnlyCanaries => {
+                format!("`canary` takes all of `{set}`, so nothing is left to go after the canaries")
+            }
+            Note::Ungrouped(nodes) => {
+                let nodes = one_line(&nodes.join(", "));
+                format!("`{set}` has a group with an empty name for nodes that are in no other: {nodes}")
+            }
+            Note::NoneInText => {
+                let Place { file, line, .. } = place(&request.sources, *span);
+                format!(
+                    "`{set}` has no value, so the text in {}:{line} contains the word `none`; give it a value, or \
+                     write `if {set} != none {{ ... }}` around the step",
+                    one_line(&file)
+                )
+            }
+        });
+    }
+}
+
+/// Prints the steps whose check failed although they will run, the lost nodes, and the messages that cannot be sent.
+fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
+    print_failures(console, planned, "risk", &planned.risks);
+    for lost in &planned.lost {
+        let node = one_line(&lost.node);
+        let why = one_line(&verdict::lost_node(lost));
+        console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
+    }
+    let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
+    for warning in
+        planned.session.inventory.warnings.iter().chain(&unasked).chain(&planned.rehearsed.warnings)
+    {
+        console.warn(warning);
+    }
+    for warning in logins::warning(&planned.plan).into_iter().chain(snapshots::warning(planned)) {
+        console.warn(&warning);
+    }
+    for (message, why) in unsendable {
+        let message = one_line(message);
+        let why = one_line(why);
+        console.say(&format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}"));
+    }
+}
+
+/// Prints failures that do not block the run, each after the text `mark`.
+fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(StepId, Failure)]) {
+    // Many nodes often have the same problem, so print it only once.
+    let mut alike: IndexMap<(&str, &str), Vec<&(StepId, Failure)>> = IndexMap::new();
+    for failed in failures {
+        let step = planned.plan.step(failed.0).text.as_str();
+        alike.entry((step, failed.1.message.as_str())).or_default().push(failed);
+    }
+    let mut last = "";
+    for nodes in alike.values() {
+        let (id, failure) = nodes[0];
+        let more = match nodes.len() - 1 {
+            0 => String::new(),
+            more => format!(" (and on {})", count(more, "more node")),
+        };
+        let sentence = sentence(planned, *id, &failure.message);
+        console.say(&format!("{YELLOW}{mark}{RESET}: {sentence}{more}"));
+        if !console.quiet {
+            details(console, failure, last);
+        }
+        last = &failure.hint;
+    }
+}
+
+/// Prints the state of each maintenance window, and whether the changes fit.
+fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verdict: &Verdict) {
+    for note in windows::notes(planned, request.environment.is_real()) {
+        console.note(&one_line(&note));
+    }
+    if let Some(windows::Overrun { window, text, .. }) = &verdict.overrun {
+        console.alarm(&format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)));
+    }
+}
+
+fn sentence(planned: &Planned, id: StepId, what: &str) -> String {
+    format!("{}: {}", one_line(&step_name(&planned.plan, id)), printable(what))
+}
+
+/// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.
+fn details(console: Console, failure: &Failure, last: &str) {
+    for line in failure.output.lines() {
+        console.alarm(&format!("  {}", printable(line)));
+    }
+    if !failure.hint.is_empty() && failure.hint != last {
+        console.alarm(&format!("{CYAN}hint{RESET}: {}", printable(&failure.hint)));
+    }
+}
+
+/// Names the newest good patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
+fn note_newer_patch(console: Console, plan: &Plan, inventory: &Inventory) {
+    let Some(Value::Version(target)) = plan.params.get("target") else { return };
+    let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
+    let newest = Patches::known().newest_good(target.minor(), DEFAULT_AGE, today());
+    if let Some(newest) = newest.ok().filter(|newest| is_upgrade && newest.version > *target) {
+        console.note(&format!("{} has a newer patch than {target}: {}", target.minor(), newest.version));
+    }
+}

@@ -1,0 +1,8 @@
+//! Writes to the terminal and reads from it: results, messages, questions and the live view.
+
+pub(crate) mod console;
+mod live_view;
+mod notices;
+pub(crate) mod questions;
+
+pub(crate) use self::console::Console;

@@ -1,0 +1,152 @@
+//! The words for the notices of operations.
+
+use dsl::diagnostic::Diagnostic;
+use dsl::source::Sources;
+use operations::{Listener, Notice, one_line, printable};
+use stdlib::tables::Tables;
+
+use crate::report::diagnostics::{draw, explanation, first_code};
+use crate::style::{RED, RESET, YELLOW};
+use crate::terminal::console::Console;
+
+impl Listener for Console {
+    fn notice(&self, notice: Notice<'_>) {
+        match notice {
+            Notice::Error(error) => self.error(error),
+            Notice::Diagnostics { sources, found } => self.diagnostics(sources, found),
+            Notice::Tables(tables) => self.tables(tables),
+            Notice::StoredTableUnusable { why } => {
+                self.warn_always(&format!("{why}; the run continues with the tables of this kup"))
+            }
+            Notice::TablesChanged => {
+                self.note("the tables are different now, and the run keeps those with which it has started")
+            }
+            Notice::LastRunIsSimulated { real_run, cluster } => {
+                self.note(&format!("this run is simulated; the last real run is {real_run} on {cluster}"))
+            }
+            Notice::SimulatedRunIgnored { run } => self.note(&format!(
+                "the newer run {run} is simulated, so kup shows the real run that has not ended"
+            )),
+            Notice::DamagedRunIgnored { run } => self.warn_always(&format!(
+                "the newer run {run} has an empty or damaged journal, so kup uses the run before it"
+            )),
+            Notice::UnreadableRunIgnored(error) => self.warn_always(&error.message),
+            Notice::UnreadableRunKept { run } => {
+                self.say(&format!("{}: cannot be read, so it stays", printable(run)))
+            }
+            Notice::WaitsForSecrets { why } => self.alarm(&one_line(why)),
+            Notice::RequestIgnored { why } => {
+                self.alarm(&format!("a command from another machine has no effect: {}", one_line(why)))
+            }
+            Notice::RequestKept => {
+                self.say("no kup works on this run now: the next `kup run --key` carries this out")
+            }
+            Notice::SshWarning { text } => self.warn(text),
+            Notice::WrongPassword => self.alarm("sudo refused the password, try again"),
+            Notice::UnusedAnswer { line } => {
+                self.warn(&format!("the answer for `{line}` fits no command of the plan"))
+            }
+            Notice::MissedFault { why } => self.warn(why),
+            Notice::SimulatedCrash => {
+                self.alarm("the simulated machine with kup has crashed (F42); continue with `kup resume`")
+            }
+            Notice::RealRunWouldStop(error) => self.warn(&format!(
+                "on real machines, kup stops here: {}; {}",
+                error.message,
+                error.hints.join("; ")
+            )),
+            Notice::RebuildFailed { step, why, others } => self.alarm(&rebuild_failed(step, why, others)),
+            Notice::BrokenLaw { sentence } => {
+                self.alarm(&format!("{RED}broken law{RESET}: {}", one_line(sentence)))
+            }
+            Notice::Reconnecting { cluster } => self.say(&format!("cluster: {cluster}")),
+            Notice::StoredOptionsUsed { options } => {
+                self.note(&one_line(&format!("using the options of the run: {}", options.join(" "))))
+            }
+            Notice::StoredOptionsMissing { run, options } => self.warn_always(&format!(
+                "run {run} had {}; kup uses no stored option of another machine",
+                options.join(", ")
+            )),
+            Notice::WaitsForLock { why } => self.say(&one_line(why)),
+            Notice::LockLost { to } => {
+                self.alarm(&format!("the lock of this cluster was taken by {}", printable(to)))
+            }
+            Notice::ApprovalCode { code, question, key } => self.alarm(&format!(
+                "{YELLOW}code {code}{RESET} approves: {} ({})",
+                one_line(question),
+                one_line(key)
+            )),
+            Notice::NoSocketForRun { why } => {
+                self.say(&format!("other kup commands cannot control this run: {why}"))
+            }
+            Notice::NoSocketForPause { why } => {
+                self.say(&format!("other commands cannot reach this process: {why}"))
+            }
+            Notice::TelemetryFailed { why } => self.warn(&format!("OpenTelemetry: {why}")),
+            Notice::SimulationDoesNotNotify => {
+                self.say("the cluster is simulated, so kup silences no alerts and notifies no owners")
+            }
+            Notice::NotSilenced { node, why } => {
+                self.warn_always(&format!("the alerts of {node} are not silenced: {why}"))
+            }
+            Notice::UnknownOwner { namespace, annotation, owner } => self.warn_always(&format!(
+                "`{annotation}` of namespace {namespace} is `{owner}`, but the file of `--notify` \
+                 has no such owner"
+            )),
+            Notice::OwnersNotNotified { namespace, why } => {
+                self.warn_always(&format!("the owners of namespace {namespace} were not notified: {why}"))
+            }
+            Notice::OwnersNotFound { node, why } => {
+                self.warn_always(&format!("the owners of the pods on {node} were not notified: {why}"))
+            }
+            Notice::NoWindowParameter => self
+                .warn("the playbook has no parameter `window`, so a run continues after its window closes"),
+            Notice::PatchMayBeOld { why } => self.warn_always(why),
+            Notice::ReleasesUnreadable { file, why } => {
+                self.warn_always(&format!("cannot read `{file}` from `releases`: {why}"))
+            }
+            Notice::GateWritten { file, version } => {
+                self.say(&format!("wrote `open = \"{version}\"` into `{}`; commit it", file.display()))
+            }
+            Notice::ClusterBusy { cluster } => self.say(&format!("{cluster} waits: another kup works on it")),
+            Notice::JobsUnknown => self.note(
+                "there is no kubeconfig, so use these manifests only for new Jobs: applied again, \
+                 they would close open waves",
+            ),
+            Notice::NoVolumeForSnapshots => self.note(
+                "the playbook makes snapshots, and `jobs.snapshots` names no volume for them, so a \
+                 check will block each cluster; see `kup doc fleets`",
+            ),
+            Notice::NoCredentials { namespace, clusters } => {
+                self.note(&format!("namespace `{namespace}` has no Secret for {}", clusters.join(", ")))
+            }
+        }
+    }
+}
+
+fn rebuild_failed(step: &str, why: &str, others: usize) -> String {
+    let step = one_line(step);
+    let why = one_line(why);
+    let more = if others > 0 { format!(", and {others} more") } else { String::new() };
+    format!(
+        "{YELLOW}warning{RESET}: the simulated cluster was rebuilt from the journal, but `{step}` does not \
+         succeed again{more}: {why}\n  if you have changed the playbook's files, undo this; if not, run the \
+         playbook from the start"
+    )
+}
+
+impl Console {
+    /// Prints diagnostics, and the command that explains the first one.
+    pub(crate) fn diagnostics(&self, sources: &Sources, found: &[Diagnostic]) {
+        if let Some(code) = first_code(found) {
+            self.alarm(&draw(sources, found));
+            self.say(&explanation(code));
+        }
+    }
+
+    /// Names the tables that are not built in, and warns of the files that are too old.
+    pub(crate) fn tables(&self, tables: &Tables) {
+        tables.notes().iter().for_each(|note| self.note(&one_line(note)));
+        tables.unused.iter().for_each(|unused| self.warn_always(unused));
+    }
+}

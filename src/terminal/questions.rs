@@ -1,0 +1,77 @@
+//! Asks for the values that an operation needs: the sudo password, and the parameters of a playbook.
+
+use std::path::Path;
+
+use dsl::program::{Param, Program};
+use engine::params::{self, GivenValue, Origin, RawValue};
+use operations::files::paths::absolute;
+use operations::plan::params::Given;
+use operations::plan::request::RunRequest;
+use operations::{Error, PasswordSource, Result, one_line, printable};
+
+use crate::style::{BOLD, DIM, RED, RESET};
+use crate::terminal::console::Console;
+
+impl PasswordSource for Console {
+    fn is_available(&self) -> bool {
+        self.can_ask()
+    }
+
+    fn sudo_password(&self) -> Result<String> {
+        if !self.can_ask() {
+            return Err(Error::usage("there is no terminal to ask for the password of sudo")
+                .hint("say where it is: `--sudo-password 'env(NAME)'` or `--sudo-password 'file(PATH)'`"));
+        }
+        match self.ask_secret("password for sudo on the nodes: ") {
+            Some(text) if !text.is_empty() => Ok(text),
+            Some(_) | None => Err(Error::usage("no password was given").hint("nothing was changed")),
+        }
+    }
+}
+
+/// Returns the values of the parameters. Asks for missing ones if there is a terminal.
+pub(crate) fn parameters(console: Console, request: &RunRequest) -> Result<Given> {
+    let mut given = request.given()?;
+    ask(console, &request.program, &mut given)?;
+    request.must_have_no_login(&given)?;
+    Ok(given)
+}
+
+/// Asks for required parameters that have no value, if there is a terminal.
+fn ask(console: Console, program: &Program, given: &mut Given) -> Result<()> {
+    // If a given name matches no parameter, it may be a typo of the missing one. This is reported later.
+    if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
+        return Ok(());
+    }
+    // Do not ask for secrets, because they could not be read again when the run is resumed.
+    let open: Vec<&Param> = params::open(program, given).filter(|param| !param.ty.is_secret()).collect();
+    if open.is_empty() || !console.can_ask() {
+        return Ok(());
+    }
+    let folder = absolute(Path::new("."))?;
+    for param in open {
+        if let Some(answer) = ask_for(console, param, &folder) {
+            given.insert(param.name.clone(), answer);
+        }
+    }
+    Ok(())
+}
+
+/// Asks for one parameter until the answer is valid. Returns `None` at the end of the input.
+fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue> {
+    let help =
+        if param.doc.is_empty() { String::new() } else { format!(" {DIM}{}{RESET}", one_line(&param.doc)) };
+    loop {
+        let question = format!("{BOLD}{}{RESET}, a {}{help}: ", printable(&param.name), param.ty);
+        let text = console.ask_text(&question)?;
+        if text.is_empty() {
+            continue;
+        }
+        let given =
+            GivenValue { written: RawValue::Text(text), origin: Origin::Asked, folder: folder.to_path_buf() };
+        match given.value(&param.ty) {
+            Ok(_) => return Some(given),
+            Err(why) => console.alarm(&format!("{RED}no{RESET}: {}", printable(&why))),
+        }
+    }
+}
