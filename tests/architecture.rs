@@ -1,6 +1,8 @@
 //! Checks the rules of `ARCHITECTURE.md`. The borders between the crates enforce most of them. These tests check the
 //! dependencies in the `Cargo.toml` files, the imports within a crate, and some rules for all files.
 
+mod circles;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,7 +10,8 @@ use std::path::{Path, PathBuf};
 use crate::support::repository;
 
 /// The folders of the crates. `src` is the crate `kup`.
-const CRATES: [&str; 8] = ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "operations", "src"];
+const CRATES: [&str; 8] =
+    ["dsl", "engine", "runtime", "sim", "stdlib", "stdlib/providers", "operations", "src"];
 
 /// The only dependencies of the scheduler and the plan. None of them needs an async runtime, a network or a clock.
 const ENGINE: [&str; 5] = ["dsl", "indexmap", "petgraph", "ring", "serde"];
@@ -31,6 +34,16 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("stdlib/providers/", &["engine::scheduler", "runtime::driver", "runtime::live"]),
     // The simulator does not depend on the code that uses it.
     ("sim/src/", &["runtime::driver", "runtime::live"]),
+    // Operations leave the terminal to their caller.
+    ("operations/src/", &["IsTerminal", "termios", "rustix::termios", "Stdio::inherit", "\\x1b["]),
+];
+
+/// The files above the engine that need the name of a verb, because no header tells it from others.
+const NAMED_VERBS: [(&str, &str); 2] = [
+    // This check reports a wrong address with its step, so planning does not report it before.
+    ("operations/src/plan/applications.rs", "check addresses"),
+    // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
+    ("src/run/output.rs", "etcd backup"),
 ];
 
 /// The only folder that uses a library, and the library.
@@ -100,6 +113,20 @@ fn the_engine_knows_no_verb_by_name() {
     assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");
 }
 
+/// Names of one word are left out, because commands of kup and of the nodes have them too: `pause`, `reboot`.
+#[test]
+fn only_the_listed_files_of_the_commands_know_a_verb_by_name() {
+    let actions = operations::library::actions();
+    let verbs: Vec<&str> = actions.names().filter(|verb| verb.contains(' ')).collect();
+    let lines = ["runtime/src/", "operations/src/", "src/"].map(code).concat();
+    let mut found = BTreeSet::new();
+    for (file, _, line) in &lines {
+        let quoted = line.split('"').skip(1).filter(|text| verbs.contains(text));
+        found.extend(quoted.map(|verb| (file.as_str(), verb)));
+    }
+    assert_eq!(found, BTreeSet::from(NAMED_VERBS), "use the header of the verb instead");
+}
+
 #[test]
 fn only_the_sandbox_uses_the_script_engine() {
     let (sandbox, library) = SANDBOX;
@@ -113,12 +140,27 @@ fn only_the_sandbox_uses_the_script_engine() {
 }
 
 #[test]
-fn only_the_binary_prints() {
+fn the_operations_need_no_library_for_command_lines_or_terminals() {
+    for library in ["annotate-snippets", "anstream", "clap", "ratatui"] {
+        assert!(dependencies("src").contains(library), "the command no longer uses {library}");
+        for folder in CRATES.iter().filter(|folder| **folder != "src") {
+            assert!(!dependencies(folder).contains(library), "{folder} must not depend on {library}");
+        }
+    }
+}
+
+#[test]
+fn only_the_binary_prints_or_reads_stdin() {
     let mut broken = Vec::new();
     for folder in CRATES.iter().filter(|folder| **folder != "src") {
         for (file, number, line) in code(&format!("{folder}/src/")) {
-            if ["println!", "eprintln!", "print!", "eprint!"].iter().any(|name| uses(&line, name)) {
-                broken.push(format!("{file}:{number}: only src/ can print"));
+            // A credential plugin of the kubeconfig must know whether it can ask. This reads nothing.
+            let line = line.replace("stdin().is_terminal()", "");
+            let prints = ["println!", "eprintln!", "print!", "eprint!"].iter().any(|name| uses(&line, name));
+            // A method with such a name is about another process.
+            let opens = |call: &&str| line.contains(call) && !line.contains(&format!(".{call}"));
+            if prints || ["stdin()", "stdout()", "stderr()"].iter().any(opens) {
+                broken.push(format!("{file}:{number}: only src/ can use stdin, stdout and stderr"));
             }
         }
     }
