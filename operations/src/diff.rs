@@ -1,47 +1,28 @@
 //! Computes the difference between two texts, line by line.
 
+use std::time::{Duration, Instant};
+
+use similar::{Algorithm, capture_diff_slices_deadline, group_diff_ops};
+
 /// The number of unchanged lines to show around a change.
 const AROUND: usize = 2;
 
-/// Formats the difference between two texts. Formatting keeps almost all lines in their order, so it is
-/// enough to search a few lines ahead for the next equal line.
+/// How long to search for the shortest difference. After that it is longer, but still correct.
+const SEARCH_TIME: Duration = Duration::from_secs(2);
+
+/// Formats the difference between two texts. Each part begins with the number of its first line in the new text.
 pub fn diff(old: &str, new: &str) -> String {
-    const AHEAD: usize = 50;
-    let (old, new): (Vec<&str>, Vec<&str>) = (old.lines().collect(), new.lines().collect());
-    // Each line with its mark and its line number. Removed lines come before the lines that replace them.
-    let mut lines: Vec<(char, usize, &str)> = Vec::new();
-    let (mut i, mut j) = (0, 0);
-    while i < old.len() || j < new.len() {
-        let meet = (0..AHEAD * 2).find_map(|far| {
-            (0..=far.min(AHEAD)).map(|a| (a, far - a)).find(|(a, b)| {
-                let pair = (old.get(i + a), new.get(j + b));
-                pair.0.is_some() && pair.0 == pair.1
-            })
-        });
-        let (gone, come) = meet.unwrap_or((AHEAD, AHEAD));
-        let gone = gone.min(old.len() - i);
-        let come = come.min(new.len() - j);
-        lines.extend(old[i..i + gone].iter().map(|l| ('-', j + 1, *l)));
-        lines.extend(new[j..j + come].iter().zip(j + 1..).map(|(l, number)| ('+', number, *l)));
-        (i, j) = (i + gone, j + come);
-        if meet.is_some() {
-            lines.push((' ', j + 1, new[j]));
-            (i, j) = (i + 1, j + 1);
-        }
-    }
+    let old: Vec<&str> = old.lines().collect();
+    let new: Vec<&str> = new.lines().collect();
+    let edits =
+        capture_diff_slices_deadline(Algorithm::Myers, &old, &new, Some(Instant::now() + SEARCH_TIME));
     let mut out = String::new();
-    let mut shown = 0;
-    for (at, (mark, number, line)) in lines.iter().enumerate() {
-        let around = &lines[at.saturating_sub(AROUND)..(at + AROUND + 1).min(lines.len())];
-        if around.iter().all(|(mark, ..)| *mark == ' ') {
-            continue;
+    for part in group_diff_ops(edits, AROUND) {
+        out.push_str(&format!("@@ line {} @@\n", part[0].new_range().start + 1));
+        for line in part.iter().flat_map(|edit| edit.iter_changes(&old, &new)) {
+            out.push_str(format!("{}{}", line.tag(), line.value()).trim_end());
+            out.push('\n');
         }
-        if shown != at || at == 0 {
-            out.push_str(&format!("@@ line {number} @@\n"));
-        }
-        out.push_str(format!("{mark}{line}").trim_end());
-        out.push('\n');
-        shown = at + 1;
     }
     out
 }
@@ -58,5 +39,12 @@ mod tests {
         assert_eq!(diff(old, new), "@@ line 2 @@\n b\n c\n-d\n+D\n e\n f\n g\n+\n x\n");
         assert_eq!(diff("a\n", "a\n"), "");
         assert_eq!(diff("", "a\n"), "@@ line 1 @@\n+a\n");
+    }
+
+    #[test]
+    fn a_long_insertion_does_not_show_the_lines_after_it_as_changed() {
+        let inserted = "x\n".repeat(200);
+        let expected = format!("@@ line 1 @@\n a\n{} b\n", "+x\n".repeat(200));
+        assert_eq!(diff("a\nb\n", &format!("a\n{inserted}b\n")), expected);
     }
 }
