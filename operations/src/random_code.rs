@@ -1,20 +1,14 @@
 //! Random codes that people can read and type.
 
-use std::fs::File;
-use std::io::Read;
-
-use crate::{Error, Exit, Result};
+use crate::{Error, Result};
 
 /// Digits and letters without those that look alike: 0 and O, 1 and I. There are 32, so each takes 5 bits.
 const LETTERS: &[u8; 32] = b"23456789ABCDEFGHJKLMNPQRSTUVWXYZ";
 
 /// Returns a code that cannot be predicted.
 pub fn random_code(length: usize) -> Result<String> {
-    let source = std::path::Path::new("/dev/urandom");
     let mut bytes = vec![0; length];
-    File::open(source)
-        .and_then(|mut file| file.read_exact(&mut bytes))
-        .map_err(|e| Error::of_file(Exit::Environment, "read", source, &e))?;
+    getrandom::fill(&mut bytes).map_err(|e| Error::environment(format!("cannot get random numbers: {e}")))?;
     Ok(bytes.into_iter().map(|byte| char::from(LETTERS[usize::from(byte % 32)])).collect())
 }
 
