@@ -5,9 +5,12 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use tempfile::NamedTempFile;
+
 use crate::{Error, Exit, Result};
 
-/// Writes a file that must not exist yet. After an error, no part of it stays.
+/// Writes a file that must not exist yet. After an error, no part of it stays. It needs no temporary file, because there
+/// is no old text to protect.
 pub fn create(path: &Path, content: &[u8], mode: u32) -> io::Result<()> {
     let mut file = File::options().write(true).create_new(true).mode(mode).open(path)?;
     file.write_all(content).and_then(|()| file.sync_all()).inspect_err(|_| drop(fs::remove_file(path)))
@@ -25,17 +28,11 @@ fn exchange(path: &Path, text: &str) -> io::Result<()> {
     let is_of_windows = old.contains('\n') && old.matches('\n').count() == old.matches("\r\n").count();
     let text =
         &if is_of_windows { text.replace("\r\n", "\n").replace('\n', "\r\n") } else { text.to_string() };
-    let mut name = std::ffi::OsString::from(".");
-    name.push(path.file_name().unwrap_or_default());
-    name.push(format!(".{}", std::process::id()));
-    let temporary = path.with_file_name(name);
-    let done = fill(&temporary, path, text).and_then(|()| fs::rename(&temporary, path));
-    done.inspect_err(|_| drop(fs::remove_file(&temporary)))
-}
-
-fn fill(temporary: &Path, path: &Path, text: &str) -> io::Result<()> {
-    let mut file = File::create_new(temporary)?;
-    file.set_permissions(fs::metadata(path)?.permissions())?;
+    // The new file must be on the same file system.
+    let mut file = NamedTempFile::new_in(path.parent().unwrap_or(path))?;
+    file.as_file().set_permissions(fs::metadata(path)?.permissions())?;
     file.write_all(text.as_bytes())?;
-    file.sync_all()
+    file.as_file().sync_all()?;
+    file.persist(path)?;
+    Ok(())
 }
