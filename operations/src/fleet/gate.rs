@@ -47,6 +47,8 @@ struct WavePositions {
 
 /// Returns the text with a new value of `open`, or with such a line after that of `name`. Returns `None` if this would change
 /// anything else.
+///
+/// This does not use `toml_edit`, which drops each `\r` when it writes: all lines of a file from Windows would change.
 fn with_open(old: &str, wave: usize, version: &Version) -> Option<String> {
     let positions: Positions = toml::from_str(old).ok()?;
     let WavePositions { name, open } = positions.wave.get(wave)?;
