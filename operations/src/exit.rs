@@ -5,41 +5,41 @@ use std::process::ExitCode;
 
 use engine::event::Outcome;
 
-/// The exit code of a command. The members are in the order of their numbers, which begin with 0.
+/// The exit code of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Exit {
     /// The command succeeded.
-    Done,
+    Done = 0,
     /// A bug in kup.
-    Bug,
+    Bug = 1,
     /// A mistake in the command line or the playbook.
-    Usage,
+    Usage = 2,
     /// The run is paused and can be resumed.
-    Paused,
+    Paused = 3,
     /// A check or a law blocks the run.
-    Blocked,
+    Blocked = 4,
     /// The run failed and was rolled back.
-    Compensated,
+    Compensated = 5,
     /// The run failed, and some of its changes are still in place.
-    Failed,
+    Failed = 6,
     /// Another run holds the lock of the cluster.
-    Locked,
+    Locked = 7,
     /// The kubeconfig, the API, ssh, the disk or the journal cannot be used.
-    Environment,
+    Environment = 8,
 }
 
 impl Exit {
-    /// The meanings of the exit codes, in their order.
-    const MEANINGS: [&str; 9] = [
-        "done",
-        "a bug in kup",
-        "the command line or the playbook is wrong",
-        "the run is paused; `kup status` shows the reason and the next command",
-        "blocked by a check or a law; nothing was changed",
-        "failed, and rolled back",
-        "failed, and some changes remain",
-        "another run holds the lock of this cluster",
-        "the environment (kubeconfig, API, ssh, disk, journal) does not work; nothing was changed",
+    /// All exit codes, for their table.
+    const ALL: [Exit; 9] = [
+        Exit::Done,
+        Exit::Bug,
+        Exit::Usage,
+        Exit::Paused,
+        Exit::Blocked,
+        Exit::Compensated,
+        Exit::Failed,
+        Exit::Locked,
+        Exit::Environment,
     ];
 
     /// Returns the exit code for the outcome of a run. If the user asked for a rollback, a complete rollback is a
@@ -61,13 +61,25 @@ impl Exit {
 
     /// Returns the meaning of the exit code.
     pub fn meaning(self) -> &'static str {
-        Exit::MEANINGS[usize::from(self.code())]
+        match self {
+            Exit::Done => "done",
+            Exit::Bug => "a bug in kup",
+            Exit::Usage => "the command line or the playbook is wrong",
+            Exit::Paused => "the run is paused; `kup status` shows the reason and the next command",
+            Exit::Blocked => "blocked by a check or a law; nothing was changed",
+            Exit::Compensated => "failed, and rolled back",
+            Exit::Failed => "failed, and some changes remain",
+            Exit::Locked => "another run holds the lock of this cluster",
+            Exit::Environment => {
+                "the environment (kubeconfig, API, ssh, disk, journal) does not work; nothing was changed"
+            }
+        }
     }
 
     /// Returns the table of exit codes for `--help`.
     pub fn table() -> String {
-        let line = |(code, meaning): (usize, &&str)| format!("\n  {code}  {meaning}");
-        format!("Exit codes:{}", Exit::MEANINGS.iter().enumerate().map(line).collect::<String>())
+        let line = |exit: Exit| format!("\n  {}  {}", exit.code(), exit.meaning());
+        format!("Exit codes:{}", Exit::ALL.map(line).concat())
     }
 }
 

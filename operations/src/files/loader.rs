@@ -1,7 +1,6 @@
 //! Reads playbooks and other text files from disk. A file that cannot be a playbook is rejected with the
 //! reason.
 
-use std::collections::HashMap;
 use std::fs::File;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
@@ -132,10 +131,19 @@ fn near(path: &Path) -> String {
 /// Replaces the name of a type of this program at the end of a message about a TOML file by what to write.
 pub(crate) fn in_plain_words(message: &str) -> String {
     let Some((start, expected)) = message.rsplit_once("expected ") else { return message.to_string() };
-    // A test reads this file.
-    let words: HashMap<String, String> =
-        toml::from_str(include_str!("plain_words.toml")).expect("valid TOML");
-    words.get(expected).map_or_else(|| message.to_string(), |words| format!("{start}expected {words}"))
+    let words = match expected {
+        "a nonzero usize" => "a number of at least 1, such as `2`",
+        "usize" | "u64" => "a number of at least 0, such as `2`",
+        "i32" => "a number such as `2`",
+        "a string" => "a text in quotes",
+        "path string" => "a path in quotes",
+        "a boolean" => "`true` or `false`, without quotes",
+        "a sequence" => "a list such as `[\"a\", \"b\"]`, or tables that begin with `[[NAME]]`",
+        "a map" => "a table such as `{ name = \"value\" }`",
+        "struct Access" => "a table such as `{ context = \"blue\" }`",
+        _ => expected,
+    };
+    format!("{start}expected {words}")
 }
 
 #[cfg(test)]

@@ -2,7 +2,6 @@
 //! another process continues the run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::sync::LazyLock;
 use std::time::Instant;
 
 use engine::event::{Event, Outcome};
@@ -11,6 +10,7 @@ use engine::law::OutOfService;
 use engine::plan::{Gate, Plan, StepId};
 use serde_json::{Value as Json, json};
 
+use super::catalog::{self, Metric};
 use super::spans::{attribute, nanos};
 
 /// The upper limits of the buckets for the duration of a step, in seconds.
@@ -18,10 +18,6 @@ const BUCKETS: [u64; 7] = [1, 5, 15, 60, 300, 900, 3600];
 
 /// Values that are sums since the start of the run.
 const CUMULATIVE: u8 = 2;
-
-/// The description and the unit of each metric, by its name.
-static DESCRIPTIONS: LazyLock<BTreeMap<String, Json>> =
-    LazyLock::new(|| toml::from_str(include_str!("metrics.toml")).expect("a test reads it"));
 
 /// The current values.
 #[derive(Default)]
@@ -212,39 +208,38 @@ impl Metrics {
         let nodes_done = self.nodes.values().filter(|left| **left == 0).count() as u64;
         let waits = self.is_stopped || !self.approvals.is_empty();
         json!([
-            counter("kup.steps.done", number(self.done)),
-            counter("kup.steps.failed", number(self.failed)),
-            counter("kup.steps.retried", number(self.retried)),
-            gauge("kup.nodes.done", vec![number(nodes_done)]),
-            gauge("kup.nodes.left", vec![number(self.nodes.len() as u64 - nodes_done)]),
-            gauge("kup.run.duration", vec![seconds(at, &[])]),
-            gauge("kup.run.waits_for_person", vec![number(u64::from(waits))]),
-            gauge("kup.node.out_of_service", out),
-            gauge("kup.address.failed", failed.collect()),
-            gauge("kup.address.not_measured", not_measured.collect()),
-            gauge("kup.workload.lowest_ready", lowest.collect()),
-            histogram("kup.step.duration", durations.collect()),
+            counter(&catalog::STEPS_DONE, number(self.done)),
+            counter(&catalog::STEPS_FAILED, number(self.failed)),
+            counter(&catalog::STEPS_RETRIED, number(self.retried)),
+            gauge(&catalog::NODES_DONE, vec![number(nodes_done)]),
+            gauge(&catalog::NODES_LEFT, vec![number(self.nodes.len() as u64 - nodes_done)]),
+            gauge(&catalog::RUN_DURATION, vec![seconds(at, &[])]),
+            gauge(&catalog::RUN_WAITS_FOR_PERSON, vec![number(u64::from(waits))]),
+            gauge(&catalog::NODE_OUT_OF_SERVICE, out),
+            gauge(&catalog::ADDRESS_FAILED, failed.collect()),
+            gauge(&catalog::ADDRESS_NOT_MEASURED, not_measured.collect()),
+            gauge(&catalog::WORKLOAD_LOWEST_READY, lowest.collect()),
+            histogram(&catalog::STEP_DURATION, durations.collect()),
         ])
     }
 }
 
-fn counter(name: &str, point: Json) -> Json {
+fn counter(about: &Metric, point: Json) -> Json {
     let sum = json!({"dataPoints": [point], "aggregationTemporality": CUMULATIVE, "isMonotonic": true});
-    metric(name, "sum", sum)
+    metric(about, "sum", sum)
 }
 
-fn gauge(name: &str, points: Vec<Json>) -> Json {
-    metric(name, "gauge", json!({"dataPoints": points}))
+fn gauge(about: &Metric, points: Vec<Json>) -> Json {
+    metric(about, "gauge", json!({"dataPoints": points}))
 }
 
-fn histogram(name: &str, points: Vec<Json>) -> Json {
-    metric(name, "histogram", json!({"dataPoints": points, "aggregationTemporality": CUMULATIVE}))
+fn histogram(about: &Metric, points: Vec<Json>) -> Json {
+    metric(about, "histogram", json!({"dataPoints": points, "aggregationTemporality": CUMULATIVE}))
 }
 
 /// Returns a metric with its description and its unit. `kind` is the field that has its data.
-fn metric(name: &str, kind: &str, data: Json) -> Json {
-    let about = &DESCRIPTIONS[name];
-    json!({"name": name, "description": about["description"], "unit": about["unit"], kind: data})
+fn metric(about: &Metric, kind: &str, data: Json) -> Json {
+    json!({"name": about.name, "description": about.description, "unit": about.unit, kind: data})
 }
 
 #[cfg(test)]

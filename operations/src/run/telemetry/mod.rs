@@ -8,6 +8,7 @@
 //! A simulated run has the same spans. Their times are virtual: they begin at the real start of the run, and may end in the
 //! future. The metrics have the real time, and the attribute `kup.simulated`, so that no alert is raised for them.
 
+mod catalog;
 mod exporter;
 mod metrics;
 mod settings;
