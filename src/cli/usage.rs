@@ -51,7 +51,9 @@ pub(super) fn template() -> String {
 pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<String> {
     // Only the first word counts: an action such as `kup runs undo` has other words.
     let foreign = FOREIGN_WORDS.iter().find(|(word, _)| words.first().is_some_and(|first| first == word));
-    if let (ErrorKind::InvalidSubcommand, Some((_, command))) = (error.kind(), foreign) {
+    if error.kind() == ErrorKind::InvalidSubcommand
+        && let Some((_, command)) = foreign
+    {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
     }
     if error.kind() != ErrorKind::UnknownArgument {

@@ -159,7 +159,9 @@ fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
         console.warn_always(&format!("`{}` depends on this step: {advice}", plan.step(other).key));
     }
     let held = law::held_without(plan, &saved.stored.inventory, id);
-    if let (Some(first), Some(node)) = (held.first(), law::upgraded_server(plan.step(id))) {
+    if let Some(first) = held.first()
+        && let Some(node) = law::upgraded_server(plan.step(id))
+    {
         let key = one_line(&plan.step(*first).key);
         let node = one_line(node);
         let more = if held.len() > 1 { format!(" and {} more", held.len() - 1) } else { String::new() };

@@ -63,7 +63,9 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
         let simulated = if saved.is_simulated() { ", in simulated time" } else { "" };
         say(&format!("last event {}{simulated}", utc_time(*time, 0)));
     }
-    if let (Place::Copy { namespace, .. }, false) = (&saved.place, run.alive) {
+    if let Place::Copy { namespace, .. } = &saved.place
+        && !run.alive
+    {
         say(&format!("this machine has only a copy of the run; add `--journal {namespace}` for its state"));
     }
     let word = mode_word(saved.state().mode);

@@ -372,11 +372,13 @@ pub(crate) fn diagnostics_line(
     let patched = |patch: &Patch| {
         let span = patch.span;
         let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
-        let line = from.line;
-        let column = from.column;
-        let end_line = to.line;
-        let end_column = to.column;
-        PatchPlace { line, column, end_line, end_column, with: patch.with.clone() }
+        PatchPlace {
+            line: from.line,
+            column: from.column,
+            end_line: to.line,
+            end_column: to.column,
+            with: patch.with.clone(),
+        }
     };
     let changed = |change: &Change| FixedPlace {
         code: change.code.to_string(),

@@ -90,7 +90,9 @@ impl Report for JsonEvents {
             Event::FindingAccepted(Accepted { found: false, .. }) => put("found", false.into()),
             _ => {}
         }
-        if let (Event::RunStarted | Event::RunResumed { .. }, Some(cluster)) = (event, &self.cluster) {
+        if let Event::RunStarted | Event::RunResumed { .. } = event
+            && let Some(cluster) = &self.cluster
+        {
             put("cluster", json!(cluster));
         }
         if let Some(time) = time {

@@ -39,11 +39,17 @@ impl Snapshot<'_> {
     /// `durations` returns what was known about its steps when it started.
     pub(crate) fn time_left(&self, durations: impl FnOnce() -> Durations) -> Option<u64> {
         let saved = self.saved;
-        let inventory = &self.saved.stored.inventory;
         if saved.state().mode != Mode::Going && !saved.is_paused() {
             return None;
         }
         let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| !saved.is_simulated());
-        time_left(saved.scheduler(), saved.summary(), inventory, durations(), self.now, time_of_day)
+        time_left(
+            saved.scheduler(),
+            saved.summary(),
+            &saved.stored.inventory,
+            durations(),
+            self.now,
+            time_of_day,
+        )
     }
 }

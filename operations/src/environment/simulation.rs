@@ -113,8 +113,7 @@ impl Simulation {
             let (line, output) = pair.rsplit_once('=').ok_or_else(wrong)?;
             let line = line.to_string();
             let output = output.to_string();
-            let after = Duration::ZERO;
-            self.shape.answers.push(sim::Answer { line, node: None, output, code: 0, after });
+            self.shape.answers.push(sim::Answer { line, node: None, output, code: 0, after: Duration::ZERO });
         }
         Ok(self)
     }

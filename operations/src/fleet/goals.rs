@@ -101,7 +101,8 @@ pub(super) fn assign(cx: &Context, fleet: &mut Fleet, today: &Today) -> Result<V
             cluster.drift = Some(facts.drift(today));
             lines.extend(is_canary.then(|| begin_soak(fleet, cluster)).flatten());
         }
-        (fleet.waves[i].clusters, fleet.waves[i].chosen) = (clusters, Some(chosen.clone()));
+        fleet.waves[i].clusters = clusters;
+        fleet.waves[i].chosen = Some(chosen.clone());
     }
     Ok(lines)
 }
@@ -188,7 +189,9 @@ impl Facts {
         let last = then.goal.clone().map(|goal| (goal, of_cluster(cx, fleet, record, &then, false)));
         let mut seen = look(cx, fleet, cluster).map_err(|error| error.message);
         // Each command simulates a new cluster, which has the version of its shape again.
-        if let (Some(_), Ok(seen), Some((goal, line))) = (&cluster.access.sim, &mut seen, &last)
+        if cluster.access.sim.is_some()
+            && let Ok(seen) = &mut seen
+            && let Some((goal, line)) = &last
             && line.state == ClusterState::Done
         {
             seen.version = goal.version.clone().max(seen.version.clone());

@@ -109,7 +109,8 @@ impl Record {
 
     /// Fails if another fleet has the same name. It would otherwise share its gates with this one.
     fn must_belong_to(&self, fleet: &Fleet) -> Result<()> {
-        let (Some(own), Some(other)) = (&fleet.named_after, &self.file) else { return Ok(()) };
+        let Some(own) = &fleet.named_after else { return Ok(()) };
+        let Some(other) = &self.file else { return Ok(()) };
         // A path can contain links. If it does not exist any more, the file was moved.
         let Ok(path) = other.canonicalize() else { return Ok(()) };
         if own.canonicalize().is_ok_and(|own| own == path) {

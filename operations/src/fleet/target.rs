@@ -129,7 +129,8 @@ impl Target {
 
     /// Adds the patch that `releases` names. That file has no date, so the age of a new patch counts from today.
     fn learn(&self, cx: &Context, patches: &mut Patches) -> Option<Line> {
-        let (Some(address), Release::Minor(minor)) = (&self.releases, &self.wanted) else { return None };
+        let address = self.releases.as_ref()?;
+        let Release::Minor(minor) = &self.wanted else { return None };
         let file = format!("stable-{}.{}.txt", minor.major, minor.minor);
         // The warning does not quote the address, which can contain a password.
         let warn = |why: &String| cx.report(Notice::ReleasesUnreadable { file: &file, why });

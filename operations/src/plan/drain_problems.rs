@@ -190,8 +190,8 @@ fn groups(drains: &[DrainForecast]) -> IndexMap<(Reverse<DrainVerdict>, &str, &s
                     *worst = short;
                 }
             }
-            (group.rounds, group.ms) =
-                (group.rounds.max(drain.rounds), group.ms.max(drain.ms + drain.waits_ms));
+            group.rounds = group.rounds.max(drain.rounds);
+            group.ms = group.ms.max(drain.ms + drain.waits_ms);
         }
     }
     groups.sort_by(|(one, ..), _, (other, ..), _| one.cmp(other));

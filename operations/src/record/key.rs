@@ -125,7 +125,8 @@ pub(super) fn place_of(folder: &RunDir) -> Place {
 
 /// Returns whether a process of this machine keeps a run with a key, even if the run is paused.
 pub(crate) fn has_process(folder: &RunDir) -> bool {
-    let (Some(root), Ok(asked)) = (store_of(folder), asked(folder)) else { return false };
+    let Some(root) = store_of(folder) else { return false };
+    let Ok(asked) = asked(folder) else { return false };
     let store = Store::new(root);
     // The key has another run if its Secrets were deleted.
     last(&store, &asked.key).run == folder.run() && is_locked(&path(&store, &asked.key))

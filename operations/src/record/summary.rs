@@ -249,7 +249,9 @@ impl RunSummary {
             Event::AttemptStarted { step, attempt } => {
                 let step = self.start(*step, at, Activity::Running);
                 step.failures.iter_mut().for_each(|failed| failed.is_current = false);
-                (step.attempts, step.result, step.failed) = (*attempt, StepResult::Active, false);
+                step.attempts = *attempt;
+                step.result = StepResult::Active;
+                step.failed = false;
             }
             Event::WorkFound { step, now, then, .. } => {
                 self.steps.entry(*step).or_default().change = change(now, then);
@@ -271,7 +273,8 @@ impl RunSummary {
             Event::StepFailed { step, attempt, failure } => {
                 self.fail(*step, at, Attempt::Last(*attempt), failure);
                 let step = self.end(*step, at, StepResult::Failed);
-                (step.failed, step.outcome) = (true, one_line(&failure.message).into());
+                step.failed = true;
+                step.outcome = one_line(&failure.message).into();
             }
             Event::StepSkipped { step, reason } => {
                 let note = match &plan.step(*step).work {
@@ -419,7 +422,9 @@ impl RunSummary {
     fn end(&mut self, step: StepId, at: u64, result: StepResult) -> &mut StepSummary {
         let step = self.steps.entry(step).or_default();
         step.end_periods(at);
-        (step.result, step.active_since, step.waits_for) = (result, None, None);
+        step.result = result;
+        step.active_since = None;
+        step.waits_for = None;
         step
     }
 }

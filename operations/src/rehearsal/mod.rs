@@ -323,9 +323,7 @@ impl Build {
         }
         let approvals = approvals.into_iter().map(|gate| {
             let by = SIMULATED.to_string();
-            let when = String::new();
-            let why = String::new();
-            (0, Event::ApprovalGiven { gate, by, when, why })
+            (0, Event::ApprovalGiven { gate, by, when: String::new(), why: String::new() })
         });
         let mut records: Records = approvals.collect();
         let mut journal = Journal::forgotten(Keys::new(&plan));

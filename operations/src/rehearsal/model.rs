@@ -236,7 +236,9 @@ impl<'p> Model<'p> {
         let lanes_by_key = |id| Some((self.plan.scope(id).key.as_str(), self.plan.lanes(id)?));
         let eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
         for scope in &mut plan.scopes {
-            if let (ScopeKind::Each(some), Some(all)) = (&mut scope.kind, eaches.get(scope.key.as_str())) {
+            if let ScopeKind::Each(some) = &mut scope.kind
+                && let Some(all) = eaches.get(scope.key.as_str())
+            {
                 // A batch leaves a lane closed here if it does so in the real plan.
                 let most = |size: usize| some.lanes.len().saturating_sub(usize::from(size < all.lanes.len()));
                 some.batches = all.batches.iter().map(|size| (*size).min(most(*size)).max(1)).collect();

@@ -365,8 +365,7 @@ impl TestRun {
     /// Returns all steps with a verb.
     fn with_verb(&self, verb: &str) -> Vec<StepId> {
         let verb = verb.to_string();
-        let args = Vec::new();
-        self.matching(&StepSelector { verb, args, node: None, mistake: None })
+        self.matching(&StepSelector { verb, args: Vec::new(), node: None, mistake: None })
     }
 
     fn has_outcome(&self, id: StepId, outcome: StepOutcome) -> bool {

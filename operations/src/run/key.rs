@@ -75,9 +75,7 @@ impl RunKey {
         let me =
             format!("{}@{}, process {} ({})", owner.user, owner.host, std::process::id(), random_code(6)?);
         let asked = keyed_request(key, request, namespace)?;
-        let run = OnceLock::new();
-        let owner = OnceLock::new();
-        Ok(RunKey { asked, stays, file, last, run, secrets, me, owner })
+        Ok(RunKey { asked, stays, file, last, run: OnceLock::new(), secrets, me, owner: OnceLock::new() })
     }
 
     /// Returns the run of the key, or `None` if it has not begun. Fails if another process works on it, or if it was asked to

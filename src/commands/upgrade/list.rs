@@ -89,8 +89,8 @@ impl Row {
         let mut row =
             Row { version, minors, playbook: None, verdict: NOT_CHECKED, reasons: Vec::new(), args: None };
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
-            (row.version, row.playbook) =
-                (target.version.clone(), Some(format!("std/{}", target.playbook.name)));
+            row.version = target.version.clone();
+            row.playbook = Some(format!("std/{}", target.playbook.name));
             with_target(args, &target, options)
         });
         match args {

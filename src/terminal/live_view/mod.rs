@@ -76,11 +76,18 @@ impl LiveView {
         let at = run.summary().end;
         let heard = Instant::now();
         let is_real = !run.is_simulated();
-        let drawn = None;
-        let end = None;
         let next_estimate = heard;
-        *self.screen() =
-            Some(Screen { terminal, view, at, heard, is_real, drawn, end, next_estimate, hidden: false });
+        *self.screen() = Some(Screen {
+            terminal,
+            view,
+            at,
+            heard,
+            is_real,
+            drawn: None,
+            end: None,
+            next_estimate,
+            hidden: false,
+        });
         if is_real {
             std::thread::spawn(|| {
                 loop {
@@ -96,7 +103,8 @@ impl LiveView {
     pub(crate) fn event(&self, at: u64, event: &Event) {
         if let Some(screen) = &mut *self.screen() {
             screen.view.add(at, event);
-            (screen.at, screen.heard) = (at, Instant::now());
+            screen.at = at;
+            screen.heard = Instant::now();
             screen.draw(FRAME);
         }
     }

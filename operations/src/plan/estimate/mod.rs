@@ -92,7 +92,8 @@ impl Durations {
             let has_read = summary.result == StepResult::Unchanged && step.effect == Effect::Reads;
             if has_read || summary.result == StepResult::Changed {
                 let (count, total) = self.measured.entry(kind(inventory, step)).or_default();
-                (*count, *total) = (*count + 1, *total + summary.time(Activity::Running, run.end));
+                *count += 1;
+                *total += summary.time(Activity::Running, run.end);
             }
         }
     }
@@ -116,7 +117,9 @@ impl Durations {
 
     /// Returns the typical duration of steps like this one.
     fn usual(&self, plan: &Plan, inventory: &Inventory, step: &Step) -> Option<u64> {
-        if let (Kind::Soak, Some(Value::Duration(time))) = (step.kind, step.args.get("time")) {
+        if step.kind == Kind::Soak
+            && let Some(Value::Duration(time)) = step.args.get("time")
+        {
             return Some(*time);
         }
         // Without measured durations, do not copy the text of each step.
@@ -324,11 +327,11 @@ pub fn time_left(
 fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
     Some(match operation {
         // A change finds its work at once.
-        Operation::Probe(step, attempt) if plan.step(step).changes() => {
-            let current = String::new();
-            let desired = String::new();
-            Input::Probed(step, attempt, Check::Needs { current, desired, undo_state: Value::None })
-        }
+        Operation::Probe(step, attempt) if plan.step(step).changes() => Input::Probed(
+            step,
+            attempt,
+            Check::Needs { current: String::new(), desired: String::new(), undo_state: Value::None },
+        ),
         Operation::Probe(step, attempt) => Input::Probed(step, attempt, Check::Done("".into())),
         Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
             Input::Done(step, attempt, Value::None.into())

@@ -96,7 +96,8 @@ impl Owners {
 #[async_trait]
 impl Announcer for Owners {
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
-        let (Some(http), Some(node)) = (&ports.http, drained_node(plan, step)) else { return };
+        let Some(http) = &ports.http else { return };
+        let Some(node) = drained_node(plan, step) else { return };
         let settled = self.namespaces().settled.clone();
         let moved = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
         let mut moved = match moved.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
