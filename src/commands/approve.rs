@@ -1,6 +1,7 @@
 //! `kup approve [RUN]`: gives the approvals that a run waits for, and continues it. If the run has codes, this needs a
 //! terminal or a code.
 
+use engine::plan::Gate;
 use engine::scheduler::Input;
 use operations::identity::{timestamp, whoami};
 use operations::record::control_socket::Request;
@@ -18,22 +19,32 @@ use crate::terminal::Console;
 
 /// Gives the approvals that a run waits for, and continues it. A code gives only its own approval.
 pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
-    let run = args.run.as_deref();
-    let code = args.code.as_deref();
-    let console = cli.console;
     let why = reason(args.why.as_deref())?;
-    let options = [("--code", code.unwrap_or_default()), ("--why", why.as_str())];
-    let saved = RunRecord::open_unfinished(&cli.context, run, "approve", &options)?;
+    let options = [("--code", args.code.as_deref().unwrap_or_default()), ("--why", why.as_str())];
+    let saved = RunRecord::open_unfinished(&cli.context, args.run.as_deref(), "approve", &options)?;
     saved.must_not_be_aborted()?;
     saved.must_not_await_rollback()?;
-    let name = saved.id();
-    let mut approvals = saved.state().open_approvals.clone();
-    if approvals.is_empty() {
+    if saved.state().open_approvals.is_empty() {
         return Err(saved.refusal("waits for no approval"));
     }
-    print_approvals(console, &saved);
+    print_approvals(cli.console, &saved);
+    let approvals = authorized(cli.console, args, &saved)?;
+    if saved.has_other_process() {
+        let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());
+        let request = |gate| Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() };
+        return hand_over(cli, &saved, &gates.map(request).collect::<Vec<_>>(), "approved");
+    }
+    let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
+    inputs.push(Input::StartRun { by: whoami(), why: String::new() });
+    execute::resume(&cli.context, cli, saved, inputs, Claim::Own)
+}
+
+/// Returns the open approvals that the user may give: with a code, with the name of the run, or after a question.
+fn authorized(console: Console, args: &ApproveArgs, saved: &RunRecord) -> Result<Vec<Gate>> {
+    let name = saved.id();
+    let mut approvals = saved.state().open_approvals.clone();
     let approve = saved.command("approve");
-    match (code, Codes::read(&saved.folder)?) {
+    match (args.code.as_deref(), Codes::read(&saved.folder)?) {
         (Some(code), Some(codes)) => {
             approvals.retain(|gate| codes.fits(saved.plan().gate_key(*gate), code));
             if approvals.is_empty() {
@@ -46,7 +57,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
         }
         // A user who names the run knows what it waits for. Otherwise, ask first, because the user may mean
         // another run.
-        (None, None) if run.is_some() => {}
+        (None, None) if args.run.is_some() => {}
         (None, None) if args.yes => {
             return Err(Error::usage("`--yes` approves only a run that is named").hint(approve));
         }
@@ -62,14 +73,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
             console.confirm(false, &format!("Approve and continue {}?", saved.in_question()))?
         }
     }
-    if saved.has_other_process() {
-        let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());
-        let request = |gate| Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() };
-        return hand_over(cli, &saved, &gates.map(request).collect::<Vec<_>>(), "approved");
-    }
-    let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
-    inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    execute::resume(&cli.context, cli, saved, inputs, Claim::Own)
+    Ok(approvals)
 }
 
 /// Prints the approvals that a run waits for.

@@ -3,6 +3,8 @@
 
 use std::path::{Path, PathBuf};
 
+use dsl::playbook_test::Test;
+use dsl::source::Sources;
 use dsl::span::Span;
 use operations::files::atomic_write;
 use operations::files::loader::playbooks;
@@ -84,36 +86,8 @@ impl Tally {
         }
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
-            let args = RunOptions { sim: Some(shape(file, test)), ..RunOptions::default() };
-            let options = GlobalOptions { cluster: args.cluster(), ..GlobalOptions::default() };
-            let miss = |span: Span, expected: &str, came: String| {
-                let at = place(sources, span);
-                let came = options.complete_hint(&came);
-                Miss { line: at.line, column: at.column, expected: expected.to_string(), came }
-            };
-            let mut misses = Vec::new();
-            let mut missed_faults = Vec::new();
-            match run_test(file, test) {
-                Err(error) => {
-                    let message = error.message.lines().next().unwrap_or_default().to_string();
-                    let came = [&[message], error.hints.as_slice()].concat().join("; ");
-                    misses.push(miss(cause_of_error(file, test, &error), "a cluster to run on", came));
-                }
-                Ok(run) => {
-                    for expected in &test.expected {
-                        let Some(came) = run.mismatch(expected) else { continue };
-                        match update.then(|| new_plan(&run, expected)).flatten() {
-                            Some(plan) => plans.push(plan),
-                            // A plan is long, and its difference is shown separately.
-                            None => {
-                                let text = expected.text.split("\"\"\"").next().unwrap_or_default();
-                                misses.push(miss(expected.span, text.trim_end(), came));
-                            }
-                        }
-                    }
-                    missed_faults = run.missed_faults;
-                }
-            }
+            let Tested { misses, missed_faults, new_plans } = run_one(file, sources, test, update);
+            plans.extend(new_plans);
             let line = place(sources, test.span).line;
             match console.style {
                 Style::Json => console.result(&tested_line(&name, line, &test.name, &misses)),
@@ -126,18 +100,68 @@ impl Tally {
         }
         self.updated += plans.len();
         if !plans.is_empty() {
-            let mut text = sources.text(plans[0].0.file).to_string();
-            plans.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
-            for (span, plan) in plans {
-                text.replace_range(span.start as usize..span.end as usize, &plan);
-            }
-            atomic_write::replace(file, &text)?;
+            replace_plans(file, sources, plans)?;
             if console.style != Style::Json {
                 console.say(&format!("{}: {YELLOW}updated{RESET}: read the diff", printable(&name)));
             }
         }
         Ok(())
     }
+}
+
+/// The result of a test.
+struct Tested {
+    misses: Vec<Miss>,
+    /// The faults that have not occurred.
+    missed_faults: Vec<String>,
+    /// With `--update`, the replacements for the expected plans that differ.
+    new_plans: Vec<(Span, String)>,
+}
+
+/// Runs a test, and compares its run with what it expects.
+fn run_one(file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested {
+    let args = RunOptions { sim: Some(shape(file, test)), ..RunOptions::default() };
+    let options = GlobalOptions { cluster: args.cluster(), ..GlobalOptions::default() };
+    let miss = |span: Span, expected: &str, came: String| {
+        let at = place(sources, span);
+        let came = options.complete_hint(&came);
+        Miss { line: at.line, column: at.column, expected: expected.to_string(), came }
+    };
+    let mut misses = Vec::new();
+    let mut missed_faults = Vec::new();
+    let mut new_plans = Vec::new();
+    match run_test(file, test) {
+        Err(error) => {
+            let message = error.message.lines().next().unwrap_or_default().to_string();
+            let came = [&[message], error.hints.as_slice()].concat().join("; ");
+            misses.push(miss(cause_of_error(file, test, &error), "a cluster to run on", came));
+        }
+        Ok(run) => {
+            for expected in &test.expected {
+                let Some(came) = run.mismatch(expected) else { continue };
+                match update.then(|| new_plan(&run, expected)).flatten() {
+                    Some(plan) => new_plans.push(plan),
+                    // A plan is long, and its difference is shown separately.
+                    None => {
+                        let text = expected.text.split("\"\"\"").next().unwrap_or_default();
+                        misses.push(miss(expected.span, text.trim_end(), came));
+                    }
+                }
+            }
+            missed_faults = run.missed_faults;
+        }
+    }
+    Tested { misses, missed_faults, new_plans }
+}
+
+/// Writes the new expected plans into their file. There must be at least one.
+fn replace_plans(file: &Path, sources: &Sources, mut plans: Vec<(Span, String)>) -> Result<()> {
+    let mut text = sources.text(plans[0].0.file).to_string();
+    plans.sort_by_key(|(span, _)| std::cmp::Reverse(span.start));
+    for (span, plan) in plans {
+        text.replace_range(span.start as usize..span.end as usize, &plan);
+    }
+    atomic_write::replace(file, &text)
 }
 
 fn print(console: Console, file: &str, line: usize, test: &str, misses: &[Miss]) {

@@ -55,15 +55,7 @@ impl Report for JsonEvents {
                 }
                 ("scope", None) => {
                     let scope = plan.scope(ScopeId(index));
-                    let (kind, name) = match &scope.kind {
-                        ScopeKind::Playbook => ("playbook", plan.title.as_str()),
-                        ScopeKind::Stage(name) => ("stage", name.as_str()),
-                        ScopeKind::Each(_) => ("each", ""),
-                        ScopeKind::Lane { of, .. } => ("lane", of.as_str()),
-                        ScopeKind::Task(name) => ("task", name.as_str()),
-                        ScopeKind::When(when) => ("when", when.text.as_str()),
-                        ScopeKind::Parallel => ("parallel", ""),
-                    };
+                    let (kind, name) = kind_and_name(plan, &scope.kind);
                     put("scope", json!(scope.key));
                     put("kind", kind.into());
                     put("name", name.into());
@@ -99,6 +91,19 @@ impl Report for JsonEvents {
             put("time", utc_time(time, 3).into());
         }
         line(&object)
+    }
+}
+
+/// Returns the word for a kind of scope, and the name of the scope if it has one.
+fn kind_and_name<'p>(plan: &'p Plan, kind: &'p ScopeKind) -> (&'static str, &'p str) {
+    match kind {
+        ScopeKind::Playbook => ("playbook", plan.title.as_str()),
+        ScopeKind::Stage(name) => ("stage", name.as_str()),
+        ScopeKind::Each(_) => ("each", ""),
+        ScopeKind::Lane { of, .. } => ("lane", of.as_str()),
+        ScopeKind::Task(name) => ("task", name.as_str()),
+        ScopeKind::When(when) => ("when", when.text.as_str()),
+        ScopeKind::Parallel => ("parallel", ""),
     }
 }
 

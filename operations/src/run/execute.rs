@@ -21,6 +21,7 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::planning::Planned;
 use crate::plan::request::RunRequest;
 use crate::playbook::compile::own_digest;
+use crate::record::cluster_name::ClusterName;
 use crate::record::place::Place;
 use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::run::access::RunAccess;
@@ -65,21 +66,7 @@ pub async fn start(
         plan: Arc::unwrap_or_clone(plan),
         inventory: Inventory::clone(&session.inventory),
     };
-    let who = who();
-    let options = cx.global.access_options().into_iter().filter(|_| environment.is_real());
-    let header = Header {
-        run: id.clone(),
-        cluster: cluster.clone(),
-        host: environment.name(&who.host),
-        user: who.user,
-        started: timestamp(),
-        plan: stored.digest.clone(),
-        seed: environment.simulation().map_or_else(|| random(now), |simulation| simulation.seed),
-        cluster_name: name.name,
-        server: name.server,
-        clock: Some(millis(session.ports.clock.wall())),
-        options: options.map(|(name, _)| name.to_string()).collect(),
-    };
+    let header = header(cx, environment, &session, &id, &stored, name, now);
     let (saved, journal) = match begin(cx, environment, args, &folder, &header, stored, key) {
         Ok(begun) => begun,
         Err(error) => {
@@ -97,6 +84,33 @@ pub async fn start(
         .await;
     environment.simulation().inspect(|simulation| simulation.warn_of_missed_faults(cx));
     ended
+}
+
+/// Returns the first line of the journal of a run that starts `now`.
+fn header(
+    cx: &Context,
+    environment: &Environment,
+    session: &Session,
+    id: &str,
+    stored: &StoredPlan,
+    name: ClusterName,
+    now: Duration,
+) -> Header {
+    let who = who();
+    let options = cx.global.access_options().into_iter().filter(|_| environment.is_real());
+    Header {
+        run: id.to_string(),
+        cluster: session.inventory.cluster.clone(),
+        host: environment.name(&who.host),
+        user: who.user,
+        started: timestamp(),
+        plan: stored.digest.clone(),
+        seed: environment.simulation().map_or_else(|| random(now), |simulation| simulation.seed),
+        cluster_name: name.name,
+        server: name.server,
+        clock: Some(millis(session.ports.clock.wall())),
+        options: options.map(|(name, _)| name.to_string()).collect(),
+    }
 }
 
 /// Fails before anything is started if a secret of the plan is missing or too short.

@@ -118,14 +118,7 @@ fn select(
     let mut without_ssh = Vec::new();
     for (name, groups, mut meanings) in found {
         if meanings.contains(&Meaning::Nodes) {
-            if nodes_are_workers {
-                meanings.push(Meaning::Role(Role::Worker));
-            } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
-                let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
-                notes.insert(format!(
-                    "a group such as `nodes` can have any machine, so some hosts get no role; {advice}"
-                ));
-            }
+            add_role_of_nodes(&mut meanings, nodes_are_workers, notes);
         }
         let mut variables = inventory.variables(name, &groups);
         variables.extend(set.clone());
@@ -150,27 +143,49 @@ fn select(
             outside.join(", ")
         ));
     }
+    use_first_bastion(&mut hosts, &bastions, notes);
+    if hosts.is_empty() {
+        return Err(no_host(inventory, &without_ssh, &bastions));
+    }
+    notes.extend(without_ssh);
+    Ok((hosts, bastions))
+}
+
+/// Gives a host in a group such as `nodes` the role of a worker, or notes that its role is unknown.
+fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes: &mut IndexSet<String>) {
+    if nodes_are_workers {
+        meanings.push(Meaning::Role(Role::Worker));
+    } else if !meanings.iter().any(|meaning| matches!(meaning, Meaning::Role(_))) {
+        let advice = "add `roles` to the hosts file, or use the groups `control_plane` and `workers`";
+        notes.insert(format!(
+            "a group such as `nodes` can have any machine, so some hosts get no role; {advice}"
+        ));
+    }
+}
+
+/// Lets ssh reach all hosts through the first bastion, if there is one.
+fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSet<String>) {
     if let Some(bastion) = bastions.first() {
         hosts.iter_mut().for_each(|host| host.login.through(bastion));
     }
     if bastions.len() > 1 {
         notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
     }
-    if hosts.is_empty() {
-        return Err(match without_ssh.first() {
-            Some(why) => Hinted::new(
-                format!("it has no host that ssh reaches: {why}"),
-                "if ssh also leads to these hosts, add `--set ansible_connection=ssh`",
-            ),
-            None if !bastions.is_empty() => "it has no host except for bastions".to_string().into(),
-            None if !inventory.skipped.is_empty() => {
-                Hinted::new("it has no host", "the warnings show what kup has skipped")
-            }
-            None => Hinted::new("it has no host", "lines that begin with `#` are comments"),
-        });
+}
+
+/// Explains why an inventory gives no host.
+fn no_host(inventory: &Inventory, without_ssh: &[String], bastions: &[Login]) -> Hinted {
+    match without_ssh.first() {
+        Some(why) => Hinted::new(
+            format!("it has no host that ssh reaches: {why}"),
+            "if ssh also leads to these hosts, add `--set ansible_connection=ssh`",
+        ),
+        None if !bastions.is_empty() => "it has no host except for bastions".to_string().into(),
+        None if !inventory.skipped.is_empty() => {
+            Hinted::new("it has no host", "the warnings show what kup has skipped")
+        }
+        None => Hinted::new("it has no host", "lines that begin with `#` are comments"),
     }
-    notes.extend(without_ssh);
-    Ok((hosts, bastions))
 }
 
 /// Returns the connection of a host that Ansible does not reach with ssh.

@@ -2,6 +2,7 @@
 
 use dsl::program::Effect;
 use engine::claim::Name;
+use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
 use engine::plan::Step;
 use indexmap::IndexSet;
@@ -56,17 +57,8 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
     if !undrained.is_empty() {
         found.push(format!("pods on {} may be interrupted without a drain", name_or_count(&undrained)));
     }
-    let members = || inventory.nodes.values().filter(|node| node.etcd);
-    let has_two_members =
-        inventory.excluded.is_empty() && members().count() == 2 && members().any(|node| node.control_plane);
     if !servers.is_empty() {
-        let alone = match inventory.nodes.values().filter(|node| node.control_plane).count() {
-            1 => "; meanwhile the API does not answer, because there is no other one",
-            _ if has_two_members => {
-                "; meanwhile the API does not answer, because etcd needs both of its two members"
-            }
-            _ => "",
-        };
+        let alone = outage_of_api(inventory);
         found.push(format!("the API server on {} may stop and start again{alone}", name_or_count(&servers)));
     }
     if !cluster.is_empty() {
@@ -74,6 +66,20 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         found.push(format!("steps for the whole cluster: {}", verbs.join(", ")));
     }
     found
+}
+
+/// Returns the end of a sentence that says why the API is down while one server restarts. It is empty if the API stays up.
+fn outage_of_api(inventory: &Inventory) -> &'static str {
+    let members = || inventory.nodes.values().filter(|node| node.etcd);
+    let has_two_members =
+        inventory.excluded.is_empty() && members().count() == 2 && members().any(|node| node.control_plane);
+    match inventory.nodes.values().filter(|node| node.control_plane).count() {
+        1 => "; meanwhile the API does not answer, because there is no other one",
+        _ if has_two_members => {
+            "; meanwhile the API does not answer, because etcd needs both of its two members"
+        }
+        _ => "",
+    }
 }
 
 /// The plan names the nodes already, so their number is enough.

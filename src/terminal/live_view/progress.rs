@@ -116,10 +116,22 @@ impl Progress {
 
     /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
     fn body(&self, now: u64) -> Vec<Line<'static>> {
-        let plan = self.scheduler.plan();
-        let state = self.scheduler.state();
         // `None` has everything outside of stages.
         let mut stages: IndexMap<Option<ScopeId>, Rows> = IndexMap::new();
+        self.add_waits(&mut stages, now);
+        self.add_steps(&mut stages, now);
+        let mut lines = Vec::new();
+        for (stage, rows) in stages {
+            lines.extend(stage.map(|id| self.stage(id)));
+            lines.extend(rows.waiting.iter().chain(&rows.running).map(|row| row.line(now)));
+        }
+        lines
+    }
+
+    /// Adds a row for each window, approval and hook that the run waits for.
+    fn add_waits(&self, stages: &mut IndexMap<Option<ScopeId>, Rows>, now: u64) {
+        let plan = self.scheduler.plan();
+        let state = self.scheduler.state();
         let scope_of = |gate: &Gate| match *gate {
             Gate::Step(step) => plan.step(step).scope,
             Gate::Scope(scope) => scope,
@@ -142,6 +154,11 @@ impl Progress {
         for hook in state.open_hooks().filter(|hook| !hook.waits.is_empty()) {
             wait(hook.fired.scope, '…', &plan.hooks[hook.fired.hook as usize].text, hook.waits.clone(), None);
         }
+    }
+
+    /// Adds the rows of the active steps. Nodes that do the same share a row.
+    fn add_steps(&self, stages: &mut IndexMap<Option<ScopeId>, Rows>, now: u64) {
+        let plan = self.scheduler.plan();
         for id in plan.ids() {
             let step = plan.step(id);
             let shown = step_state(&self.scheduler, id, true);
@@ -169,12 +186,6 @@ impl Progress {
                 }
             }
         }
-        let mut lines = Vec::new();
-        for (stage, rows) in stages {
-            lines.extend(stage.map(|id| self.stage(id)));
-            lines.extend(rows.waiting.iter().chain(&rows.running).map(|row| row.line(now)));
-        }
-        lines
     }
 
     /// Returns the heading of a stage, with the number of completed nodes.

@@ -130,6 +130,12 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
             }
         }
     }
+    soften_for_hosts(&mut found, &on_hosts);
+    found
+}
+
+/// Makes a missing drain only a warning on the lines that also fit hosts outside of Kubernetes.
+fn soften_for_hosts(found: &mut [Diagnostic], on_hosts: &HashSet<Span>) {
     for broken in found.iter_mut().filter(|broken| broken.code == Law::DrainFirst.code()) {
         if broken.span.is_some_and(|line| on_hosts.contains(&line)) {
             broken.severity = Severity::Warning;
@@ -138,7 +144,6 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
             broken.hints.push(hint.to_string());
         }
     }
-    found
 }
 
 fn shapes(program: &Program) -> &'static [Shape] {
