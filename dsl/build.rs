@@ -1,4 +1,4 @@
-//! Lists the pages in `pages/` for `explanation.rs`, so that a new page needs no other change.
+//! Lists the pages in `pages/` for `explanation.rs`, and their codes for `code.rs`.
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -8,11 +8,16 @@ fn main() {
     let folder = |name: &str| PathBuf::from(env::var_os(name).expect("cargo sets it"));
     let pages = fs::read_dir(folder("CARGO_MANIFEST_DIR").join("pages")).expect("the folder of the pages");
     let mut pages: Vec<PathBuf> = pages.map(|entry| entry.expect("a page").path()).collect();
+    pages.retain(|page| page.extension().is_some_and(|extension| extension == "md"));
     pages.sort();
-    let explanation = |page: &PathBuf| {
-        let code = page.file_stem().expect("the name of a page");
-        format!("Explanation {{ code: {code:?}, text: include_str!({page:?}) }},")
-    };
-    let list = format!("&[{}]", pages.iter().map(explanation).collect::<String>());
-    fs::write(folder("OUT_DIR").join("explanations.rs"), list).expect("the list of the pages");
+    let mut explanations = String::new();
+    let mut codes = String::new();
+    for page in &pages {
+        let code = page.file_stem().and_then(|stem| stem.to_str()).expect("the name of a page");
+        explanations += &format!("Explanation {{ code: {code:?}, text: include_str!({page:?}) }},");
+        codes += &format!("/// See `kup doc {code}`.\npub const {code}: &str = {code:?};\n");
+    }
+    let out = folder("OUT_DIR");
+    fs::write(out.join("explanations.rs"), format!("&[{explanations}]")).expect("the list of the pages");
+    fs::write(out.join("codes.rs"), codes).expect("the list of the codes");
 }

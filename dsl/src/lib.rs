@@ -4,6 +4,7 @@
 mod apply_fixes;
 mod ast;
 mod check;
+pub mod code;
 pub mod diagnostic;
 pub mod eval;
 pub mod explanation;

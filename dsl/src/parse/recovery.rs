@@ -8,6 +8,7 @@ use super::marks::{Marks, parser_input};
 use super::syntax_error::{begins_item, first_word};
 use super::{Grammar, Rule};
 use crate::ast::{Block, Item, Step, Stmt};
+use crate::code;
 use crate::lexer::{Kind, first, tokens};
 use crate::span::Span;
 
@@ -60,7 +61,7 @@ impl<'t> Builder<'t> {
             (self.source, self.offset) = (around, offset);
             if !text[..end].ends_with('}') {
                 // The enclosing blocks miss the same `}` and report it.
-                let inner = self.found.split_off(known).into_iter().filter(|found| found.code != "K0102");
+                let inner = self.found.split_off(known).into_iter().filter(|found| found.code != code::K0102);
                 self.found.extend(inner);
                 self.missing = missing;
             }

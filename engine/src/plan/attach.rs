@@ -4,10 +4,11 @@
 use std::collections::HashSet;
 use std::rc::Rc;
 
+use dsl::code;
 use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
 use dsl::value::Value;
 
-use super::build::{Draft, Frame, finding};
+use super::build::{Draft, Frame, plan_error};
 use super::expand::{Place, is_node_param, node_in};
 use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind};
 use crate::inventory::Inventory;
@@ -139,7 +140,7 @@ impl<'p> Draft<'p> {
             if is_match && node.is_none() && attachment.uses(Attachment::NODE) {
                 let text = format!("`{}` uses `node`, but matches a step without a node", attachment.text);
                 let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
-                self.find(finding("K0903", Some(attachment.span), text, "not always a node", &hints));
+                self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
                 matches.all.push(Match { index, attachment, frame, before: None });
             }

@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::Facts;
 use dsl::program::{self, ExprKind, Program};
@@ -10,7 +11,7 @@ use dsl::value::Value;
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
-use super::build::{build, finding};
+use super::build::{build, plan_error};
 use super::{Plan, ScopeId, StepId};
 use crate::inventory::Inventory;
 
@@ -93,8 +94,8 @@ fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inv
     let text = &planned.text;
     let span = Some(written.span);
     if planned.points == 0 {
-        return finding(
-            "K0901",
+        return plan_error(
+            code::K0901,
             span,
             format!("`{text}` matches nothing in this plan"),
             "no such point",
@@ -112,7 +113,7 @@ fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inv
     }
     let hints: Vec<String> = facts.into_iter().filter_map(|fact| values_of(fact, inventory)).collect();
     let hints: Vec<&str> = hints.iter().map(String::as_str).chain([ALLOW]).collect();
-    finding("K0902", span, format!("`{text}` matches no node"), "the condition never holds", &hints)
+    plan_error(code::K0902, span, format!("`{text}` matches no node"), "the condition never holds", &hints)
 }
 
 /// Returns a sentence with the first values that the nodes have for a fact.

@@ -8,6 +8,7 @@ use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use dsl::code;
 use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::eval::{Env, FIRST_SETTING, Facts, eval, eval_ref};
 use dsl::partial_eval::{needs_result, simplify};
@@ -266,7 +267,7 @@ impl<'p> Draft<'p> {
                 let text = "no node matches, so the playbook has nothing to do";
                 let hints =
                     ["compare the condition with the facts of the nodes: `kubectl get nodes --show-labels`"];
-                self.find(finding("K0608", Some(set), text, "no node", &hints));
+                self.find(plan_error(code::K0608, Some(set), text, "no node", &hints));
             }
         }
         if self.findings.is_empty() { Ok(self.plan) } else { Err(self.findings) }
@@ -454,7 +455,7 @@ impl<'p> Draft<'p> {
 }
 
 /// Creates a diagnostic about the plan.
-pub(super) fn finding(
+pub(super) fn plan_error(
     code: &'static str,
     span: Option<Span>,
     message: impl Into<String>,

@@ -1,9 +1,10 @@
 //! Adds the edges of the graph: the order given by the text, and nothing else. There are no edges between
 //! lanes, because the scheduler limits how many of them run at once.
 
+use dsl::code;
 use petgraph::algo::toposort;
 
-use super::build::{Draft, finding};
+use super::build::{Draft, plan_error};
 use super::{ScopeId, ScopeKind, Vertex};
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
@@ -63,6 +64,6 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             Vertex::Open(id) | Vertex::Close(id) => &plan.scope(id).key,
         };
         let text = format!("`{name}` waits for itself");
-        draft.find(finding("K0604", None, text, "", &["look at the `after` of the stages"]));
+        draft.find(plan_error(code::K0604, None, text, "", &["look at the `after` of the stages"]));
     }
 }

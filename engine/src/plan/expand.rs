@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::partial_eval::display;
 use dsl::program::{self, Block, Effect, Expr, ExprKind, If, Point, Policy, Stmt, Task, TaskBody, TaskParam};
@@ -9,7 +10,7 @@ use dsl::span::Span;
 use dsl::value::{LOCAL, Value};
 
 use super::attach::{Matches, Outages};
-use super::build::{Args, Draft, Frame, finding};
+use super::build::{Args, Draft, Frame, plan_error};
 use super::policies::Policies;
 use super::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
 use crate::law;
@@ -127,7 +128,7 @@ impl<'p> Draft<'p> {
             Some(_) if self.has_begun(around) => {
                 let text = "kup always completes a node that it has started, so this window has no effect";
                 let hints = ["move the `window` to the start of the `each`, of its stage or of the playbook"];
-                self.find(finding("K0607", Some(span), text, "inside the lane of a node", &hints));
+                self.find(plan_error(code::K0607, Some(span), text, "inside the lane of a node", &hints));
             }
             Some(_) => self.hold(gate, policies),
         }
@@ -145,7 +146,7 @@ impl<'p> Draft<'p> {
                 let hints = [
                     "run the playbook for fewer nodes at once, or look for tasks that call others many times",
                 ];
-                self.find(finding("K0609", None, text, "", &hints));
+                self.find(plan_error(code::K0609, None, text, "", &hints));
                 return;
             }
             self.stmt(stmt, place, frame);
@@ -267,7 +268,7 @@ impl<'p> Draft<'p> {
         if step.policy.undo.is_some() {
             let text = format!("`{}` is made of steps, each with its own undo", task.name);
             let hints = ["put the `undo` block after the step that it undoes"];
-            self.find(finding("K0602", Some(step.span), text, "made of steps", &hints));
+            self.find(plan_error(code::K0602, Some(step.span), text, "made of steps", &hints));
         }
         let name = self.name(&step.policy, frame).unwrap_or_else(|| task.name.clone());
         let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
@@ -316,7 +317,7 @@ impl<'p> Draft<'p> {
         {
             let text = format!("there is no node `{name}`");
             let hints = ["`kup plan` lists the nodes it knows"];
-            self.find(finding("K0603", Some(call.span), text, "not in the inventory", &hints));
+            self.find(plan_error(code::K0603, Some(call.span), text, "not in the inventory", &hints));
         }
         let name = self.name(&call.policy, frame);
         let text = name.unwrap_or_else(|| self.text(task, &args, frame.here.as_deref()));
@@ -454,7 +455,7 @@ impl<'p> Draft<'p> {
 /// Returns the diagnostic for a task that calls itself.
 pub(super) fn too_deep(task: &Task, span: Span) -> Diagnostic {
     let text = format!("`{}` calls itself, or is nested too deeply", task.name);
-    finding("K0601", Some(span), text, "called once more", &[])
+    plan_error(code::K0601, Some(span), text, "called once more", &[])
 }
 
 /// Returns the node of a step: its parameter `node` or `on`. The local host does not count as a node.

@@ -2,13 +2,14 @@
 //! finds other causes of this word, such as a parameter without a value. kup only warns about them, because playbooks for
 //! kup 0.1.0 can rely on the word.
 
+use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::{Env, eval_ref};
 use dsl::partial_eval::simplify;
 use dsl::program::{Expr, ExprKind, Func};
 use dsl::value::{Type, Value};
 
-use super::build::finding;
+use super::build::plan_error;
 
 /// Fails if a value would be `none` because of a missing fact, or a text or a list with this `none`. Only a value of an
 /// optional type can be `none`.
@@ -21,7 +22,7 @@ pub(crate) fn refuse_missing_facts(value: &Expr, ty: &Type, env: &Env<'_>) -> Re
         Some((fact, of)) => {
             let text = format!("the node has no known `{fact}`");
             let hints = ["use the fact of another node, or leave out the nodes without it"];
-            Err(finding("K0610", Some(of.span), text, "this would be `none`", &hints))
+            Err(plan_error(code::K0610, Some(of.span), text, "this would be `none`", &hints))
         }
         None => Ok(()),
     }

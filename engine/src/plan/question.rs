@@ -1,6 +1,7 @@
 //! The questions of the run before it opens a lane of `each node in nodes order by leads(node) last`. The steps of a question
 //! are not part of the graph, because the run repeats them.
 
+use dsl::code;
 use dsl::diagnostic::Diagnostic;
 use dsl::eval::{Env, Facts, eval};
 use dsl::program::{Expr, ExprKind, Set, Step as Call, Stmt, Task, TaskBody};
@@ -8,7 +9,7 @@ use dsl::value::{Type, Value, Version};
 use serde::{Deserialize, Serialize};
 
 use super::UndoStep;
-use super::build::{Draft, Frame, Result, finding};
+use super::build::{Draft, Frame, Result, plan_error};
 use super::expand::{DEEPEST, too_deep};
 use crate::event::Failure;
 
@@ -116,5 +117,5 @@ fn needs_result(call: &Call, task: &Task) -> Diagnostic {
 
 fn too_complex(call: &Call, text: String) -> Diagnostic {
     let hints = ["kup asks this before each lane, so use only commands or a script, and `gives`"];
-    finding("K0606", Some(call.span), text, "asked for an order", &hints)
+    plan_error(code::K0606, Some(call.span), text, "asked for an order", &hints)
 }

@@ -4,7 +4,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::build::{Draft, finding};
+use dsl::code;
+
+use super::build::{Draft, plan_error};
 use super::{ScopeId, StepId};
 use crate::claim::ANY;
 
@@ -44,7 +46,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
                 "kup evaluates this when it makes the plan, before any step runs",
                 "use a fact that no step changes, or a second playbook that runs after this one",
             ];
-            findings.push(finding("K0605", Some(read.span), text, "evaluated before the run", &hints));
+            findings.push(plan_error(code::K0605, Some(read.span), text, "evaluated before the run", &hints));
         }
     }
     findings.into_iter().for_each(|finding| draft.find(finding));

@@ -1,11 +1,12 @@
 //! Decides how to undo each step: by its `undo` block if it has one, and otherwise as the header of the verb
 //! defines for these arguments.
 
+use dsl::code;
 use dsl::program::{Binding, Block, Effect, Kind, Policy, Step as Call, Stmt, TaskBody, UndoClass};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use super::build::{Args, Draft, Frame, Result, finding};
+use super::build::{Args, Draft, Frame, Result, plan_error};
 use super::each::elements;
 use super::expand::{DEEPEST, node_of, too_deep};
 use super::policies::{self, Policies};
@@ -111,7 +112,13 @@ impl Draft<'_> {
                 Stmt::When(choice) => {
                     let text = "kup builds an undo before the run, but this `when` is decided during the run";
                     let hints = ["call a task without `when` in the `undo`"];
-                    return Err(finding("K0606", Some(choice.span), text, "decided during the run", &hints));
+                    return Err(plan_error(
+                        code::K0606,
+                        Some(choice.span),
+                        text,
+                        "decided during the run",
+                        &hints,
+                    ));
                 }
                 Stmt::Parallel(block) | Stmt::Sequence(block) => {
                     steps.extend(self.flatten(block, frame, depth)?)
@@ -140,7 +147,7 @@ impl Draft<'_> {
             let text =
                 format!("kup builds an undo before the run, but `{name}` is known only during the run");
             let hints = ["call a task without `let` in the `undo`"];
-            return Err(finding("K0606", Some(call.span), text, "known during the run", &hints));
+            return Err(plan_error(code::K0606, Some(call.span), text, "known during the run", &hints));
         }
         let matches = self.matches_of_call(call, None, frame);
         let with_settings = (!matches.is_empty())
