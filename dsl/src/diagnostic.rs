@@ -33,6 +33,11 @@ pub struct Patch {
 }
 
 impl Diagnostic {
+    /// Sets the words next to the underlined text.
+    pub(crate) fn label(self, label: impl Into<String>) -> Diagnostic {
+        Diagnostic { label: label.into(), ..self }
+    }
+
     /// Adds a suggestion.
     pub(crate) fn hint(mut self, hint: impl Into<String>) -> Diagnostic {
         self.hints.push(hint.into());

@@ -1,22 +1,19 @@
-//! All problems that the language reports. K01 is syntax, K02 names, K03 types, K04 structure, K05 tests, K07 scripts
-//! and hooks, K09 settings and attachments, and K10 lints. To add a problem, add a variant here and its texts to `messages.toml`. Codes that need a
-//! plan are elsewhere: K06 in the planner of the engine, and K08, the laws, in the command.
+//! All problems that the language reports, and lists of names for their texts. `texts.rs` has the code and the
+//! words of each problem. The engine reports the problems that need a plan.
+
+mod texts;
 
 use std::borrow::Borrow;
-use std::collections::HashMap;
-use std::sync::LazyLock;
 
-use serde::{Deserialize, Serialize};
-
-use crate::diagnostic::{Diagnostic, Severity};
+use crate::code;
+use crate::diagnostic::Diagnostic;
 use crate::span::Span;
-use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
 /// Describes the found token if a line ends too early.
 pub(crate) const END_OF_LINE: &str = "the end of the line";
 
 /// A problem in a playbook or a module. It borrows its texts until it becomes a diagnostic.
-#[derive(Debug, Serialize)]
+#[derive(Debug)]
 pub(crate) enum Problem<'t> {
     // A consequence of another error that is already reported. It is never shown.
     Consequence,
@@ -175,24 +172,8 @@ pub(crate) enum Problem<'t> {
     MissingResult(&'t str),
 }
 
-/// The texts of a problem, with placeholders for its fields.
-#[derive(Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-struct Texts {
-    code: String,
-    message: String,
-    label: String,
-    hint: Option<String>,
-    /// The hints that replace `hint`, by the names in [`Problem::special_case`].
-    special: HashMap<String, String>,
-    warning: bool,
-}
-
-static TEXTS: LazyLock<HashMap<String, Texts>> =
-    LazyLock::new(|| toml::from_str(include_str!("messages.toml")).expect("the tests read this table"));
-
 /// The code of the error that a file is a module. Such a file is then checked as a module.
-pub(crate) const NO_PLAYBOOK: &str = "K0401";
+pub(crate) const NO_PLAYBOOK: &str = code::K0401;
 
 impl Problem<'_> {
     /// Reports syntax of another language, and what to write instead.
@@ -214,84 +195,6 @@ impl Problem<'_> {
     pub(crate) fn at(self, span: Span) -> Diagnostic {
         Diagnostic { span: Some(span), ..self.of_file() }
     }
-
-    /// Creates a diagnostic about the whole file.
-    pub(crate) fn of_file(self) -> Diagnostic {
-        // serde writes a variant without fields as its name, and any other as a table with one entry.
-        let problem = toml::Value::try_from(&self).expect("the fields are texts and numbers");
-        let (name, fields) = match problem.as_table().and_then(|table| table.iter().next()) {
-            Some((name, fields)) => (name.as_str(), fields),
-            None => (problem.as_str().unwrap_or_default(), &problem),
-        };
-        let texts = &TEXTS[name];
-        let hint = self.special_case().map(|case| &texts.special[case]).or(texts.hint.as_ref());
-        Diagnostic {
-            code: &texts.code,
-            severity: if texts.warning { Severity::Warning } else { Severity::Error },
-            message: fill(&texts.message, fields),
-            span: None,
-            label: fill(&texts.label, fields),
-            hints: hint.into_iter().map(|hint| fill(hint, fields)).collect(),
-            patch: None,
-        }
-    }
-
-    /// Returns the name of the special hint for this problem, if the usual one does not fit.
-    fn special_case(&self) -> Option<&'static str> {
-        Some(match self {
-            Problem::Expected { expected, found } if expected == "`{`" && found == END_OF_LINE => "brace",
-            Problem::UnknownModule { path, .. } if path.starts_with("lib/") => "package",
-            Problem::UnknownModule { path, .. } if !path.starts_with('.') && !path.starts_with("std/") => {
-                "file"
-            }
-            Problem::UnknownSetting { known: "", .. } => "none",
-            Problem::PolicyAtCanary("approve") => "approve",
-            Problem::NotInABasedPlaybook("on failure") => "failure",
-            Problem::UnusedParam(name) if fact(name).is_some() => "fact",
-            Problem::WrongType { expected: "a version", found: "a minor version", .. } => "minor",
-            Problem::WrongType { expected, found, .. } if *found == format!("{expected}, or none") => "none",
-            // A step that is not about a node usually runs with `on=local`.
-            Problem::MissingNode { name: "on", .. } => "local",
-            Problem::WrongOperands { op: "==" | "!=", left, right } if lacks_conversion(left, right) => {
-                "string"
-            }
-            Problem::NotACondition(found) if found.starts_with("a record") => "record",
-            Problem::OnlyDuringTheRun { what, .. } if what.ends_with("`if`") => "if",
-            _ => return None,
-        })
-    }
-}
-
-/// Returns whether only one of two compared types is a string. The output of a command is a string, even if it looks
-/// like a number.
-fn lacks_conversion(left: &str, right: &str) -> bool {
-    (left == "a string") != (right == "a string") && !left.contains("secret") && !right.contains("secret")
-}
-
-/// Replaces the placeholders of a text. Other braces stay, because they are examples of the syntax.
-fn fill(text: &str, fields: &toml::Value) -> String {
-    let mut pieces = text.split('{');
-    let mut filled = pieces.next().unwrap_or_default().to_string();
-    for piece in pieces {
-        match piece.split_once('}').and_then(|(name, rest)| Some(placeholder(name, fields)? + rest)) {
-            Some(piece) => filled.push_str(&piece),
-            None => filled.extend(["{", piece]),
-        }
-    }
-    filled
-}
-
-fn placeholder(name: &str, fields: &toml::Value) -> Option<String> {
-    let text = |value: &toml::Value| value.as_str().map_or_else(|| value.to_string(), str::to_string);
-    let words: Vec<&str> = match name {
-        "0" => return Some(text(fields)),
-        "all types" => type_names().collect(),
-        "all facts" => fact_names().collect(),
-        "all functions" => function_names().collect(),
-        "all laws" => LAWS.clone(),
-        _ => return fields.get(name).map(text),
-    };
-    Some(words.join(", "))
 }
 
 /// The number of names that a list contains. The others are only counted.
@@ -314,46 +217,5 @@ pub(crate) fn alternatives<T: Borrow<str>>(texts: &[T]) -> String {
     match texts {
         [first @ .., last] if !first.is_empty() => format!("{} or {}", first.join(", "), last.borrow()),
         _ => texts.concat(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_has_exactly_the_problems() {
-        let source = include_str!("messages.rs").lines().skip_while(|line| !line.contains("enum Problem"));
-        let variants = source.skip(1).take_while(|line| *line != "}").filter(|line| !line.contains("//"));
-        let mut names: Vec<&str> =
-            variants.filter_map(|line| line.trim().split([' ', '(', ',']).next()).collect();
-        let mut keys: Vec<&str> = TEXTS.keys().map(String::as_str).collect();
-        names.sort_unstable();
-        keys.sort_unstable();
-        assert_eq!(names, keys);
-    }
-
-    #[test]
-    fn every_special_case_has_its_hint() {
-        let cases = [
-            Problem::expected("`{`", END_OF_LINE),
-            Problem::UnknownModule { path: "lib/a", why: "" },
-            Problem::UnknownModule { path: "a", why: "" },
-            Problem::UnusedParam("zone"),
-            Problem::WrongType { expected: "a version", found: "a minor version", example: "" },
-            Problem::WrongType { expected: "a node", found: "a node, or none", example: "" },
-            Problem::MissingNode { name: "on", task: "" },
-            Problem::WrongOperands { op: "==", left: "a string", right: "a number" },
-            Problem::NotACondition("a record"),
-            Problem::OnlyDuringTheRun { name: "", what: "the condition of an `if`" },
-            Problem::PolicyAtCanary("approve"),
-            Problem::UnknownSetting { name: "a", known: "" },
-            Problem::NotInABasedPlaybook("on failure"),
-        ];
-        assert_eq!(cases.len(), TEXTS.values().map(|texts| texts.special.len()).sum());
-        for problem in cases {
-            assert!(problem.special_case().is_some(), "{problem:?}");
-            assert_eq!(problem.of_file().hints.len(), 1);
-        }
     }
 }

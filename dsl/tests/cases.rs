@@ -9,6 +9,7 @@ use std::path::Path;
 
 use case::{Case, cases, folder};
 use expect_test::expect_file;
+use kup_dsl::explanation::explanations;
 
 /// Runs all cases of a folder. If `UPDATE_EXPECT` is set, writes the current diagnostics to the files
 /// instead.
@@ -74,8 +75,9 @@ fn case_names_are_unique_in_their_file() {
     assert!(count >= 300, "there are only {count} cases");
 }
 
-/// Codes that a case cannot show, because they need a file that is missing or is not text, or a cluster.
-const WITHOUT_CASE: [&str; 6] = ["K0113", "K0114", "K0116", "K0316", "K0318", "K0603"];
+/// The beginnings of codes that need no case. They depend on a file that is missing or is not text, or on a
+/// cluster. Lints (K10) have their tests beside their code.
+const WITHOUT_CASE: [&str; 9] = ["K0113", "K0114", "K0116", "K0316", "K0318", "K06", "K08", "K0902", "K10"];
 
 #[test]
 fn every_code_has_a_case_and_an_example_in_messages_txt() {
@@ -93,11 +95,10 @@ fn every_code_has_a_case_and_an_example_in_messages_txt() {
             }
         }
     }
-    let is_code = |word: &&str| word.len() == 5 && word.starts_with("K0");
-    let codes: Vec<&str> = include_str!("../src/messages.toml").split('"').filter(is_code).collect();
-    let has_case = |code: &str| messages.contains_key(code) || WITHOUT_CASE.contains(&code);
-    let missing: Vec<&str> = codes.iter().copied().filter(|code| !has_case(code)).collect();
-    assert!(codes.len() > 60, "the source has only {} codes", codes.len());
+    let has_case =
+        |code: &str| messages.contains_key(code) || WITHOUT_CASE.iter().any(|start| code.starts_with(start));
+    let missing: Vec<&str> =
+        explanations().iter().map(|page| page.code).filter(|code| !has_case(code)).collect();
     assert!(missing.is_empty(), "there is no case for {missing:?}");
     let text: Vec<String> = messages.into_values().collect();
     expect_file![Path::new(folder()).join("messages.txt")].assert_eq(&text.join("\n"));

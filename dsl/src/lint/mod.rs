@@ -1,5 +1,5 @@
 //! Lints: warnings about valid code that is probably a mistake. Each lint is a function with its test, in the file
-//! for its subject. Its texts are in `messages.toml`. A lint must not have false positives.
+//! for its subject. Its texts are in `messages/texts.rs`. A lint must not have false positives.
 
 mod conditions;
 mod dead_drain;

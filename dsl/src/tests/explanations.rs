@@ -71,14 +71,3 @@ fn a_page_has_a_heading_and_a_short_text() {
         assert!(page.text.len() < 2500, "{} is too long", page.code);
     }
 }
-
-#[test]
-fn every_code_has_a_page() {
-    for code in include_str!("../messages.toml").split('"').filter(|word| is_code(word)) {
-        assert!(explanations().iter().any(|p| p.code == code), "write dsl/pages/{code}.md");
-    }
-}
-
-fn is_code(word: &str) -> bool {
-    word.len() == 5 && word.starts_with('K') && word[1..].bytes().all(|b| b.is_ascii_digit())
-}
