@@ -22,6 +22,7 @@ mod scope;
 mod similar_names;
 pub mod source;
 pub mod span;
+mod synonyms;
 pub mod value;
 pub mod vocabulary;
 pub mod window;

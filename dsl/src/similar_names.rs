@@ -17,18 +17,6 @@ pub(crate) fn starts_with_words(text: &str, words: &str) -> bool {
     text.strip_prefix(words).is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
 }
 
-/// Returns the words of a kind in `synonyms.txt`, each with the word that kup has for it.
-pub(crate) fn synonyms(kind: &'static str) -> impl Iterator<Item = (&'static str, &'static str)> {
-    let rows = include_str!("synonyms.txt").lines().filter_map(move |row| row.strip_prefix(kind));
-    let rows = rows.filter_map(|row| row.trim_start().split_once(": "));
-    rows.flat_map(|(own, others)| others.split(", ").map(move |other| (other, own)))
-}
-
-/// Returns the word that kup has for a word of another language.
-pub(crate) fn synonym(kind: &'static str, word: &str) -> Option<&'static str> {
-    synonyms(kind).find(|(other, _)| *other == word).map(|(_, own)| own)
-}
-
 /// Returns the candidate that is most similar to `word`, if any is similar enough. A candidate that starts
 /// with `word` and has more words is preferred if there is only one. Otherwise the candidate with the
 /// smallest edit distance is returned.
@@ -110,12 +98,5 @@ mod tests {
         assert_eq!(certain("bat", ["bad", "cat"]), None);
         assert_eq!(certain("targt", ["target", "targets"]), Some("target"));
         assert_eq!(certain("os", ["oss"]), None);
-    }
-
-    #[test]
-    fn a_synonym_belongs_to_one_kind() {
-        assert_eq!(super::synonym("unit", "minutes"), Some("m"));
-        assert_eq!(super::synonym("verb", "wait ready"), Some("wait healthy"));
-        assert_eq!(super::synonym("type", "import"), None);
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer};
 
-use crate::similar_names::synonym;
+use crate::synonyms;
 use crate::value::{Minor, NotAVersion, TIME_UNITS, Version};
 
 /// A minor release, or one of its patches.
@@ -107,7 +107,7 @@ fn split_while(text: &str, belongs: impl Fn(char) -> bool) -> (&str, &str) {
 /// Returns the milliseconds of a unit.
 fn unit(name: &str) -> Option<u64> {
     let known = |name: &str| TIME_UNITS.into_iter().chain([("w", 7 * DAY)]).find(|(unit, _)| *unit == name);
-    known(name).or_else(|| known(synonym("unit", &name.to_lowercase())?)).map(|(_, ms)| ms)
+    known(name).or_else(|| known(synonyms::UNITS.translate(&name.to_lowercase())?)).map(|(_, ms)| ms)
 }
 
 /// Multiplies a decimal number by a unit, without rounding.

@@ -33,9 +33,9 @@ use crate::lint::{Subject, deletion, lint};
 use crate::messages::{Problem, name_list};
 use crate::playbook_test::Test;
 use crate::program::{Block, Hook, Param, Policy, Program, Stage, StageId, Step, Task};
-use crate::similar_names::synonym;
 use crate::source::{Loader, Sources};
 use crate::span::{FileId, Span};
+use crate::synonyms;
 use crate::value::Type;
 use crate::vocabulary::type_names;
 use block::Around;
@@ -566,7 +566,7 @@ impl<'a> Checker<'a> {
 /// Reports an unknown type. The type of another language has one equivalent, which is the fix.
 fn unknown_type(name: &str, span: Span) -> Diagnostic {
     let problem = Problem::UnknownType(name).at(span);
-    match synonym("type", name) {
+    match synonyms::TYPES.translate(name) {
         Some(equivalent) => problem.did_you_mean(equivalent).replace(Some(equivalent)),
         None => problem.suggest(name, type_names()),
     }

@@ -9,8 +9,8 @@ use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
 use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId};
-use crate::similar_names::synonym;
 use crate::span::Span;
+use crate::synonyms;
 use crate::value::Type;
 use crate::vocabulary::{LineOption, VOCABULARY, options_of};
 
@@ -228,7 +228,7 @@ impl<'a> Checker<'a> {
     fn separate_unit(&self, values: &[ast::Expr], next: Option<&Arg>) -> Option<Diagnostic> {
         let number = values.last().filter(|v| matches!(v.kind, Written::Quantity))?;
         let word = next.and_then(word)?;
-        let whole = format!("{}{}", self.text(number.span), synonym("unit", self.text(word))?);
+        let whole = format!("{}{}", self.text(number.span), synonyms::UNITS.translate(self.text(word))?);
         let problem = Problem::foreign(SEPARATE_UNIT, format!("write `{whole}`"));
         Some(problem.at(number.span.to(word)).replace(Some(&whole)))
     }

@@ -2,8 +2,9 @@
 
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, alternatives};
-use crate::similar_names::{starts_with_words, synonym};
+use crate::similar_names::starts_with_words;
 use crate::span::Span;
+use crate::synonyms;
 use crate::value::Type;
 use crate::vocabulary::{VOCABULARY, fact, fact_names};
 
@@ -55,7 +56,7 @@ impl<'a> Checker<'a> {
         if let (Some(_), Some((node, ..))) = (fact(name), node) {
             return Some(format!("write a fact with its node: `{node}.{name}`"));
         }
-        if let Some(constant) = synonym("constant", name) {
+        if let Some(constant) = synonyms::CONSTANTS.translate(name) {
             return Some(format!("write `{constant}`"));
         }
         if let Some(line) = VOCABULARY.policies.doc(name).filter(|_| name != "name") {

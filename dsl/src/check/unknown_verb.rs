@@ -4,8 +4,9 @@ use crate::ast::{self, Arg, ExprKind as Written};
 use crate::diagnostic::Diagnostic;
 use crate::messages::{Problem, name_list};
 use crate::parse::program;
-use crate::similar_names::{begins_with, certain, nearest, starts_with_words, synonyms};
+use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
 use crate::span::Span;
+use crate::synonyms;
 use crate::vocabulary::VOCABULARY;
 
 use super::expr::Frame;
@@ -72,7 +73,7 @@ impl<'a> Checker<'a> {
         }
         let is_meant =
             |(name, verb): &(&str, &str)| begins_with(&typed.join(" "), name) && scope.contains_key(*verb);
-        let near = near.or_else(|| synonyms("verb").find(is_meant).map(|(_, verb)| verb));
+        let near = near.or_else(|| synonyms::VERBS.pairs().find(is_meant).map(|(_, verb)| verb));
         if let Some(verb) = self.similar_shipped_verb(frame, typed, near.is_none()) {
             let words = width(typed, verb);
             return unknown(words, spans[0].to(spans[words - 1])).did_you_mean(verb);

@@ -8,8 +8,8 @@ use super::syntax_error::{first_word, is_line_end, is_word};
 use crate::diagnostic::{Diagnostic, Patch};
 use crate::lexer::{Kind, first};
 use crate::messages::Problem;
-use crate::similar_names::synonym;
 use crate::span::Span;
+use crate::synonyms;
 use crate::vocabulary::{ITEMS, VOCABULARY};
 
 /// Foreign syntax with its position, and a fix if it is certain.
@@ -396,7 +396,7 @@ impl<'t> Place<'t> {
             _ => {
                 let is_percent = self.rest.starts_with('%');
                 let (word, end) = if is_percent { ("percent", self.at + 1) } else { (word, end) };
-                let whole = format!("{}{}", self.last, synonym("unit", word).filter(|_| is_count)?);
+                let whole = format!("{}{}", self.last, synonyms::UNITS.translate(word).filter(|_| is_count)?);
                 let start = self.before.len() - self.last.len();
                 let instead = format!("write `{whole}`");
                 Some(ForeignSyntax::new(SEPARATE_UNIT, instead, start..end).fix(whole))

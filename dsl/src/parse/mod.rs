@@ -2,6 +2,7 @@
 //! diagnostic, and the rest of the file is still parsed.
 
 mod ast_builder;
+mod expected;
 mod foreign_syntax;
 mod marks;
 mod playbook_test;

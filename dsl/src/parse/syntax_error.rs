@@ -1,17 +1,18 @@
 //! Finds out why a piece of text cannot be parsed. The piece is parsed again separately to get the exact
 //! position of the error. At this position, [`super::foreign_syntax`] looks for syntax of other languages.
 
-use indexmap::IndexSet;
 use pest::Parser;
 use pest::error::{Error, ErrorVariant, InputLocation};
 
+use super::expected::describe_rules;
 use super::foreign_syntax::recognize;
 use super::marks::parser_input;
 use super::{Grammar, Rule};
 use crate::diagnostic::Diagnostic;
-use crate::messages::{END_OF_LINE, Problem, alternatives};
-use crate::similar_names::{nearest, synonym};
+use crate::messages::{END_OF_LINE, Problem};
+use crate::similar_names::nearest;
 use crate::span::Span;
+use crate::synonyms;
 use crate::vocabulary::{CLAIMS, CLAUSES, ITEMS, OUTER_ITEMS};
 
 /// Returns whether a line starts an item.
@@ -26,7 +27,7 @@ pub(super) fn begins_item(line: &str) -> bool {
     let is_key = line[word.len()..].starts_with(':');
     ITEMS.contains(&word)
         || starts_outer_item(line)
-        || (!is_key && synonym("item", word).is_some())
+        || (!is_key && synonyms::ITEMS.translate(word).is_some())
         || (!is_key && word.len() > 2 && nearest(word, ITEMS).is_some())
 }
 
@@ -59,7 +60,7 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
         return problem.did_you_mean(&item).replace(is_certain.then_some(item.as_str()));
     }
-    match (nearest(word, ITEMS), synonym("item", word)) {
+    match (nearest(word, ITEMS), synonyms::ITEMS.translate(word)) {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
         (None, Some(item)) => problem.did_you_mean(item),
         _ if line[word.len()..].starts_with(':') => problem,
@@ -181,7 +182,7 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     let blank = is_line_end(text, at);
     let start = if blank { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
     let end = if blank { start } else { token(text, at) };
-    let problem = Problem::expected(names(&expected), found(text, at));
+    let problem = Problem::expected(describe_rules(&expected), found(text, at));
     let problem = problem.at(span.range(start..end));
     match follows_inner_quote(text, at) {
         true => problem.hint("inside a string, write `\\\"` for a quote"),
@@ -222,48 +223,4 @@ pub(super) fn is_line_end(text: &str, at: usize) -> bool {
 
 fn found(text: &str, at: usize) -> String {
     if is_line_end(text, at) { END_OF_LINE.to_string() } else { format!("`{}`", &text[at..token(text, at)]) }
-}
-
-/// Describes the rules that pest expected.
-fn names(rules: &[Rule]) -> String {
-    let mut names: IndexSet<&str> = rules.iter().copied().map(name).collect();
-    // `expect` has too many forms to list them.
-    if names.contains(name(Rule::expect_steps)) {
-        return name(Rule::expect_steps).to_string();
-    }
-    // Optional continuations are mentioned only if nothing else is expected.
-    for weak in [OTHER, "an operator", "`.`", "`?`"] {
-        if names.len() > 1 {
-            names.retain(|n| *n != weak);
-        }
-    }
-    if names.is_empty() { OTHER.to_string() } else { alternatives(&Vec::from_iter(names)) }
-}
-
-/// Returns the rows of `expected.txt`: some rules, and their description.
-fn descriptions() -> impl Iterator<Item = (&'static str, &'static str)> {
-    include_str!("expected.txt").lines().skip(1).filter_map(|row| row.split_once(": "))
-}
-
-fn name(rule: Rule) -> &'static str {
-    let rule = format!("{rule:?}");
-    descriptions()
-        .find(|(rules, _)| rules.split(' ').any(|known| known == rule))
-        .map_or(OTHER, |(_, name)| name)
-}
-
-/// The description of rules without a readable name. It is used only if nothing else was expected.
-const OTHER: &str = "something else";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_table_describes_only_rules_of_the_grammar() {
-        let rules: Vec<String> = Rule::all_rules().iter().map(|rule| format!("{rule:?}")).collect();
-        for rule in descriptions().flat_map(|(rules, _)| rules.split(' ')) {
-            assert!(rules.iter().any(|known| known == rule), "{rule}");
-        }
-    }
 }
