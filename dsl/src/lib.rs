@@ -10,6 +10,7 @@ pub mod eval;
 pub mod explanation;
 mod format;
 pub mod ide;
+pub mod law;
 mod lexer;
 mod lint;
 mod literal;

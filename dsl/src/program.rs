@@ -11,6 +11,7 @@ use serde::{Deserialize, Serialize};
 pub use self::attachment::{Attachment, Point};
 pub use self::expr::{Expr, ExprKind, Func, Set};
 pub use crate::ast::Op;
+use crate::law::Law;
 use crate::span::Span;
 use crate::value::Type;
 
@@ -410,6 +411,13 @@ pub struct Policy {
     pub window: Option<WindowPolicy>,
     /// The hosts that scripts can reach over HTTP (`hosts`). Only the policy of the playbook itself has any.
     pub hosts: Vec<String>,
+}
+
+impl Policy {
+    /// Returns whether an `allow` of this policy lifts a law.
+    pub fn allows(&self, law: Law) -> bool {
+        self.allow.iter().any(|(name, _)| name == law.name())
+    }
 }
 
 /// The value after `timeout`.

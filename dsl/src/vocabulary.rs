@@ -8,7 +8,7 @@ use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
-use crate::explanation::{Explanation, explanations};
+use crate::law::Law;
 use crate::program::{Func, Op};
 use crate::value::Type;
 
@@ -36,11 +36,8 @@ pub(crate) static CLAUSES: LazyLock<Vec<&str>> =
 /// The clauses that a task made of steps can have.
 pub(crate) const CLAIMS: [&str; 3] = ["needs", "ensures", "ends"];
 
-/// The names of the laws, which are the titles of their pages.
-pub(crate) static LAWS: LazyLock<Vec<&str>> = LazyLock::new(|| {
-    let pages = explanations().iter().filter(|page| page.code.starts_with("K08"));
-    pages.map(Explanation::title).collect()
-});
+/// The names of the laws.
+pub(crate) static LAWS: LazyLock<Vec<&str>> = LazyLock::new(|| Law::ALL.map(Law::name).to_vec());
 
 /// The words of the language. They are read when they are first needed.
 pub(crate) static VOCABULARY: LazyLock<Vocabulary> =

@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind, Stmt as Written};
+use crate::law::Law;
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::program::{
@@ -350,7 +351,7 @@ impl<'a> Checker<'a> {
                 PolicyKind::Allow(law, reason) => {
                     let name = match self.name(*law, Meaning::Law) {
                         // Plans and journals keep the name of the law.
-                        "no-undo" => "undo-or-say-so",
+                        "no-undo" => Law::UndoOrSaySo.name(),
                         name => name,
                     };
                     if !LAWS.contains(&name) {

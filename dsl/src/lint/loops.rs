@@ -1,5 +1,6 @@
 //! Lints about the options of an `each`.
 
+use crate::law::Law;
 use crate::messages::Problem;
 use crate::program::{Block, Effect, Expr, ExprKind, Func, Op, Set, Task, TaskBody};
 use crate::value::{Batch, BatchSize, Type, Value};
@@ -37,15 +38,12 @@ fn disrupts(tasks: &[Task], block: &Block) -> bool {
     })
 }
 
-/// The law that limits control plane nodes to one at a time.
-const LAW: &str = "one-control-plane-at-a-time";
-
 /// K1003: a `batch` over control plane nodes or members of etcd. It has no effect, because they always run one at a time.
 pub(super) fn control_plane_batch(subject: &Subject<'_>, found: &mut Found) {
     loops(subject, &mut |each, around| {
         let Some(batch) = &each.batch else { return };
         let mut policies = around.policies.iter().copied().chain([&each.policy]);
-        let is_allowed = policies.any(|policy| policy.allow.iter().any(|(law, _)| law == LAW));
+        let is_allowed = policies.any(|policy| policy.allows(Law::OneControlPlaneAtATime));
         // In a task, the caller can disable the law.
         if let Some(servers) = only_servers(&each.over).filter(|_| !around.in_task && !is_allowed) {
             let deletion = deletion::argument(subject, "batch", batch.span);

@@ -1,6 +1,7 @@
 //! Lints about the policy of a step: its timeout, its retries and its undo.
 
 use crate::ast::PolicyKind;
+use crate::law::Law;
 use crate::messages::Problem;
 use crate::program::{Effect, ExprKind, TaskBody, Timeout, UndoClass};
 use crate::span::Span;
@@ -94,7 +95,7 @@ pub(super) fn dead_undo(subject: &Subject<'_>, found: &mut Found) {
         if step.policy.undo.is_none() {
             return;
         }
-        if let Some((law, _)) = step.policy.allow.iter().find(|(law, _)| law == "undo-or-say-so") {
+        if let Some((law, _)) = step.policy.allow.iter().find(|(law, _)| law == Law::UndoOrSaySo.name()) {
             found.push(Problem::UndoAndAllow(law).at(step.span));
         }
         let problem = match &task.body {

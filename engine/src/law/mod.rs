@@ -18,8 +18,8 @@ mod tests;
 mod versions;
 
 use std::collections::HashSet;
-use std::sync::LazyLock;
 
+pub use dsl::law::Law;
 use dsl::program::{Effect, Kind, OnFailure};
 use dsl::span::Span;
 
@@ -48,74 +48,6 @@ use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
 
 /// The folder with the static pods of kubeadm.
 const MANIFESTS: &str = "/etc/kubernetes/manifests/";
-
-/// The table of the laws. It has a line for each [`Law`], in the same order, and at least two spaces between its columns.
-static DEFINITIONS: LazyLock<Vec<Vec<&str>>> = LazyLock::new(|| {
-    include_str!("laws.txt").lines().map(|line| line.splitn(3, "  ").map(str::trim).collect()).collect()
-});
-
-/// A law: a rule that no plan may break.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub enum Law {
-    /// Workers follow the control plane.
-    ControlPlaneFirst,
-    /// One control plane node is out of service at a time.
-    OneControlPlaneAtATime,
-    /// The versions of all components keep the version skew policy.
-    NoSkew,
-    /// An API server runs each minor version on its way.
-    OneMinorAtATime,
-    /// A snapshot of etcd comes before the first change to a control plane.
-    SnapshotFirst,
-    /// A node is drained before its pods are interrupted.
-    DrainFirst,
-    /// The batches limit how many workers are out of service.
-    Budget,
-    /// A step can be undone, or the playbook says why it need not be. This is only a warning.
-    UndoOrSaySo,
-    /// A task of the user starts after everything that it `needs`.
-    NeedsFirst,
-}
-
-impl Law {
-    /// All laws, in the order of the reference.
-    pub const ALL: [Law; 9] = [
-        Law::ControlPlaneFirst,
-        Law::OneControlPlaneAtATime,
-        Law::NoSkew,
-        Law::OneMinorAtATime,
-        Law::SnapshotFirst,
-        Law::DrainFirst,
-        Law::Budget,
-        Law::UndoOrSaySo,
-        Law::NeedsFirst,
-    ];
-
-    /// Returns the code, the name and the rule in one sentence. The page of the code has the name as its title.
-    fn definition(self) -> &'static [&'static str] {
-        &DEFINITIONS[self as usize]
-    }
-
-    /// Returns the code, for example `K0806`.
-    pub fn code(self) -> &'static str {
-        self.definition()[0]
-    }
-
-    /// Returns the name that `allow` takes, for example `drain-first`.
-    pub fn name(self) -> &'static str {
-        self.definition()[1]
-    }
-
-    /// Returns the law as the `by` of the event `stopping`.
-    pub fn as_stopper(self) -> String {
-        format!("the law {}", self.name())
-    }
-
-    /// Returns the law in one sentence.
-    pub fn sentence(self) -> &'static str {
-        self.definition()[2]
-    }
-}
 
 /// A schedule in which a plan breaks a law.
 #[derive(Clone, Debug, PartialEq, Eq)]

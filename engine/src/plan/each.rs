@@ -3,6 +3,7 @@
 use std::cmp::Ordering;
 
 use dsl::eval::Facts;
+use dsl::law::Law;
 use dsl::program::{Each, Expr, ExprKind, Func, OrderKey, Point, Set};
 use dsl::span::Span;
 use dsl::value::{Batch, BatchSize, Value};
@@ -12,7 +13,7 @@ use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
 use super::{Gate, Lanes, Note, Pools, ScopeId, ScopeKind};
-use crate::law::{self, Law};
+use crate::law;
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
@@ -120,7 +121,7 @@ impl<'p> Draft<'p> {
         policies: &Policies<'p>,
     ) {
         // In a cluster with one pool, the law `budget` keeps a worker in service.
-        let has_pools = self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget.name());
+        let has_pools = self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget);
         let all = has_pools.then(|| self.pools(each, batch)).flatten().unwrap_or_default();
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind {
             lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
@@ -216,7 +217,7 @@ impl<'p> Draft<'p> {
         let is_only_servers = total > 0 && elements.iter().all(is_server);
         // kup does not know which files the control plane reads, so even `write file` may interrupt it.
         let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
-            && !policies.allow(Law::OneControlPlaneAtATime.name());
+            && !policies.allow(Law::OneControlPlaneAtATime);
         if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
             self.note(each.over.span, Note::OneAtATime);
         }

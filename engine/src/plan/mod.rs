@@ -35,6 +35,7 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
 
+use dsl::law::Law;
 use dsl::program::{Effect, Expr, HookEvent, HookSubject, Kind, OnFailure, Retry};
 use dsl::span::Span;
 use dsl::value::{Type, Value};
@@ -45,7 +46,6 @@ use serde::{Deserialize, Serialize};
 use crate::applications::Settings;
 use crate::claim::{Claim, Name};
 use crate::finding::Accepted;
-use crate::law::Law;
 
 pub use self::attachments::{AttachedBlock, Attachment, unmatched_attachments};
 pub use self::branch::Branch;

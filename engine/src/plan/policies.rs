@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use dsl::law::Law;
 use dsl::program::{Policy, Retry, Timeout, WindowPolicy};
 use dsl::value::Value;
 
@@ -53,8 +54,8 @@ impl<'p> Policies<'p> {
     }
 
     /// Returns whether a law does not apply.
-    pub(super) fn allow(&self, law: &str) -> bool {
-        self.0.iter().any(|policy| policy.allow.iter().any(|(name, _)| name == law))
+    pub(super) fn allow(&self, law: Law) -> bool {
+        self.0.iter().any(|policy| policy.allows(law))
     }
 }
 

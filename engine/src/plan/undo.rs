@@ -2,6 +2,7 @@
 //! defines for these arguments.
 
 use dsl::code;
+use dsl::law::Law;
 use dsl::program::{Binding, Block, Effect, Kind, Policy, Step as Call, Stmt, TaskBody, UndoClass};
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
@@ -12,7 +13,6 @@ use super::expand::{DEEPEST, node_of, too_deep};
 use super::policies::{self, Policies};
 use super::{Step, Undo, UndoStep, Work};
 use crate::claim::Claim;
-use crate::law::Law;
 
 /// The claims of a step in an `undo` block, for the laws. [`Step`] describes the fields.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -83,7 +83,7 @@ impl Draft<'_> {
             return Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) });
         }
         let here = frame.here.as_deref();
-        let is_lifted = call.policy.allow.iter().any(|(law, _)| law == Law::UndoOrSaySo.name());
+        let is_lifted = call.policy.allows(Law::UndoOrSaySo);
         for (class, when) in &self.task(call).header.undo {
             if !self.applies(when, &args.known, here)? {
                 continue;
