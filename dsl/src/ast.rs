@@ -547,3 +547,30 @@ pub enum Op {
     /// `-`, for numbers, durations, sizes and node sets
     Sub,
 }
+
+impl Op {
+    const ALL: [Op; 11] =
+        [Op::Eq, Op::Ne, Op::Lt, Op::Le, Op::Gt, Op::Ge, Op::And, Op::Or, Op::In, Op::Add, Op::Sub];
+
+    /// Returns the operator with a sign.
+    pub(crate) fn of(sign: &str) -> Option<Op> {
+        Op::ALL.into_iter().find(|op| op.sign() == sign)
+    }
+
+    /// Returns the sign, as in a playbook.
+    pub(crate) fn sign(self) -> &'static str {
+        match self {
+            Op::Eq => "==",
+            Op::Ne => "!=",
+            Op::Lt => "<",
+            Op::Le => "<=",
+            Op::Gt => ">",
+            Op::Ge => ">=",
+            Op::And => "and",
+            Op::Or => "or",
+            Op::In => "in",
+            Op::Add => "+",
+            Op::Sub => "-",
+        }
+    }
+}

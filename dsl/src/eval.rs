@@ -181,7 +181,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         }
         (Func::Nodes, _) => return named_nodes(args, env),
         (Func::Groups, _) | (_, [] | [_, _, ..]) => {
-            let problem = Problem::WrongArguments { func: &func.entry().name, takes: &func.entry().takes };
+            let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
             return Err(problem.at(expr.span));
         }
         (_, [arg]) => arg,
@@ -233,7 +233,7 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         Func::Env | Func::File | Func::Command => {
             let text = value.as_text().unwrap_or_default().to_string();
             let is_empty = || Problem::OutOfRange("the location of the secret is empty").at(arg.span);
-            Value::Secret(Secret::of(&func.entry().name, text).ok_or_else(is_empty)?)
+            Value::Secret(Secret::of(func.entry().name, text).ok_or_else(is_empty)?)
         }
         Func::Label => match (env.it, value.as_text()) {
             (Some(node), Some(key)) => Value::Text(env.facts.label(node, key).unwrap_or_default()),

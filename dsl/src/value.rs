@@ -9,8 +9,6 @@ use indexmap::IndexMap;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::vocabulary::{NamedType, VOCABULARY};
-
 /// The node name `local`, which means the machine where kup runs. No node of an inventory can have this name.
 pub const LOCAL: &str = "local";
 
@@ -107,9 +105,26 @@ pub enum Type {
 }
 
 impl Type {
+    /// The types that have a name, in the order of the reference. All other types are composed of them.
+    pub(crate) const NAMED: [(&str, Type); 13] = [
+        ("version", Type::Version),
+        ("minor", Type::Minor),
+        ("duration", Type::Duration),
+        ("share", Type::Share),
+        ("number", Type::Number),
+        ("batch", Type::Batch),
+        ("size", Type::Size),
+        ("path", Type::Path),
+        ("string", Type::Text),
+        ("bool", Type::Bool),
+        ("node", Type::Node),
+        ("nodes", Type::Nodes),
+        ("secret", Type::Secret),
+    ];
+
     /// Returns the type with this name.
     pub(crate) fn named(name: &str) -> Option<Type> {
-        VOCABULARY.types.iter().find(|named| named.name == name).map(|named| named.ty.clone())
+        Type::NAMED.into_iter().find(|(known, _)| *known == name).map(|(_, ty)| ty)
     }
 
     /// Describes the type in a message: ``a version``, ``one of `a | b` ``.
@@ -119,7 +134,19 @@ impl Type {
             Type::List(of) => format!("a list of `{of}`"),
             Type::Optional(of) => of.describe(),
             Type::Record(_) => format!("a record `{self}`"),
-            named => named.entry().map_or_else(String::new, |named| named.description.clone()),
+            Type::Version => "a version".to_string(),
+            Type::Minor => "a minor version".to_string(),
+            Type::Duration => "a duration".to_string(),
+            Type::Share => "a percentage".to_string(),
+            Type::Number => "a number".to_string(),
+            Type::Batch => "a batch".to_string(),
+            Type::Size => "a size".to_string(),
+            Type::Path => "a path".to_string(),
+            Type::Text => "a string".to_string(),
+            Type::Bool => "true or false".to_string(),
+            Type::Node => "a node".to_string(),
+            Type::Nodes => "a set of nodes".to_string(),
+            Type::Secret => "a secret".to_string(),
         }
     }
 
@@ -133,12 +160,20 @@ impl Type {
                 let needed = fields.iter().filter(|(_, ty)| !matches!(ty, Type::Optional(_)));
                 format!("{{ {} }}", joined(needed, |(name, ty)| format!("{name}: {}", ty.example())))
             }
-            named => named.entry().map_or_else(String::new, |named| named.example.clone()),
+            Type::Version => "v1.34.2".to_string(),
+            Type::Minor => "v1.34".to_string(),
+            Type::Duration => "10m".to_string(),
+            Type::Share => "10%".to_string(),
+            Type::Number => "3".to_string(),
+            Type::Batch => "10%".to_string(),
+            Type::Size => "2GiB".to_string(),
+            Type::Path => "\"./file\"".to_string(),
+            Type::Text => "\"text\"".to_string(),
+            Type::Bool => "true".to_string(),
+            Type::Node => "node".to_string(),
+            Type::Nodes => "workers".to_string(),
+            Type::Secret => "env(\"TOKEN\")".to_string(),
         }
-    }
-
-    fn entry(&self) -> Option<&'static NamedType> {
-        VOCABULARY.types.iter().find(|named| named.ty == *self)
     }
 
     /// Returns whether a value of this type is a secret or contains one.
@@ -531,7 +566,7 @@ impl fmt::Display for Type {
             Type::Record(fields) => {
                 write!(f, "{{ {} }}", joined(fields, |(name, ty)| format!("{name}: {ty}")))
             }
-            named => f.write_str(named.entry().map_or("", |named| &named.name)),
+            named => f.write_str(Type::NAMED.iter().find(|(_, ty)| ty == named).map_or("", |(name, _)| name)),
         }
     }
 }

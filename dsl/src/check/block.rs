@@ -13,6 +13,7 @@ use crate::program::{
 };
 use crate::span::Span;
 use crate::value::{Type, Value};
+use crate::vocabulary::options::{BATCH, CANARY, SOAK};
 use crate::vocabulary::{LAWS, fact, fact_names};
 use crate::window::{Window, WindowError};
 
@@ -240,15 +241,15 @@ impl<'a> Checker<'a> {
         let mut options = HashMap::new();
         for (name, values) in &each.options {
             let Some(option) = self.option("each", *name) else { continue };
-            if options.remove(option.name.as_str()).is_some() {
+            if options.remove(option.name).is_some() {
                 self.duplicate("argument", *name);
             }
             let value = self.joined(frame, values, &option.ty);
             let value = self.keep(value);
             self.must_be_in_time(frame, value.as_ref(), &format!("`{}`", option.name));
-            options.extend(value.map(|value| (option.name.as_str(), value)));
+            options.extend(value.map(|value| (option.name, value)));
         }
-        let [batch, canary, soak] = ["batch", "canary", "soak"].map(|name| options.remove(name));
+        let [batch, canary, soak] = [&BATCH, &CANARY, &SOAK].map(|option| options.remove(option.name));
         let slot = frame.slots;
         let outside = frame.locals.len();
         frame.slots += 1;

@@ -4,11 +4,11 @@ use crate::ast;
 use crate::diagnostic::Diagnostic;
 use crate::literal::{parse_value, quantity};
 use crate::messages::{Problem, name_list};
-use crate::program::{Expr, ExprKind, Func, Op};
+use crate::program::{Expr, ExprKind, Func, Op, Set};
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Type, Value};
-use crate::vocabulary::{Function, VOCABULARY, fact, fact_names, function_names, is_taken, variant};
+use crate::vocabulary::{CONSTANTS, Function, fact, fact_names, function_names, is_taken};
 use crate::written::Release;
 
 use super::settings::setting_of_slot;
@@ -205,11 +205,11 @@ impl<'a> Checker<'a> {
         if let Some(variable) = variable {
             return Ok(self.used(variable));
         }
-        if let Some(set) = VOCABULARY.sets.names().find(|set| *set == name).and_then(variant) {
+        if let Some(set) = Set::named(name) {
             self.references.add(span, Meaning::Set);
             return Ok(Expr { kind: ExprKind::Set(set), ty: Type::Nodes, span });
         }
-        if VOCABULARY.constants.doc(name).is_some() {
+        if CONSTANTS.doc(name).is_some() {
             self.references.add(span, Meaning::Constant);
         }
         let is_optional = matches!(want, Some(Type::Optional(_)));
@@ -327,12 +327,12 @@ impl<'a> Checker<'a> {
 
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
         let text = self.text(name);
-        let Some(func) = variant::<Func>(text) else {
+        let Some(func) = Func::named(text) else {
             return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
         let Function { takes, argument, result, .. } = func.entry();
-        let mut want = argument.clone();
-        let mut ty = result.clone();
+        let mut want = argument;
+        let mut ty = result;
         self.references.add(name, Meaning::Function);
         let name = args.iter().find_map(|arg| match &arg.kind {
             ast::ExprKind::Named(name, _) => Some(name),
@@ -410,7 +410,7 @@ impl<'a> Checker<'a> {
             let example = "groups(workers, label(\"rack\"))";
             return Err(Problem::WrongType { expected, found, example }.at(key.span));
         }
-        let ty = Func::Groups.entry().result.clone();
+        let ty = Func::Groups.entry().result;
         Ok(Expr { kind: ExprKind::Call(Func::Groups, vec![set, key]), ty, span })
     }
 
@@ -419,10 +419,9 @@ impl<'a> Checker<'a> {
     fn listed(&self, frame: &Frame<'a>, written: &ast::Expr) -> Option<Type> {
         let ty = match &written.kind {
             ast::ExprKind::Word => self.variable(frame, self.text(written.span), written.span)?.ty,
-            ast::ExprKind::Call(name, args) => match (self.text(*name), args.as_slice()) {
-                ("hops", _) => Func::Hops.entry().result.clone(),
-                ("pools" | "zones" | "groups", _) => Func::Groups.entry().result.clone(),
-                ("rest", [of]) => self.listed(frame, of)?,
+            ast::ExprKind::Call(name, args) => match (Func::named(self.text(*name))?, args.as_slice()) {
+                (func @ (Func::Hops | Func::Pools | Func::Zones | Func::Groups), _) => func.entry().result,
+                (Func::Rest, [of]) => self.listed(frame, of)?,
                 _ => return None,
             },
             _ => return None,

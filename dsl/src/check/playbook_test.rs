@@ -15,6 +15,7 @@ use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskP
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};
+use crate::vocabulary::options::{AFTER, EXIT, POOL, VERSION};
 use crate::vocabulary::variant;
 
 use super::expr::Frame;
@@ -161,7 +162,7 @@ impl<'a> Checker<'a> {
         let line = self.plain(&answer.line, "a command line in a test");
         let output = self.plain(&answer.output, "the output of a command in a test");
         let options = self.options("answer", &answer.options);
-        let exit = match options.get("exit") {
+        let exit = match options.get(EXIT.name) {
             Some(Value::Number(n)) => u8::try_from(*n).unwrap_or_else(|_| {
                 self.report(Problem::OutOfRange("an exit code is a number from 0 to 255"), answer.line.span);
                 0
@@ -185,8 +186,8 @@ impl<'a> Checker<'a> {
                 leaves.push(Leave { node, span, after });
                 continue;
             }
-            let pool = options.get("pool").map(Value::to_string);
-            let version = match options.remove("version") {
+            let pool = options.get(POOL.name).map(Value::to_string);
+            let version = match options.remove(VERSION.name) {
                 Some(Value::Version(version)) => Some(version),
                 _ => None,
             };
@@ -204,7 +205,7 @@ impl<'a> Checker<'a> {
             match self.keep(value) {
                 None => {}
                 Some(Expr { kind: ExprKind::Literal(value), .. }) => {
-                    let earlier = options.insert(option.name.as_str(), value);
+                    let earlier = options.insert(option.name, value);
                     if earlier.is_some() {
                         self.duplicate("argument", *name);
                     }
@@ -437,7 +438,7 @@ impl<'a> Checker<'a> {
 
 /// Returns the value of `after=`, in milliseconds.
 fn time(options: &HashMap<&str, Value>) -> u64 {
-    match options.get("after") {
+    match options.get(AFTER.name) {
         Some(Value::Duration(ms)) => *ms,
         _ => 0,
     }

@@ -12,7 +12,7 @@ use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId};
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
-use crate::vocabulary::{LineOption, VOCABULARY, options_of};
+use crate::vocabulary::{LineOption, POLICIES, options_of};
 
 use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
@@ -261,7 +261,7 @@ impl<'a> Checker<'a> {
     pub(super) fn option(&mut self, line: &str, name: Span) -> Option<&'static LineOption> {
         let text = self.text(name);
         let Some(option) = options_of(line).find(|option| option.name == text) else {
-            let known: Vec<&str> = options_of(line).map(|option| option.name.as_str()).collect();
+            let known: Vec<&str> = options_of(line).map(|option| option.name).collect();
             self.found.push(self.unknown_argument(text, name, &format!("`{line}`"), &known));
             return None;
         };
@@ -291,7 +291,7 @@ impl<'a> Checker<'a> {
 
 /// Returns what kup has instead of an argument, if it is a policy, or an argument of Ansible or kubectl.
 fn instead_of_argument(name: &str, known: &[&str]) -> Option<String> {
-    if let Some(line) = VOCABULARY.policies.doc(name) {
+    if let Some(line) = POLICIES.doc(name) {
         return Some(format!("write it as a line of the block: `{{ {line} }}`"));
     }
     let hint = match name {

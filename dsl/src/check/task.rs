@@ -9,7 +9,7 @@ use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, Task
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Type, Value};
-use crate::vocabulary::{VOCABULARY, variant};
+use crate::vocabulary::{KEYWORDS, RESERVED, variant};
 
 use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, Progress, Verbs, cycles};
@@ -85,7 +85,7 @@ impl<'a> Checker<'a> {
     fn declare_task(&mut self, module: usize, task: &'a ast::Task) -> u32 {
         let name = task.words.iter().map(|w| self.text(*w)).collect::<Vec<_>>().join(" ");
         let first = self.text(task.words[0]);
-        if VOCABULARY.reserved.contains(first) {
+        if RESERVED.contains(&first) {
             self.report(Problem::KeywordAsVerb(first), task.words[0]);
         }
         let mut params: Vec<TaskParam> = Vec::new();
@@ -232,7 +232,7 @@ impl<'a> Checker<'a> {
                 && self.detail(&mut header, self.text(*word), values).is_none()
             {
                 let word = self.text(*word);
-                let doc = VOCABULARY.keywords.doc(word).unwrap_or_default();
+                let doc = KEYWORDS.doc(word).unwrap_or_default();
                 self.report(Problem::InvalidClause { word, doc }, ast::span_of(values));
             }
         }

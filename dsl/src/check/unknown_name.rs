@@ -6,7 +6,7 @@ use crate::similar_names::starts_with_words;
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
-use crate::vocabulary::{VOCABULARY, fact, fact_names};
+use crate::vocabulary::{POLICIES, RESERVED, fact, fact_names};
 
 use super::Checker;
 use super::expr::Frame;
@@ -59,10 +59,10 @@ impl<'a> Checker<'a> {
         if let Some(constant) = synonyms::CONSTANTS.translate(name) {
             return Some(format!("write `{constant}`"));
         }
-        if let Some(line) = VOCABULARY.policies.doc(name).filter(|_| name != "name") {
+        if let Some(line) = POLICIES.doc(name).filter(|_| name != "name") {
             return Some(format!("write it in the block after the step: `{{ {line} }}`"));
         }
-        if VOCABULARY.reserved.contains(name) {
+        if RESERVED.contains(&name) {
             return Some(format!("`{name}` is a keyword and has no value"));
         }
         if let Some(hint) = self.next_step(frame, name) {

@@ -7,7 +7,7 @@ use crate::parse::program;
 use crate::similar_names::{begins_with, certain, nearest, starts_with_words};
 use crate::span::Span;
 use crate::synonyms;
-use crate::vocabulary::VOCABULARY;
+use crate::vocabulary::{POLICIES, TEST_LINES};
 
 use super::expr::Frame;
 use super::load::shipped_verbs;
@@ -85,11 +85,11 @@ impl<'a> Checker<'a> {
             let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
             return unknown(words, span).only_hint(hint);
         }
-        if let (None, Some(line)) = (near, VOCABULARY.test_lines.doc(typed[0])) {
+        if let (None, Some(line)) = (near, TEST_LINES.doc(typed[0])) {
             return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
         // It can also be a line of a block or of a test, such as `timeout 5m`.
-        let lines = VOCABULARY.policies.names().chain(VOCABULARY.test_lines.names());
+        let lines = POLICIES.names().chain(TEST_LINES.names());
         let problem = unknown(words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
         match is_compared.then(|| certain_verb(scope, typed)).flatten() {
             Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),

@@ -4,10 +4,12 @@
 use super::completion_context::{BlockKind, Context, POLICY, Purpose, context};
 use super::{Analysis, FILE};
 use crate::check::Meaning;
-use crate::program::{Effect, Param, Task, TaskBody};
+use crate::program::{Effect, Func, Param, Set, Task, TaskBody};
 use crate::span::Span;
 use crate::value::Type;
-use crate::vocabulary::{Entry, Fact, Function, LineOption, VOCABULARY, fact, option_doc, options_of};
+use crate::vocabulary::{
+    CONSTANTS, FACTS, Fact, Function, KEYWORDS, LineOption, fact, option_doc, options_of,
+};
 
 /// A completion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,8 +70,8 @@ impl Analysis {
             Context::Keywords(words) => list.keywords(words),
             Context::Module => self.modules(&mut list),
             Context::Type => {
-                for named in &VOCABULARY.types {
-                    list.add(&named.name, CompletionKind::Type, &named.example, "");
+                for (name, ty) in Type::NAMED {
+                    list.add(name, CompletionKind::Type, &ty.example(), "");
                 }
             }
             Context::Stage => self.stages(&mut list),
@@ -235,12 +237,12 @@ impl Analysis {
             }
         }
         if fits(&Type::Nodes) {
-            for Entry { name, doc } in &VOCABULARY.sets.0 {
-                list.add(name, CompletionKind::Constant, "nodes", doc);
+            for set in Set::ALL {
+                list.add(set.name(), CompletionKind::Constant, "nodes", set.doc());
             }
         }
-        for Entry { name, doc } in &VOCABULARY.constants.0 {
-            let ty = match name.as_str() {
+        for &(name, doc) in CONSTANTS.0 {
+            let ty = match name {
                 "true" | "false" => Type::Bool,
                 "none" => continue,
                 _ => Type::Node,
@@ -249,9 +251,10 @@ impl Analysis {
                 list.add(name, CompletionKind::Constant, &ty.to_string(), doc);
             }
         }
-        for Function { name, result, doc, .. } in &VOCABULARY.functions {
-            let is_allowed = *result != Type::Secret || expected.is_some();
-            if fits(result) && is_allowed && (name != "label" || in_where) {
+        for func in Func::ALL {
+            let Function { name, result, doc, .. } = func.entry();
+            let is_allowed = result != Type::Secret || expected.is_some();
+            if fits(&result) && is_allowed && (func != Func::Label || in_where) {
                 list.add(name, CompletionKind::Function, &result.to_string(), doc);
             }
         }
@@ -318,13 +321,13 @@ impl List {
     fn keywords(&mut self, words: &[&str]) {
         for word in words {
             let first = word.split([' ', '=']).next().unwrap_or_default();
-            let doc = VOCABULARY.keywords.doc(first).or_else(|| option_doc(first));
+            let doc = KEYWORDS.doc(first).or_else(|| option_doc(first));
             self.add(word, CompletionKind::Keyword, "", doc.unwrap_or_default());
         }
     }
 
     fn facts(&mut self) {
-        for Fact { name, ty, .. } in &VOCABULARY.facts {
+        for Fact { name, ty, .. } in FACTS.iter() {
             self.add(name, CompletionKind::Fact, &ty.to_string(), "");
         }
     }

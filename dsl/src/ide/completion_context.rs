@@ -238,7 +238,7 @@ fn item<'t>(text: &'t str, begin: usize, line: &[Token<'t>], start: usize) -> Co
     let Some((first, rest)) = words.split_first() else {
         let head = &text[begin..start];
         return match !text[..start].ends_with('\n') && start > 0 {
-            true if head.starts_with("native") => Context::Keywords(&CLAUSES),
+            true if head.starts_with("native") => Context::Keywords(CLAUSES),
             true if head.starts_with("task") && !head.contains('{') => Context::Keywords(&CLAIMS),
             _ => Context::Keywords(&ITEMS),
         };

@@ -4,7 +4,7 @@
 use super::{Analysis, FILE};
 use crate::check::Meaning;
 use crate::lexer::{Kind, is_version, tokens};
-use crate::vocabulary::VOCABULARY;
+use crate::vocabulary::KEYWORDS;
 
 /// A part of the text with its class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl Analysis {
                 Kind::Comment => TokenClass::Comment,
                 Kind::Quantity => TokenClass::Number,
                 Kind::Word if is_version(token.text) => TokenClass::Number,
-                Kind::Word if VOCABULARY.keywords.doc(token.text).is_some() => TokenClass::Keyword,
+                Kind::Word if KEYWORDS.doc(token.text).is_some() => TokenClass::Keyword,
                 Kind::Word | Kind::Infix | Kind::Mark => continue,
             };
             if at < token.end() {

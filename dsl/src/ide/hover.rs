@@ -5,10 +5,10 @@ use super::{Analysis, FILE};
 use crate::ast;
 use crate::check::{Meaning, SemanticModel};
 use crate::lexer::tokens;
-use crate::program::Func;
+use crate::program::{Func, Set};
 use crate::span::{FileId, Span};
 use crate::value::Type;
-use crate::vocabulary::{VOCABULARY, fact, fact_example, option_doc, variant};
+use crate::vocabulary::{CONSTANTS, KEYWORDS, fact, fact_example, option_doc};
 
 /// The description of a word.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,9 +67,9 @@ impl Analysis {
                 let fact = code(&format!("{word}: {}", fact(word)?));
                 format!("{fact}\na fact of a node, read when the plan is made{}", fact_example(word))
             }
-            Meaning::Set => format!("{}\n{}", code(&format!("{word}: nodes")), VOCABULARY.sets.doc(word)?),
-            Meaning::Constant => VOCABULARY.constants.doc(word)?.to_string(),
-            Meaning::Function => variant::<Func>(word)?.entry().doc.clone(),
+            Meaning::Set => format!("{}\n{}", code(&format!("{word}: nodes")), Set::named(word)?.doc()),
+            Meaning::Constant => CONSTANTS.doc(word)?.to_string(),
+            Meaning::Function => Func::named(word)?.entry().doc.to_string(),
             Meaning::Option => option_doc(word)?.to_string(),
             Meaning::Type => format!("a type, for example `{}`", Type::named(word)?.example()),
             Meaning::Law => "a law that is disabled here".to_string(),
@@ -83,7 +83,7 @@ impl Analysis {
         let end = text[byte..].find('\n').map_or(text.len(), |at| byte + at);
         let tokens = tokens(text, item_start(text, byte)..end);
         let token = tokens.iter().find(|t| t.start <= byte && byte < t.end())?;
-        let doc = VOCABULARY.keywords.doc(token.text)?;
+        let doc = KEYWORDS.doc(token.text)?;
         let span = Span { file: FILE, start: token.start as u32, end: token.end() as u32 };
         Some(Hover { span, text: format!("`{}`: {doc}", token.text) })
     }

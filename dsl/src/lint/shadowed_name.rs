@@ -2,15 +2,17 @@
 
 use crate::ast::{self, Item};
 use crate::messages::Problem;
+use crate::program::Set;
 use crate::scope::Scope;
 use crate::span::Span;
-use crate::vocabulary::VOCABULARY;
 
 use super::{Found, Subject};
 
 pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     let mut scope = Scope::default();
-    VOCABULARY.sets.names().for_each(|set| scope.push(set, "the set"));
+    for set in Set::ALL {
+        scope.push(set.name(), "the set");
+    }
     let sets = scope.clone();
     let own = subject.program.params.iter().filter(|param| param.span.file == Subject::ROOT);
     own.for_each(|param| scope.push(&param.name, "the parameter"));

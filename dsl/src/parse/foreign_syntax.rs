@@ -10,7 +10,7 @@ use crate::lexer::{Kind, first};
 use crate::messages::Problem;
 use crate::span::Span;
 use crate::synonyms;
-use crate::vocabulary::{ITEMS, VOCABULARY};
+use crate::vocabulary::{ITEMS, POLICIES};
 
 /// Foreign syntax with its position, and a fix if it is certain.
 pub(super) struct ForeignSyntax {
@@ -410,7 +410,7 @@ pub(crate) const SEPARATE_UNIT: &str = "write the unit directly after the number
 
 /// Returns whether a line of policy begins with a word.
 fn is_policy(word: &str) -> bool {
-    word != "backoff" && VOCABULARY.policies.doc(word).is_some()
+    word != "backoff" && POLICIES.doc(word).is_some()
 }
 
 /// Returns the offsets of the tokens and blanks of a line that are neither strings nor comments. It reads only as much

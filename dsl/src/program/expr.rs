@@ -110,8 +110,7 @@ pub enum ExprKind {
 }
 
 /// The node sets that every inventory has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Set {
     /// All nodes.
     Nodes,

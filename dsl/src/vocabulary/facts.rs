@@ -1,0 +1,60 @@
+//! The facts of a node that a playbook can read, with their types.
+
+use std::sync::LazyLock;
+
+use crate::value::Type;
+
+/// A fact of a node.
+pub(crate) struct Fact {
+    pub name: &'static str,
+    pub ty: Type,
+    example: Option<&'static str>,
+}
+
+/// All facts, with an example if the values are not obvious.
+pub(crate) static FACTS: LazyLock<Vec<Fact>> = LazyLock::new(|| {
+    let one_of = |words: &[&str]| Type::Word(words.iter().map(ToString::to_string).collect());
+    vec![
+        Fact { name: "name", ty: Type::Text, example: None },
+        Fact { name: "role", ty: one_of(&["control_plane", "etcd", "worker"]), example: None },
+        Fact { name: "control_plane", ty: Type::Bool, example: None },
+        Fact { name: "etcd", ty: Type::Bool, example: None },
+        Fact { name: "stacked", ty: Type::Bool, example: None },
+        Fact { name: "worker", ty: Type::Bool, example: None },
+        Fact {
+            name: "taints",
+            ty: Type::List(Box::new(Type::Text)),
+            example: Some("nvidia.com/gpu=present:NoSchedule"),
+        },
+        Fact { name: "gpu", ty: Type::Number, example: None },
+        Fact { name: "zone", ty: Type::Text, example: Some("eu-central-1a") },
+        Fact { name: "pool", ty: Type::Text, example: Some("web") },
+        Fact { name: "os", ty: Type::Text, example: Some("Ubuntu 24.04.2 LTS") },
+        Fact { name: "arch", ty: Type::Text, example: Some("amd64") },
+        Fact { name: "kernel", ty: Type::Text, example: Some("6.8.0-60-generic") },
+        Fact { name: "cgroup", ty: one_of(&["v1", "v2"]), example: None },
+        Fact { name: "runtime", ty: Type::Text, example: Some("containerd://1.7.27") },
+        Fact { name: "runtime_version", ty: Type::Version, example: Some("v1.7.27") },
+        Fact { name: "ready", ty: Type::Bool, example: None },
+        Fact { name: "kubelet", ty: Type::Version, example: None },
+        Fact { name: "apiserver", ty: Type::Version, example: None },
+        Fact { name: "package_manager", ty: Type::Text, example: Some("apt") },
+        Fact { name: "windows", ty: Type::Bool, example: None },
+    ]
+});
+
+/// Returns the names of the facts.
+pub fn fact_names() -> impl Iterator<Item = &'static str> + Clone {
+    FACTS.iter().map(|fact| fact.name)
+}
+
+/// Returns the type of a fact.
+pub(crate) fn fact(name: &str) -> Option<Type> {
+    FACTS.iter().find(|fact| fact.name == name).map(|fact| fact.ty.clone())
+}
+
+/// Returns the end of the description of a fact: an example, if there is one.
+pub(crate) fn fact_example(name: &str) -> String {
+    let example = FACTS.iter().find(|fact| fact.name == name).and_then(|fact| fact.example);
+    example.map_or_else(String::new, |example| format!(", for example `{example}`"))
+}
