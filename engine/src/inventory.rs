@@ -9,7 +9,7 @@ use dsl::value::{Secret, Value, Version};
 use indexmap::IndexMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::law::is_combined;
+use crate::component::is_combined;
 use crate::upgrade_path::{ReleaseTable, UpgradeStop};
 
 /// A snapshot of a cluster, or of a list of plain hosts.

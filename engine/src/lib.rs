@@ -5,6 +5,7 @@
 pub mod applications;
 pub mod check;
 pub mod claim;
+pub mod component;
 pub mod event;
 pub mod finding;
 pub mod harm;

@@ -3,26 +3,15 @@
 
 use std::collections::{HashMap, HashSet};
 
-use dsl::program::Effect;
-
 use super::facts::Fact;
-use super::{Judge, Law, is_command, kept_out};
+use super::{Judge, Law, is_command};
 use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
-use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
+use crate::plan::service::{deleted, kept_out, rejoined};
+use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 /// The number of members that etcd needs to work without one of them.
 const FEWEST_WITH_SPARE: usize = 3;
-
-/// Returns the node that a step deletes.
-pub(crate) fn deleted(step: &Step) -> Option<&str> {
-    Name::Deleted.subject_in(&step.ensures)
-}
-
-/// Returns the deleted node that a step brings back into the cluster.
-pub(crate) fn rejoined(step: &Step) -> Option<&str> {
-    Name::Deleted.subject_in(&step.follows).filter(|_| step.effect == Effect::DisruptsNode)
-}
 
 /// Returns whether a taint keeps ordinary pods away from a node. The controllers set and remove some taints by themselves.
 fn is_tainted(node: &Node) -> bool {

@@ -5,15 +5,16 @@
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
-use dsl::program::{self, Effect};
+use dsl::program;
 use dsl::value::Version;
 
 use super::Law;
-use super::departures::{deleted, rejoined};
 use super::servers::{self, ServerProblem, Severity, commanded, interrupted_by_undo, outage, taken_away};
-use super::versions::{Kind, components, own_version, server_version};
-use crate::claim::{Claim, Name};
+use super::versions::{own_version, server_version};
+use crate::claim::Name;
+use crate::component::{Kind, components};
 use crate::inventory::Inventory;
+use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
 use crate::reason::Reason;
 
@@ -227,51 +228,6 @@ impl Conflict {
         };
         Conflict { law, reason: reason.into().map(with_law), fix, server: None }
     }
-}
-
-/// Returns the node that a step takes out of service.
-pub fn taken_out(step: &Step) -> Option<&str> {
-    kept_out(step).or_else(|| step.node.as_deref().filter(|_| step.effect == Effect::DisruptsNode))
-}
-
-/// Returns the node that a step cordons or drains, so that it stays out of service after the step.
-pub fn kept_out(step: &Step) -> Option<&str> {
-    cordoned(&step.ensures)
-}
-
-/// Returns the node that a step returns to service, or deletes.
-pub fn returned(step: &Step) -> Option<&str> {
-    cordoned(&step.ends)
-}
-
-/// Returns the node whose static pods a step stops.
-pub fn stopped(step: &Step) -> Option<&str> {
-    Name::Stopped.subject_in(&step.ensures)
-}
-
-/// Returns the node whose static pods a step starts, or that it deletes.
-pub fn started(step: &Step) -> Option<&str> {
-    Name::Stopped.subject_in(&step.ends)
-}
-
-/// Returns the node whose clients a step sends to the other API servers.
-pub fn rotated_out(step: &Step) -> Option<&str> {
-    Name::OutOfRotation.subject_in(&step.ensures)
-}
-
-/// Returns the node that gets its clients back from a step.
-pub fn rotated_in(step: &Step) -> Option<&str> {
-    Name::OutOfRotation.subject_in(&step.ends)
-}
-
-/// Returns the node whose API server gets another version from a step.
-pub fn upgraded_server(step: &Step) -> Option<&str> {
-    Name::ApiServer.subject_in(&step.ensures)
-}
-
-/// Returns the node that is cordoned or drained according to some claims.
-pub(crate) fn cordoned(claims: &[Claim]) -> Option<&str> {
-    claims.iter().find(|claim| claim.name.is_cordoned()).map(Claim::subject)
 }
 
 /// Returns the steps that claim to drain each node, in order. These include the tasks of the user.

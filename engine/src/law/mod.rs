@@ -25,25 +25,23 @@ use dsl::span::Span;
 
 pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
-pub(crate) use self::departures::{deleted, rejoined};
 use self::facts::Facts;
 pub(crate) use self::live::{
-    Conflict, Guard, Places, conflict, cordoned, drains, full_batch, is_repeatable, own_undo_conflict,
+    Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, own_undo_conflict,
     undo_needs_drained,
 };
-pub use self::live::{
-    LiveCluster, LiveServer, held_without, kept_out, needs_drained, returned, rotated_in, rotated_out,
-    started, stopped, taken_out, upgraded_server,
-};
-pub(crate) use self::needs::is_needless_drain;
+pub use self::live::{LiveCluster, LiveServer, held_without, needs_drained};
 use self::order::Order;
 pub use self::out_of_service::OutOfService;
 use self::outages::Outages;
 pub(crate) use self::servers::unanswered;
 pub use self::servers::{ServerProblem, Severity, is_server, takes_server_away};
 use self::versions::Versions;
-pub use self::versions::is_combined;
+pub use crate::component::is_combined;
 use crate::inventory::Inventory;
+pub use crate::plan::service::{
+    kept_out, returned, rotated_in, rotated_out, started, stopped, upgraded_server,
+};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo};
 
 /// The folder with the static pods of kubeadm.

@@ -7,10 +7,10 @@ use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 
 use super::facts::{Fact, Facts};
-use super::versions::{Versions, components};
-use super::{Judge, Law, is_command, kept_out, returned, started, stopped};
-use crate::claim::{Claim, Name};
-use crate::inventory::Inventory;
+use super::versions::Versions;
+use super::{Judge, Law, is_command};
+use crate::claim::Name;
+use crate::plan::service::{kept_out, returned, started, stopped};
 use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
 
 /// How to fix a restore of etcd while a member still runs.
@@ -24,15 +24,6 @@ pub(super) struct History {
     pub(super) holds: bool,
     pub(super) ensured: Vec<StepId>,
     pub(super) ended: Vec<StepId>,
-}
-
-/// Returns whether a step needs the drain of a host that is not a Kubernetes node. `ensures` are the claims of the step.
-pub(crate) fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inventory) -> bool {
-    let drained = Some(need).filter(|need| need.name == Name::Drained);
-    let Some(node) = drained.and_then(|need| inventory.nodes.get(need.subject())) else { return false };
-    // With `--no-cluster`, kup does not know the nodes. But a host with a control plane or a kubelet is one.
-    let is_plain = inventory.cluster.is_empty() && node.kubelet.is_none() && !node.control_plane;
-    node.outside_cluster || (is_plain && components(ensures).next().is_none())
 }
 
 pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {

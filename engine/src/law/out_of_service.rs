@@ -3,8 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{kept_out, returned, taken_out, undo_needs_drained};
+use super::undo_needs_drained;
 use crate::event::Event;
+use crate::plan::service::{kept_out, returned, taken_out};
 use crate::plan::{Plan, StepId};
 use crate::reason::Awaited;
 

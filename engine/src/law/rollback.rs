@@ -7,15 +7,16 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use dsl::program::{self, Effect};
 use petgraph::algo::toposort;
 
-use super::departures::{rejoined, room, servers};
+use super::departures::{room, servers};
 use super::needs::{History, RESTORE_FIX, breach, is_in_place, law_of};
-use super::versions::{Kind, Versions, components, own_version};
+use super::versions::{Versions, own_version};
 use super::{
-    Judge, Law, Violation, can_run, cordoned, drains, interrupted, is_command, is_repeatable, kept_out, line,
-    needs_drained, stopped, taken_out,
+    Judge, Law, Violation, can_run, drains, interrupted, is_command, is_repeatable, line, needs_drained,
 };
 use crate::claim::{Absence, Claim, Name};
+use crate::component::{Kind, components};
 use crate::inventory::{Inventory, Node};
+use crate::plan::service::{cordoned, kept_out, rejoined, stopped, taken_out};
 use crate::plan::{Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Undo, UndoClaims, UndoStep, Vertex, Work};
 
 pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {

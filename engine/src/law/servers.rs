@@ -3,10 +3,11 @@
 
 use dsl::program::Effect;
 
-use super::live::{Conflict, LiveCluster, kept_out, rotated_out, started, stopped, taken_out};
+use super::live::{Conflict, LiveCluster};
 use super::{Law, interrupted, is_command};
 use crate::claim::Name;
 use crate::inventory::{Inventory, Node};
+use crate::plan::service::{kept_out, rotated_out, started, stopped, taken_out};
 use crate::plan::{Plan, Step, Undo};
 use crate::reason::Reason;
 

@@ -14,73 +14,10 @@ use super::conditions::Decision;
 use super::facts::Fact;
 use super::order::Order;
 use super::{Judge, Law, is_command};
-use crate::claim::{Claim, Name};
+use crate::claim::Name;
+use crate::component::{CLUSTER, Kind, components, is_combined};
 use crate::inventory::{Inventory, Node};
 use crate::plan::{Step, StepId, Work};
-
-/// The name of a component that belongs to no single node: the API server of a managed control plane, and the
-/// kube-proxy of a DaemonSet.
-const CLUSTER: &str = "cluster";
-
-/// The vendor suffixes of distributions in which a server runs its API server and its kubelet in one version.
-const COMBINED: [&str; 2] = ["+k3s", "+rke2"];
-
-/// The names of the claims about versions, with their components.
-const COMPONENTS: [(Name, Kind); 5] = [
-    (Name::ApiServer, Kind::ApiServer),
-    (Name::Controllers, Kind::Controllers),
-    (Name::Kubelet, Kind::Kubelet),
-    // An installed kubelet counts, because it also starts after a crash.
-    (Name::KubeletInstalled, Kind::Kubelet),
-    (Name::Proxy, Kind::KubeProxy),
-];
-
-/// A kind of component.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub(super) enum Kind {
-    ApiServer,
-    /// The controller manager and the scheduler, if a step upgrades them without the API server.
-    Controllers,
-    Kubelet,
-    KubeProxy,
-}
-
-impl Kind {
-    /// Returns the kind of component that a fact is about.
-    pub(super) fn of(fact: Name) -> Option<Kind> {
-        COMPONENTS.iter().find(|(name, _)| *name == fact).map(|(_, kind)| *kind)
-    }
-
-    fn name(self) -> &'static str {
-        match self {
-            Kind::ApiServer => "API server",
-            Kind::Controllers => "controller manager or scheduler",
-            Kind::Kubelet => "kubelet",
-            Kind::KubeProxy => "kube-proxy",
-        }
-    }
-
-    /// Returns by how many minor versions a component is too new or too old for an API server.
-    pub(super) fn skew(self, own: u32, server: u32) -> u32 {
-        let newer = own.saturating_sub(server);
-        let older = server.saturating_sub(own);
-        match self {
-            Kind::ApiServer => (newer + older).saturating_sub(1),
-            Kind::Controllers => newer + older.saturating_sub(1),
-            Kind::Kubelet => newer + older.saturating_sub(if own < 25 { 2 } else { 3 }),
-            // kubeadm upgrades it together with the control plane, so it does not become too old.
-            Kind::KubeProxy => newer,
-        }
-    }
-
-    /// Describes the component of a node, or of the cluster, in a message.
-    pub(super) fn describe(self, node: &str) -> String {
-        match node {
-            CLUSTER => format!("the {}", self.name()),
-            node => format!("the {} of {node}", self.name()),
-        }
-    }
-}
 
 /// A step that changes the version of a component.
 #[derive(Clone, Copy)]
@@ -397,11 +334,6 @@ pub(super) fn own_version(step: &Step) -> Option<u32> {
     })
 }
 
-/// Returns the components whose versions change according to some claims, each with its node or its group.
-pub(super) fn components(claims: &[Claim]) -> impl Iterator<Item = (Kind, &str)> {
-    claims.iter().filter_map(|claim| Some((Kind::of(claim.name)?, claim.subject())))
-}
-
 /// Returns whether the version in the arguments of a step is known only during the run.
 fn is_open(step: &Step) -> bool {
     step.later.values().any(|value| matches!(value.ty, Type::Version | Type::Minor))
@@ -468,9 +400,4 @@ fn first_version<'i>(kind: Kind, node: Option<&'i Node>, inventory: &'i Inventor
 pub(super) fn server_version<'i>(node: &'i Node, inventory: &'i Inventory) -> Option<&'i Version> {
     let combined = node.kubelet.as_ref().filter(|version| is_combined(version));
     node.server_version().or(combined).or(inventory.version.as_ref())
-}
-
-/// Returns whether a kubelet belongs to k3s or RKE2. A server of these runs its API server in the same version.
-pub fn is_combined(kubelet: &Version) -> bool {
-    COMBINED.iter().any(|vendor| kubelet.vendor.starts_with(*vendor))
 }

@@ -10,9 +10,8 @@ use dsl::value::Value;
 
 use super::build::{Draft, Frame, plan_error};
 use super::expand::{Place, is_node_param, node_in};
-use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind};
+use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, service};
 use crate::inventory::Inventory;
-use crate::law;
 
 /// The scopes of a plan that take nodes out of service, by their keys. Only a whole lane shows this, so they come from an
 /// earlier expansion.
@@ -37,7 +36,7 @@ impl Outages {
     pub(super) fn of(plan: &Plan, inventory: &Inventory) -> Outages {
         let mut outages = Outages::default();
         for step in plan.ids().filter(|id| !plan.is_attached(*id)).map(|id| plan.step(id)) {
-            let Some(node) = law::taken_out(step) else { continue };
+            let Some(node) = service::taken_out(step) else { continue };
             let Some(lane) = plan.around(step.scope).find(|scope| plan.node_of(*scope) == Some(node)) else {
                 continue;
             };

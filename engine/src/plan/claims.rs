@@ -9,8 +9,9 @@ use dsl::value::Value;
 use super::build::{Draft, Frame, Result};
 use super::expand::changes_node;
 use super::{ScopeId, ScopeKind, Step, UndoClaims};
-use crate::claim::{ANY, Claim};
-use crate::law;
+use crate::claim::{ANY, Claim, Name};
+use crate::component::components;
+use crate::inventory::Inventory;
 
 impl Draft<'_> {
     /// Returns the claims of a header for these arguments.
@@ -32,7 +33,7 @@ impl Draft<'_> {
         let mut follows = facts(&header.follows);
         let ends = facts(&header.ends);
         let mut ensures = facts(&header.ensures);
-        needs.retain(|need| !law::is_needless_drain(need, &ensures, self.cluster.inventory));
+        needs.retain(|need| !is_needless_drain(need, &ensures, self.cluster.inventory));
         if let Some(node) = node.filter(|_| changes_node(header.effect)) {
             let changed = Claim::from(format!("changed({node})"));
             // kup cannot know every file that a service reads.
@@ -122,4 +123,13 @@ fn add(claims: &mut Vec<Claim>, claim: Claim) {
     if !claims.contains(&claim) {
         claims.push(claim);
     }
+}
+
+/// Returns whether a step needs the drain of a host that is not a Kubernetes node. `ensures` are the claims of the step.
+fn is_needless_drain(need: &Claim, ensures: &[Claim], inventory: &Inventory) -> bool {
+    let drained = Some(need).filter(|need| need.name == Name::Drained);
+    let Some(node) = drained.and_then(|need| inventory.nodes.get(need.subject())) else { return false };
+    // With `--no-cluster`, kup does not know the nodes. But a host with a control plane or a kubelet is one.
+    let is_plain = inventory.cluster.is_empty() && node.kubelet.is_none() && !node.control_plane;
+    node.outside_cluster || (is_plain && components(ensures).next().is_none())
 }

@@ -12,8 +12,7 @@ use super::attach::{Matches, Outages};
 use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
-use super::{Gate, Lanes, Note, Pools, ScopeId, ScopeKind};
-use crate::law;
+use super::{Gate, Lanes, Note, Pools, ScopeId, ScopeKind, service};
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
@@ -106,7 +105,7 @@ impl<'p> Draft<'p> {
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
             (lanes.lanes, lanes.questions) = (ids, questions);
         }
-        let takes_nodes_out = self.plan.steps[first..].iter().any(|step| law::taken_out(step).is_some());
+        let takes_nodes_out = self.plan.steps[first..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {
             self.limit_order(scope, &batch, &barriers, &place.policies);
         }

@@ -12,8 +12,7 @@ use dsl::value::{LOCAL, Value};
 use super::attach::{Matches, Outages};
 use super::build::{Args, Draft, Frame, plan_error};
 use super::policies::Policies;
-use super::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work};
-use crate::law;
+use super::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
 pub(super) const DEEPEST: usize = 64;
@@ -351,8 +350,8 @@ impl<'p> Draft<'p> {
         let (args, later) = args.by_name(task);
         // The same steps then work for the members of a stacked and of an external etcd.
         let is_about_pods = match header.prepares {
-            true => law::cordoned(&claims.ensures),
-            false => law::cordoned(&claims.follows),
+            true => service::cordoned(&claims.ensures),
+            false => service::cordoned(&claims.follows),
         };
         let inventory = self.cluster.inventory;
         let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);

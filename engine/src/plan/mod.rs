@@ -23,6 +23,7 @@ mod pools;
 mod question;
 mod recovery;
 mod serialize;
+pub mod service;
 mod show;
 mod stale_facts;
 mod undo;

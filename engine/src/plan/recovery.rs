@@ -10,9 +10,8 @@ use indexmap::IndexSet;
 use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
-use super::{Plan, Step, StepId, UndoStep};
+use super::{Plan, Step, StepId, UndoStep, service};
 use crate::claim::Name;
-use crate::law;
 
 impl<'p> Draft<'p> {
     /// Adds the step for each node that the steps from the index `first` on return, unless they wait for it themselves.
@@ -30,10 +29,10 @@ impl<'p> Draft<'p> {
         let mut returned: IndexSet<String> = IndexSet::new();
         for step in &self.plan.steps[first.unwrap_or(0)..] {
             // The pods of a deleted node can need the node that replaces it.
-            if !(law::deleted(step).is_some() && may_join_later()) {
+            if !(service::deleted(step).is_some() && may_join_later()) {
                 returned.extend(Name::Drained.subjects_in(&step.ends).map(str::to_string));
             }
-            returned.extend(law::rejoined(step).map(str::to_string));
+            returned.extend(service::rejoined(step).map(str::to_string));
             // The run can skip a step in a `when`.
             if let Some(node) = step.recovered_node().filter(|_| self.is_certain_in(step, place)) {
                 returned.shift_remove(node);

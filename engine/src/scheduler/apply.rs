@@ -70,8 +70,7 @@ use super::state::{
     KUP, LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState,
 };
 use crate::event::{Event, Fired, HookEnd, Outcome};
-use crate::law;
-use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex};
+use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::reason::Reason;
 use crate::retry::Tries;
 
@@ -469,11 +468,11 @@ impl State {
         if plan.may_defer(id) && record.attempt == 0 && record.skipped_by.is_none() {
             self.deferred.insert(id);
         } else if !self.deferred.is_empty() {
-            let returned = law::returned(plan.step(id));
-            let rotated_in = law::rotated_in(plan.step(id));
+            let returned = service::returned(plan.step(id));
+            let rotated_in = service::rotated_in(plan.step(id));
             let has_ended = |other: &StepId| {
-                (returned.is_some() && law::kept_out(plan.step(*other)) == returned)
-                    || (rotated_in.is_some() && law::rotated_out(plan.step(*other)) == rotated_in)
+                (returned.is_some() && service::kept_out(plan.step(*other)) == returned)
+                    || (rotated_in.is_some() && service::rotated_out(plan.step(*other)) == rotated_in)
             };
             self.deferred.retain(|other| *other != id && !has_ended(other));
         }

@@ -18,9 +18,8 @@ use std::collections::HashSet;
 
 use super::{Forecast, StepFacts};
 use crate::claim::Name;
-use crate::law;
 use crate::plan::expand::changes_node;
-use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
+use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
 
 impl Forecast<'_> {
     /// Marks the preparations that have work: those that a step with work uses, and those that are a `purpose`.
@@ -42,7 +41,7 @@ impl Forecast<'_> {
         let mut all_others = self.blocks.without_attached(&all_others);
         self.sweep_uses(&mut all_others, |i, can_be_used| {
             let step = &steps[i];
-            let cordons = law::kept_out(step).or(law::rotated_out(step)).is_some();
+            let cordons = service::kept_out(step).or(service::rotated_out(step)).is_some();
             let lane = self.plan.lane_of(step.scope);
             let is_for_left_out_steps = cordons && lane.is_some_and(|lane| shortened.contains(&lane));
             let is_result_used =
@@ -70,7 +69,7 @@ impl Forecast<'_> {
                 // A drain is a change for a snapshot, but not for another drain.
                 let mut is_changed = |fact| {
                     changes.holds_until(id, any_change, fact)
-                        || (law::kept_out(step).is_none() && changes.holds_until(id, any_cordon, fact))
+                        || (service::kept_out(step).is_none() && changes.holds_until(id, any_cordon, fact))
                 };
                 let mut facts = own.map(|(_, fact)| *fact);
                 let is_used =
@@ -85,7 +84,7 @@ impl Forecast<'_> {
                 self.needs_of(id).for_each(|fact| needed.note(id, fact));
                 if step.uses_preparations() {
                     changes.note(id, any_change);
-                } else if law::kept_out(step).is_some() {
+                } else if service::kept_out(step).is_some() {
                     changes.note(id, any_cordon);
                 }
             }
@@ -164,7 +163,7 @@ impl Step {
     /// Returns whether the step is a change for which the preparations before it run. `uncordon` needs no drain, but the pods
     /// of a deleted node stop.
     pub(crate) fn uses_preparations(&self) -> bool {
-        let returns = law::returned(self).or(law::rotated_in(self)).is_some();
+        let returns = service::returned(self).or(service::rotated_in(self)).is_some();
         let only_returns = returns && !Name::Deleted.is_in(&self.ensures);
         self.touches_cluster() && !self.prepares && !only_returns
     }

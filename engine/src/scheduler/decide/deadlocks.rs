@@ -13,7 +13,7 @@ use petgraph::graph::DiGraph;
 
 use crate::event::{Event, Failure};
 use crate::law;
-use crate::plan::{StepId, Undo, Vertex};
+use crate::plan::{StepId, Undo, Vertex, service};
 use crate::scheduler::{Mode, Scheduler, StepState};
 
 /// How long a drain must be blocked before it counts, in milliseconds. Another node may come back in this time.
@@ -97,7 +97,7 @@ impl Scheduler {
         let blocked = blocked.filter(|(_, (since, _))| self.now.saturating_sub(*since) >= MIN_BLOCKED);
         let mut graph = DiGraph::<StepId, ()>::new();
         let vertices: Vec<_> = blocked.map(|(step, (_, by))| (graph.add_node(*step), by)).collect();
-        let node_of = |vertex| law::kept_out(self.plan.step(self.drain_of(graph[vertex])));
+        let node_of = |vertex| service::kept_out(self.plan.step(self.drain_of(graph[vertex])));
         let by_node: HashMap<&str, _> =
             vertices.iter().filter_map(|(vertex, _)| Some((node_of(*vertex)?, *vertex))).collect();
         for (vertex, by) in vertices {

@@ -3,8 +3,7 @@
 
 use crate::claim::Name;
 use crate::event::Event;
-use crate::law;
-use crate::plan::{Step, StepId};
+use crate::plan::{Step, StepId, service};
 use crate::scheduler::Scheduler;
 
 /// Why such a preparation is skipped.
@@ -17,7 +16,7 @@ impl Scheduler {
         if !self.plan.may_defer(id) || record.passed || record.attempt > 0 {
             return false;
         }
-        law::kept_out(self.plan.step(id)).is_none_or(|node| self.has_only_idle_followers(id, node))
+        service::kept_out(self.plan.step(id)).is_none_or(|node| self.has_only_idle_followers(id, node))
     }
 
     /// Returns whether all changes up to the `uncordon` only follow a change of the node, and the run has made none. Otherwise a
@@ -25,7 +24,7 @@ impl Scheduler {
     fn has_only_idle_followers(&self, drain: StepId, node: &str) -> bool {
         let plan = &self.plan;
         let later = plan.steps[drain.0 as usize + 1..].iter();
-        let mut in_scope = later.take_while(|step| law::returned(step) != Some(node));
+        let mut in_scope = later.take_while(|step| service::returned(step) != Some(node));
         let is_follower = |step: &Step| {
             let is_in_when = plan.whens(step.scope).next().is_some();
             step.maybe && !is_in_when && step.follows.iter().any(|claim| claim.is(Name::Changed, node))
@@ -47,10 +46,10 @@ impl Scheduler {
     pub(super) fn deferred_for(&self, id: StepId) -> Vec<StepId> {
         let plan = &self.plan;
         let step = plan.step(id);
-        let node_of = |preparation| law::kept_out(preparation).or(law::rotated_out(preparation));
+        let node_of = |preparation| service::kept_out(preparation).or(service::rotated_out(preparation));
         let is_needed = |preparation: &StepId| match node_of(plan.step(*preparation)) {
             Some(node) => step.uses_preparations() && plan.subject(id).is_none_or(|subject| subject == node),
-            None => step.uses_preparations() || law::kept_out(step).is_some(),
+            None => step.uses_preparations() || service::kept_out(step).is_some(),
         };
         let deferred = self.state.deferred.iter().copied();
         deferred.filter(|preparation| plan.is_before(*preparation, id)).filter(is_needed).collect()

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, HashMap};
 use dsl::program::Effect;
 
 use crate::law::{self, Law, LiveCluster};
-use crate::plan::{ScopeKind, StepId, Work};
+use crate::plan::{ScopeKind, StepId, Work, service};
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
 /// The state of the drains of a run.
@@ -50,7 +50,7 @@ impl Scheduler {
         let needed = law::needs_drained(self.plan.step(step)).and_then(|node| self.last_drain(node, step));
         // A command of the user can have deleted the node.
         let exists = |drain: &StepId| {
-            let node = law::kept_out(self.plan.step(*drain)).unwrap_or_default();
+            let node = service::kept_out(self.plan.step(*drain)).unwrap_or_default();
             cluster.workers.contains(node) || cluster.control_plane.iter().any(|server| server.node == node)
         };
         let mut drains = needed.into_iter().chain(self.drains_around(step).into_iter().filter(exists));
@@ -85,9 +85,9 @@ impl Scheduler {
         {
             return false;
         }
-        let node = law::kept_out(plan.step(drain));
+        let node = service::kept_out(plan.step(drain));
         let ends = |other: &StepId| {
-            law::returned(plan.step(*other)) == node
+            service::returned(plan.step(*other)) == node
                 && self.skipped_by_when(plan.step(*other).scope).is_none()
         };
         // An earlier command of the user can have uncordoned the node on purpose, and nothing would undo another drain.
@@ -104,10 +104,10 @@ impl Scheduler {
 
     /// Returns whether the node of a drain may have pods again before a step.
     fn is_lost(&self, drain: StepId, step: StepId, requested: u64, cluster: &LiveCluster) -> bool {
-        let Some(node) = law::kept_out(self.plan.step(drain)) else { return false };
+        let Some(node) = service::kept_out(self.plan.step(drain)) else { return false };
         let record = self.state.step(drain);
         // The run skips the drain of a node that was drained before.
-        let is_returned = |id| law::returned(self.plan.step(StepId(id))) == Some(node);
+        let is_returned = |id| service::returned(self.plan.step(StepId(id))) == Some(node);
         let was_drained = record.state == StepState::Skipped && !(drain.0..step.0).any(is_returned);
         let is_expected = was_drained || self.state.out_of_service.is_kept_out(node);
         let done = self.run.drains.done.get(&drain);
@@ -136,7 +136,7 @@ impl Scheduler {
 
     /// Remembers that a drain has ended.
     pub(super) fn note_drain(&mut self, step: StepId) {
-        if law::kept_out(self.plan.step(step)).is_some() {
+        if service::kept_out(self.plan.step(step)).is_some() {
             self.run.drains.done.insert(step, self.now);
         }
     }

@@ -4,8 +4,7 @@
 use std::collections::BTreeSet;
 
 use super::lifecycle::AfterStop;
-use crate::law;
-use crate::plan::{ScopeId, StepId};
+use crate::plan::{ScopeId, StepId, service};
 use crate::scheduler::Scheduler;
 use crate::scheduler::state::POSTPONER;
 use crate::stop::{Stop, StopCause};
@@ -23,7 +22,8 @@ impl Scheduler {
     /// Stops the run when its open lanes have ended. A rollback and an abort do not wait for them.
     pub(super) fn stop_after_lanes(&mut self, cause: StopCause, by: String, then: AfterStop) {
         let stop = Stop { cause, by, why: String::new() };
-        let drains = self.plan.steps.iter().filter(|step| step.changes() && law::kept_out(step).is_some());
+        let drains =
+            self.plan.steps.iter().filter(|step| step.changes() && service::kept_out(step).is_some());
         let lanes = drains
             .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
         let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();

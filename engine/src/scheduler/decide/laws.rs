@@ -12,7 +12,7 @@ use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
 use crate::law::{self, Conflict, Law, LiveCluster, Places};
-use crate::plan::{Step, StepId};
+use crate::plan::{Step, StepId, service};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 
@@ -147,7 +147,7 @@ impl Scheduler {
             }
             // The later steps of the block find another cluster.
             let repairs = law::interrupted(&undo).is_some_and(|node| cluster.is_broken(node));
-            if repairs || law::upgraded_server(&undo).is_some() {
+            if repairs || service::upgraded_server(&undo).is_some() {
                 break;
             }
         }
@@ -317,7 +317,7 @@ impl Scheduler {
     /// Returns whether a step can use a state that was requested before it found its work.
     fn can_share(&self, id: StepId, requested: u64, cluster: &LiveCluster) -> bool {
         let step = self.plan.step(id);
-        let node = law::taken_out(step);
+        let node = service::taken_out(step);
         let is_on_server = self.guard.as_ref().is_some_and(|guard| guard.server(step).is_some())
             || cluster.control_plane.iter().any(|server| Some(server.node.as_str()) == node);
         let needs_new = is_on_server || (cluster.is_small && self.takes_another_worker(id, cluster));
@@ -326,7 +326,7 @@ impl Scheduler {
 
     /// Returns whether a step takes a worker out of service that is in service now.
     fn takes_another_worker(&self, id: StepId, cluster: &LiveCluster) -> bool {
-        let node = law::taken_out(self.plan.step(id));
+        let node = service::taken_out(self.plan.step(id));
         node.is_some_and(|node| cluster.workers.contains(node) && !self.state.out_of_service.contains(node))
     }
 
@@ -347,7 +347,7 @@ impl Scheduler {
     /// Returns the last upgrade of a node's API server, if a user has skipped it.
     fn skipped_upgrade(&self, node: &str) -> Option<&Step> {
         let has_ended = |id: &StepId| {
-            self.state.step(*id).passed && law::upgraded_server(self.plan.step(*id)) == Some(node)
+            self.state.step(*id).passed && service::upgraded_server(self.plan.step(*id)) == Some(node)
         };
         let last = self.plan.ids().filter(has_ended).last()?;
         let record = self.state.step(last);
@@ -361,7 +361,7 @@ impl Scheduler {
         let step = self.plan.step(id);
         let out = &self.state.out_of_service;
         let LiveCluster { workers, failed_workers, .. } = cluster;
-        let node = law::taken_out(step).filter(|_| !failed_workers.is_empty())?;
+        let node = service::taken_out(step).filter(|_| !failed_workers.is_empty())?;
         // A person or another tool may have uncordoned the node.
         let is_back = out.is_kept_out(node) && cluster.schedulable.contains(node);
         let is_out = out.contains(node) && !is_back;

@@ -13,7 +13,7 @@ use super::attempt::timeout;
 use super::lifecycle::AfterStop;
 use crate::event::{Class, Event, Failure, Outcome};
 use crate::law;
-use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex};
+use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, service};
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::timers::Timer;
@@ -148,8 +148,8 @@ impl Scheduler {
         };
         let would_drain = |id: &StepId| {
             let step = plan.step(*id);
-            let in_block = || step.undo_claims().find_map(|claims| law::cordoned(&claims.ensures));
-            let node = law::kept_out(step).or_else(|| law::returned(step)).or_else(in_block);
+            let in_block = || step.undo_claims().find_map(|claims| service::cordoned(&claims.ensures));
+            let node = service::kept_out(step).or_else(|| service::returned(step)).or_else(in_block);
             // If the run has not uncordoned the node yet, the undo does this.
             node.or_else(|| law::undo_needs_drained(step)).is_some_and(|node| !out.is_kept_out(node))
         };

@@ -9,7 +9,7 @@ use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::law::{self, Guard, Law, Violation};
-use crate::plan::{Plan, StepId, Work, unplanned_steps};
+use crate::plan::{Plan, StepId, Work, service, unplanned_steps};
 use crate::scheduler::{Scheduler, StepState};
 
 /// Why a preparation is skipped although its probe has found work.
@@ -81,7 +81,7 @@ impl Scheduler {
         late.retain(|id| !self.state.is_late(*id));
         late.extend(unplanned.iter().copied().filter(|id| self.state.step(*id).passed));
         let node = plan.subject(step);
-        let drain = late.iter().find(|id| node.is_some() && law::kept_out(plan.step(**id)) == node);
+        let drain = late.iter().find(|id| node.is_some() && service::kept_out(plan.step(**id)) == node);
         let between = drain.map_or(0..0, |drain| drain.0..step.0).map(StepId);
         let is_repeated = |id: &StepId| {
             let other = plan.step(*id);
