@@ -47,8 +47,8 @@ impl Executor {
             ("stage", stage(&self.plan, fired.scope).unwrap_or_default()),
             ("step", &*step_text),
         ];
-        let mut said = Vec::new();
-        let mut broke = Vec::new();
+        let mut messages = Vec::new();
+        let mut failures = Vec::new();
         for (i, step) in hook.steps.iter().enumerate() {
             let args = step.args.iter().map(|(name, value)| {
                 let filled = match self.actions.is_line(&step.action, name) {
@@ -65,33 +65,43 @@ impl Executor {
                 }
             };
             let call = Call { key: format!("hook/{}/{}", fired.number, i + 1), args, ..Call::default() };
-            let mut last = String::new();
-            let end = async {
-                match Script::of(self, &step.action, &call, context) {
-                    Some(script) => self.hook_script(fired, &script, &mut last).await,
-                    None => self.hook_verb(step, call, context).await,
-                }
-            };
-            let end = within(&*self.session.ports.clock, step.timeout, end).await.unwrap_or_else(|| {
-                let text = format!("timed out after {}", Value::Duration(step.timeout));
-                let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
-                match self.plan.scripts.get(&step.action).is_none_or(|script| is_gate(script)) {
-                    true => HookEnd::Stopped(text),
-                    false => HookEnd::Failed(text),
-                }
-            });
-            match end {
-                HookEnd::Passed(text) => said.push(text),
+            match self.hook_step(fired, step, call, context).await {
+                HookEnd::Passed(text) => messages.push(text),
                 HookEnd::Stopped(text) => return HookEnd::Stopped(text),
                 // The verbs after it do not depend on it, so they still run.
-                HookEnd::Failed(text) => broke.push(format!("{}: {text}", step.action)),
+                HookEnd::Failed(text) => failures.push(format!("{}: {text}", step.action)),
             }
         }
-        said.retain(|text| !text.is_empty());
-        match broke.is_empty() {
-            true => HookEnd::Passed(said.join("; ")),
-            false => HookEnd::Failed(broke.join("; ")),
+        messages.retain(|text| !text.is_empty());
+        match failures.is_empty() {
+            true => HookEnd::Passed(messages.join("; ")),
+            false => HookEnd::Failed(failures.join("; ")),
         }
+    }
+
+    /// Runs one step of a hook, at most until its timeout.
+    async fn hook_step(
+        &self,
+        fired: Fired,
+        step: &UndoStep,
+        call: Call,
+        context: ScriptContext<'_>,
+    ) -> HookEnd {
+        let mut last = String::new();
+        let end = async {
+            match Script::of(self, &step.action, &call, context) {
+                Some(script) => self.hook_script(fired, &script, &mut last).await,
+                None => self.hook_verb(step, call, context).await,
+            }
+        };
+        within(&*self.session.ports.clock, step.timeout, end).await.unwrap_or_else(|| {
+            let text = format!("timed out after {}", Value::Duration(step.timeout));
+            let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
+            match self.plan.scripts.get(&step.action).is_none_or(|script| is_gate(script)) {
+                true => HookEnd::Stopped(text),
+                false => HookEnd::Failed(text),
+            }
+        })
     }
 
     /// Runs a native verb of a hook. It only reads. If it fails, the hook answers "stop".

@@ -96,138 +96,249 @@ pub fn idle() -> Hinted {
 /// receives each event after it is on disk, with its time in milliseconds since the start of the run.
 pub async fn drive(
     run: Run<'_>,
-    mut inputs: mpsc::Receiver<Input>,
+    inputs: mpsc::Receiver<Input>,
     sink: &mut (dyn FnMut(u64, &Event) + Send),
 ) -> Result<Outcome, RunError> {
-    let Run { scheduler, journal, actions, session } = run;
-    let clock = session.ports.clock.clone();
-    // A resumed run continues its time where the journal ends. The pause does not count.
-    let base = Duration::from_millis(journal.last_at());
-    let start = clock.now();
-    let elapsed = || base + clock.now().saturating_sub(start);
-    let (sender, mut results) = mpsc::unbounded_channel();
-    scheduler.set_inventory(&session.inventory);
-    if actions.node_presence.is_some() && session.ports.kube.is_some() {
-        scheduler.enforce_laws(&session.inventory);
-    }
-    scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
-    let is_large = session.is_large_run();
-    let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
-    let _watch = executor.watch_applications(&scheduler.state().applications);
-    let applications = executor.applications.clone();
-    // In a large cluster, few of the next nodes share a small workload.
-    if applications.is_some() && !is_large {
-        scheduler.let_driver_choose_nodes();
-    }
-    let sink = &mut |at, event: &Event| {
-        applications.iter().for_each(|applications| applications.note(event));
-        sink(at, event);
-    };
-    let executor = Arc::new(match scheduler.state().excluded_nodes.as_slice() {
-        [] => executor,
-        excluded => executor.without(excluded),
-    });
-    let mut tasks = Tasks::default();
-    let mut inputs_open = true;
-    let mut windows = Windows::of(scheduler.plan());
-    windows.tell(scheduler, millis(elapsed()), clock.wall());
-    let mut now = millis(elapsed());
-    let mut has_input = false;
-    let mut events = Vec::new();
-    let mut operations: Vec<Operation> = Vec::new();
+    let mut driver = Driver::new(run, inputs, sink);
     loop {
-        // A probe changes nothing, so it does not have to wait for the disk. If it needs no I/O, its answer
-        // is there at once, and the events that follow share the same sync. All other operations wait for the
-        // sync.
-        let mut room = MAX_ROUND;
-        let mut outcome = None;
-        let flood = loop {
-            while let Some(event) = scheduler.poll_event() {
-                let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
-                if ends && scheduler.is_past_its_nodes() {
-                    outcome = record(journal, &mut events, sink)?.or(outcome);
-                    let nodes = executor.joined_nodes().await;
-                    // This changes no decision, so it is not an input of the scheduler.
-                    events.extend((!nodes.is_empty()).then_some((now, Event::NodesJoined { nodes })));
-                }
-                events.push((now, event));
-                if events.len() >= MAX_EVENTS {
-                    outcome = record(journal, &mut events, sink)?.or(outcome);
-                }
-            }
-            if room == 0 {
-                break true;
-            }
-            room -= 1;
-            let Some(operation) = scheduler.poll_operation() else { break false };
-            let waits = |step| operations.iter().any(|earlier| earlier.step() == Some(step));
-            match operation {
-                Operation::Probe(step, _) if !waits(step) && !tasks.is_busy(step) => {
-                    let calls = checked_calls(&executor, scheduler, &operation);
-                    tasks.spawn(Some(step), executor.clone().perform(operation, calls));
-                    while let Ok(more) = results.try_recv() {
-                        scheduler.handle(now, more);
-                    }
-                }
-                operation => operations.push(operation),
-            }
-        };
-        outcome = record(journal, &mut events, sink)?.or(outcome);
-        applications.iter().for_each(|applications| applications.set_at_work(scheduler.is_at_work()));
-        for operation in operations.drain(..) {
-            let calls = checked_calls(&executor, scheduler, &operation);
-            tasks.start(operation, calls, &executor);
-        }
-        if let Some(outcome) = outcome {
-            tasks.set.shutdown().await;
-            // Each clean-up has a timeout. kup does not wait for them if the user sends another request.
-            tokio::select! {
-                biased;
-                () = async { while tasks.cleaning.join_next().await.is_some() {} } => {}
-                Some(_) = inputs.recv(), if inputs_open => {}
-            }
+        let is_full = driver.collect_round().await?;
+        driver.record()?;
+        driver.start_operations();
+        if let Some(outcome) = driver.outcome {
+            driver.end_tasks().await;
             return Ok(outcome);
         }
+        if let Some(input) = driver.next_input(is_full).await? {
+            driver.handle_inputs(input);
+        }
+    }
+}
+
+/// A run while this process drives it.
+struct Driver<'a> {
+    scheduler: &'a mut Scheduler,
+    journal: &'a mut Journal,
+    sink: &'a mut (dyn FnMut(u64, &Event) + Send),
+    tasks: Tasks,
+    executor: Arc<Executor>,
+    /// The watch of the applications ends when this is dropped.
+    _watch: JoinSet<()>,
+    /// The answers of the tasks.
+    results: mpsc::UnboundedReceiver<Input>,
+    /// The requests of users.
+    inputs: mpsc::Receiver<Input>,
+    inputs_open: bool,
+    has_input: bool,
+    time: RunTime,
+    windows: Windows,
+    /// The time of this round, in milliseconds since the start of the run.
+    now: u64,
+    /// The events that are not in the journal yet.
+    events: Vec<(u64, Event)>,
+    /// The operations that wait until these events are on disk.
+    operations: Vec<Operation>,
+    /// Set when the end of the run is on disk.
+    outcome: Option<Outcome>,
+}
+
+impl<'a> Driver<'a> {
+    fn new(
+        run: Run<'a>,
+        inputs: mpsc::Receiver<Input>,
+        sink: &'a mut (dyn FnMut(u64, &Event) + Send),
+    ) -> Driver<'a> {
+        let Run { scheduler, journal, actions, session } = run;
+        let clock = session.ports.clock.clone();
+        let time = RunTime { before: Duration::from_millis(journal.last_at()), start: clock.now(), clock };
+        let (sender, results) = mpsc::unbounded_channel();
+        scheduler.set_inventory(&session.inventory);
+        if actions.node_presence.is_some() && session.ports.kube.is_some() {
+            scheduler.enforce_laws(&session.inventory);
+        }
+        scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
+        let is_large = session.is_large_run();
+        let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
+        let _watch = executor.watch_applications(&scheduler.state().applications);
+        // In a large cluster, few of the next nodes share a small workload.
+        if executor.applications.is_some() && !is_large {
+            scheduler.let_driver_choose_nodes();
+        }
+        let executor = Arc::new(match scheduler.state().excluded_nodes.as_slice() {
+            [] => executor,
+            excluded => executor.without(excluded),
+        });
+        let mut windows = Windows::of(scheduler.plan());
+        windows.tell(scheduler, millis(time.elapsed()), time.clock.wall());
+        Driver {
+            scheduler,
+            journal,
+            sink,
+            tasks: Tasks::default(),
+            executor,
+            _watch,
+            results,
+            inputs,
+            inputs_open: true,
+            has_input: false,
+            now: millis(time.elapsed()),
+            time,
+            windows,
+            events: Vec::new(),
+            operations: Vec::new(),
+            outcome: None,
+        }
+    }
+
+    /// Takes the events and operations of one round from the scheduler. Returns whether the round is full, so
+    /// that the scheduler may have more.
+    async fn collect_round(&mut self) -> Result<bool, JournalError> {
+        self.collect_events().await?;
+        for _ in 0..MAX_ROUND {
+            let Some(operation) = self.scheduler.poll_operation() else { return Ok(false) };
+            self.probe_or_queue(operation);
+            self.collect_events().await?;
+        }
+        Ok(true)
+    }
+
+    async fn collect_events(&mut self) -> Result<(), JournalError> {
+        while let Some(event) = self.scheduler.poll_event() {
+            let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
+            if ends && self.scheduler.is_past_its_nodes() {
+                self.record()?;
+                let nodes = self.executor.joined_nodes().await;
+                // This changes no decision, so it is not an input of the scheduler.
+                self.events.extend((!nodes.is_empty()).then_some((self.now, Event::NodesJoined { nodes })));
+            }
+            self.events.push((self.now, event));
+            if self.events.len() >= MAX_EVENTS {
+                self.record()?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A probe changes nothing, so it does not have to wait for the disk. If it needs no I/O, its answer is
+    /// there at once, and the events that follow share the same sync. All other operations wait for the sync.
+    fn probe_or_queue(&mut self, operation: Operation) {
+        let waits = |step| self.operations.iter().any(|earlier| earlier.step() == Some(step));
+        match operation {
+            Operation::Probe(step, _) if !waits(step) && !self.tasks.is_busy(step) => {
+                let calls = checked_calls(&self.executor, self.scheduler, &operation);
+                self.tasks.spawn(Some(step), self.executor.clone().perform(operation, calls));
+                while let Ok(more) = self.results.try_recv() {
+                    self.scheduler.handle(self.now, more);
+                }
+            }
+            operation => self.operations.push(operation),
+        }
+    }
+
+    /// Writes the collected events to the journal, and then reports them.
+    fn record(&mut self) -> Result<(), JournalError> {
+        self.journal.append(&self.events)?;
+        for (at, event) in self.events.drain(..) {
+            if let Some(applications) = &self.executor.applications {
+                applications.note(&event);
+            }
+            (self.sink)(at, &event);
+            if let Event::RunFinished { outcome } = event {
+                self.outcome = Some(outcome);
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the collected operations. Their events must be on disk.
+    fn start_operations(&mut self) {
+        if let Some(applications) = &self.executor.applications {
+            applications.set_at_work(self.scheduler.is_at_work());
+        }
+        for operation in self.operations.drain(..) {
+            let calls = checked_calls(&self.executor, self.scheduler, &operation);
+            self.tasks.start(operation, calls, &self.executor);
+        }
+    }
+
+    /// Aborts the tasks of a run that has ended, and waits for its clean-ups.
+    async fn end_tasks(&mut self) {
+        self.tasks.set.shutdown().await;
+        // Each clean-up has a timeout. kup does not wait for them if the user sends another request.
+        tokio::select! {
+            biased;
+            () = async { while self.tasks.cleaning.join_next().await.is_some() {} } => {}
+            Some(_) = self.inputs.recv(), if self.inputs_open => {}
+        }
+    }
+
+    /// Returns how long the run can sleep: until its next timer, or until a maintenance window changes.
+    fn timeout(&self) -> Option<Duration> {
+        let rest = |at| Duration::from_millis(at).saturating_sub(self.time.elapsed());
+        let timer = self.scheduler.poll_timeout().map(rest);
+        let window = self.scheduler.awaits_a_window().then(|| self.windows.rest(self.time.clock.wall()));
+        timer.into_iter().chain(window).min()
+    }
+
+    /// Waits until something happens, and returns its input if it has one. After a full round, it does not wait.
+    async fn next_input(&mut self, is_full: bool) -> Result<Option<Input>, RunError> {
         // The request had no effect, for example because the run is already over.
-        if has_input && !scheduler.is_active() && inputs.is_empty() {
+        if self.has_input && !self.scheduler.is_active() && self.inputs.is_empty() {
             return Err(RunError::Idle);
         }
-        let timeout = scheduler.poll_timeout().map(|at| Duration::from_millis(at).saturating_sub(elapsed()));
-        let window = scheduler.awaits_a_window().then(|| windows.rest(clock.wall()));
-        let timeout = timeout.into_iter().chain(window).min();
-        if !flood && !inputs_open && timeout.is_none() && tasks.set.is_empty() && results.is_empty() {
+        let timeout = self.timeout();
+        let awaits_task = !self.tasks.set.is_empty() || !self.results.is_empty();
+        if !is_full && !self.inputs_open && timeout.is_none() && !awaits_task {
             return Err(RunError::Stuck);
         }
         let due = async {
             match timeout {
-                Some(rest) => clock.sleep(rest).await,
+                Some(rest) => self.time.clock.sleep(rest).await,
                 None => std::future::pending().await,
             }
         };
         // `biased` makes simulated runs reproducible. Requests of users come first, so that busy tasks cannot
         // delay them.
-        let first = tokio::select! {
+        let input = tokio::select! {
             biased;
-            input = inputs.recv(), if inputs_open => {
-                inputs_open = input.is_some();
-                has_input |= inputs_open;
+            input = self.inputs.recv(), if self.inputs_open => {
+                self.inputs_open = input.is_some();
+                self.has_input |= self.inputs_open;
                 input
             }
-            Some(input) = results.recv() => Some(input),
-            Some(_) = tasks.set.join_next() => None,
-            () = std::future::ready(()), if flood => None,
+            Some(input) = self.results.recv() => Some(input),
+            Some(_) = self.tasks.set.join_next() => None,
+            () = std::future::ready(()), if is_full => None,
             () = due => Some(Input::Tick),
         };
-        let Some(first) = first else { continue };
+        Ok(input)
+    }
+
+    /// Passes an input to the scheduler, and then the answers that have already arrived.
+    fn handle_inputs(&mut self, first: Input) {
         // All inputs of a round share one time, because the deadline in an event must agree with its time in
         // the journal.
-        now = millis(elapsed());
-        windows.tell(scheduler, now, clock.wall());
-        scheduler.handle(now, first);
+        self.now = millis(self.time.elapsed());
+        self.windows.tell(self.scheduler, self.now, self.time.clock.wall());
+        self.scheduler.handle(self.now, first);
         for _ in 1..MAX_ROUND {
-            let Ok(more) = results.try_recv() else { break };
-            scheduler.handle(now, more);
+            let Ok(more) = self.results.try_recv() else { break };
+            self.scheduler.handle(self.now, more);
         }
+    }
+}
+
+/// The time of a run. A resumed run continues where its journal ends, so a pause does not count.
+struct RunTime {
+    clock: Arc<dyn Clock>,
+    /// How long the run has taken before this process.
+    before: Duration,
+    /// The time of the clock when this process began to drive the run.
+    start: Duration,
+}
+
+impl RunTime {
+    fn elapsed(&self) -> Duration {
+        self.before + self.clock.now().saturating_sub(self.start)
     }
 }
 
@@ -243,23 +354,6 @@ fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operati
         local_files::must_be_same(&plan.files, &executor.session.playbook_dir, &call.args)?;
     }
     Ok(calls)
-}
-
-/// Writes events to the journal, passes them to `sink` and clears the list. Returns the outcome if the run has ended.
-fn record(
-    journal: &mut Journal,
-    events: &mut Vec<(u64, Event)>,
-    sink: &mut (dyn FnMut(u64, &Event) + Send),
-) -> Result<Option<Outcome>, JournalError> {
-    journal.append(events)?;
-    let mut outcome = None;
-    for (at, event) in events.drain(..) {
-        sink(at, &event);
-        if let Event::RunFinished { outcome: end } = event {
-            outcome = Some(end);
-        }
-    }
-    Ok(outcome)
 }
 
 fn millis(time: Duration) -> u64 {

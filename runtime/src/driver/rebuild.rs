@@ -48,59 +48,7 @@ pub async fn rebuild(
         if !rest.is_zero() {
             clock.sleep(rest).await;
         }
-        match event {
-            Event::StepDone { step, .. } | Event::UndoDone { step } => {
-                let ended = under_way.end(*step, &*clock, executor.plan.step(*step).timeout).await;
-                // A check succeeds if a user has accepted all its findings.
-                let judged = ended.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
-                // If the node has left the cluster, there was nothing to undo in the original run either.
-                if let Some(Err(failure)) = judged
-                    && !executor.is_gone(*step).await
-                {
-                    failed.push((*step, executor.session.secrets.mask_failure(failure)));
-                }
-            }
-            // The step failed in the original run, or was only probed.
-            Event::WorkFound { step, .. }
-            | Event::AttemptFailed { step, .. }
-            | Event::StepFailed { step, .. }
-            | Event::StepSkipped { step, .. }
-            | Event::UndoRetried { step, .. }
-            | Event::UndoFailed { step, .. } => drop(under_way.end(*step, &*clock, MOMENT).await),
-            Event::RunStarted
-            | Event::RunResumed { .. }
-            | Event::ScopeOpened { .. }
-            | Event::ScopeClosed { .. }
-            | Event::WhenDecided { .. }
-            | Event::AttemptStarted { .. }
-            | Event::WorkBegan { .. }
-            | Event::StepWaiting { .. }
-            | Event::StepSlow { .. }
-            | Event::DrainGaveWay { .. }
-            | Event::UndoStarted { .. }
-            | Event::StepWaived { .. }
-            | Event::NodeLeftOut { .. }
-            | Event::RetryAsked { .. }
-            | Event::FindingAccepted(_)
-            | Event::RunAborted { .. }
-            | Event::LockTaken { .. }
-            | Event::NodesJoined { .. }
-            | Event::ApplicationsNoted(_)
-            | Event::Measured(_)
-            | Event::UnplannedWork { .. }
-            | Event::PreparationNeeded { .. }
-            | Event::WindowAwaited { .. }
-            | Event::ApprovalAsked { .. }
-            | Event::ApprovalGiven { .. }
-            | Event::ApprovalRefused { .. }
-            | Event::HookStarted { .. }
-            | Event::HookWaiting { .. }
-            | Event::HookEnded { .. }
-            | Event::RunPaused { .. }
-            | Event::RollbackStarted { .. }
-            | Event::Stopping { .. }
-            | Event::RunFinished { .. } => {}
-        }
+        failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
         if let Some(applications) = &executor.applications {
             applications.note(event);
@@ -109,18 +57,7 @@ pub async fn rebuild(
         if let Event::NodeLeftOut { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
-        let operation = match event {
-            Event::WorkFound { step, attempt, .. } if at_once.contains(&(*step, *attempt)) => continue,
-            Event::AttemptStarted { step, attempt } => Operation::Probe(*step, *attempt),
-            Event::WorkFound { step, attempt, before, .. } => {
-                Operation::Start { step: *step, attempt: *attempt, before: before.clone() }
-            }
-            Event::UndoStarted { step, .. } => scheduler.undo_operation(*step),
-            event => match scheduler.cleanup(event) {
-                Some(operation) => operation,
-                None => continue,
-            },
-        };
+        let Some(operation) = operation_of(event, &scheduler, &at_once) else { continue };
         let calls = executor.calls(&scheduler, &operation);
         under_way.begin(operation, calls, &executor);
     }
@@ -128,6 +65,87 @@ pub async fn rebuild(
     clock.sleep(Duration::from_millis(MOMENT)).await;
     under_way.0.into_values().for_each(|task| task.abort());
     failed
+}
+
+/// Ends the work whose end an event records. Returns a step that succeeded in the original run, but fails now.
+async fn end_work(
+    event: &Event,
+    under_way: &mut UnderWay,
+    executor: &Executor,
+    scheduler: &Scheduler,
+) -> Option<(StepId, Failure)> {
+    let clock = &*executor.session.ports.clock;
+    match event {
+        Event::StepDone { step, .. } | Event::UndoDone { step } => {
+            let ended = under_way.end(*step, clock, executor.plan.step(*step).timeout).await;
+            // A check succeeds if a user has accepted all its findings.
+            let judged = ended.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
+            // If the node has left the cluster, there was nothing to undo in the original run either.
+            if let Some(Err(failure)) = judged
+                && !executor.is_gone(*step).await
+            {
+                return Some((*step, executor.session.secrets.mask_failure(failure)));
+            }
+        }
+        // The step failed in the original run, or was only probed.
+        Event::WorkFound { step, .. }
+        | Event::AttemptFailed { step, .. }
+        | Event::StepFailed { step, .. }
+        | Event::StepSkipped { step, .. }
+        | Event::UndoRetried { step, .. }
+        | Event::UndoFailed { step, .. } => drop(under_way.end(*step, clock, MOMENT).await),
+        Event::RunStarted
+        | Event::RunResumed { .. }
+        | Event::ScopeOpened { .. }
+        | Event::ScopeClosed { .. }
+        | Event::WhenDecided { .. }
+        | Event::AttemptStarted { .. }
+        | Event::WorkBegan { .. }
+        | Event::StepWaiting { .. }
+        | Event::StepSlow { .. }
+        | Event::DrainGaveWay { .. }
+        | Event::UndoStarted { .. }
+        | Event::StepWaived { .. }
+        | Event::NodeLeftOut { .. }
+        | Event::RetryAsked { .. }
+        | Event::FindingAccepted(_)
+        | Event::RunAborted { .. }
+        | Event::LockTaken { .. }
+        | Event::NodesJoined { .. }
+        | Event::ApplicationsNoted(_)
+        | Event::Measured(_)
+        | Event::UnplannedWork { .. }
+        | Event::PreparationNeeded { .. }
+        | Event::WindowAwaited { .. }
+        | Event::ApprovalAsked { .. }
+        | Event::ApprovalGiven { .. }
+        | Event::ApprovalRefused { .. }
+        | Event::HookStarted { .. }
+        | Event::HookWaiting { .. }
+        | Event::HookEnded { .. }
+        | Event::RunPaused { .. }
+        | Event::RollbackStarted { .. }
+        | Event::Stopping { .. }
+        | Event::RunFinished { .. } => {}
+    }
+    None
+}
+
+/// Returns the operation that followed an event in the original run, unless it must not be repeated.
+fn operation_of(
+    event: &Event,
+    scheduler: &Scheduler,
+    failed_at_once: &HashSet<(StepId, u32)>,
+) -> Option<Operation> {
+    Some(match event {
+        Event::WorkFound { step, attempt, .. } if failed_at_once.contains(&(*step, *attempt)) => return None,
+        Event::AttemptStarted { step, attempt } => Operation::Probe(*step, *attempt),
+        Event::WorkFound { step, attempt, before, .. } => {
+            Operation::Start { step: *step, attempt: *attempt, before: before.clone() }
+        }
+        Event::UndoStarted { step, .. } => scheduler.undo_operation(*step),
+        event => scheduler.cleanup(event)?,
+    })
 }
 
 /// Returns the attempts that failed in the same moment in which they found work. They changed nothing, but a

@@ -35,6 +35,54 @@ struct Head {
     files: Vec<Part>,
 }
 
+impl Head {
+    /// Parses the first line of a packed run. Also returns the bytes after it.
+    fn read(packed: &[u8]) -> Result<(Head, &[u8]), JournalError> {
+        let end =
+            packed.iter().position(|b| *b == b'\n').ok_or_else(|| not_packed("it has no first line"))?;
+        let head: serde_json::Value = serde_json::from_slice(&packed[..end])
+            .map_err(|_| not_packed("its first line cannot be read"))?;
+        if head["kup"] != "run" {
+            return Err(not_packed("its first line has another type"));
+        }
+        if head["v"] != 1 {
+            return Err(not_packed(&format!("it has version {}, this kup reads version 1", head["v"])));
+        }
+        let head: Head = serde_json::from_value(head).map_err(|e| not_packed(&e.to_string()))?;
+        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
+        if head.run.is_empty() || !head.run.chars().all(plain) {
+            return Err(not_packed("the ID of its run is invalid"));
+        }
+        Ok((head, &packed[end + 1..]))
+    }
+
+    /// Splits the bytes after the first line into files with their names, and verifies each of them.
+    fn files_in<'b>(&self, body: &'b [u8]) -> Result<Vec<(String, &'b [u8])>, JournalError> {
+        let mut rest = body;
+        let mut files = Vec::new();
+        for part in &self.files {
+            if !FILES.contains(&part.name.as_str()) || files.iter().any(|(name, _)| *name == part.name) {
+                return Err(not_packed(&format!("it contains the file `{}`", part.name)));
+            }
+            let (bytes, more) =
+                rest.split_at_checked(part.bytes).ok_or_else(|| not_packed("its end is missing"))?;
+            if digest("", bytes) != part.sha256 {
+                return Err(not_packed(&format!("`{}` does not match its checksum", part.name)));
+            }
+            files.push((part.name.clone(), bytes));
+            rest = more;
+        }
+        if !rest.is_empty() || FILES[..2].iter().any(|name| !files.iter().any(|(n, _)| n == name)) {
+            return Err(not_packed("files are missing, or it has more data"));
+        }
+        Ok(files)
+    }
+}
+
+fn not_packed(why: &str) -> JournalError {
+    JournalError::Content(format!("this is not a packed run: {why}"))
+}
+
 #[derive(Serialize, Deserialize)]
 struct Part {
     name: String,
@@ -80,41 +128,11 @@ impl RunDir {
 impl Store {
     /// Adds a packed run to the store, completely or not at all.
     pub fn unpack(&self, packed: &[u8]) -> Result<RunDir, JournalError> {
-        let wrong = |why: &str| JournalError::Content(format!("this is not a packed run: {why}"));
-        let end = packed.iter().position(|b| *b == b'\n').ok_or_else(|| wrong("it has no first line"))?;
-        let head: serde_json::Value =
-            serde_json::from_slice(&packed[..end]).map_err(|_| wrong("its first line cannot be read"))?;
-        if head["kup"] != "run" {
-            return Err(wrong("its first line has another type"));
-        }
-        if head["v"] != 1 {
-            return Err(wrong(&format!("it has version {}, this kup reads version 1", head["v"])));
-        }
-        let head: Head = serde_json::from_value(head).map_err(|e| wrong(&e.to_string()))?;
-        let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
-        if head.run.is_empty() || !head.run.chars().all(plain) {
-            return Err(wrong("the ID of its run is invalid"));
-        }
+        let (head, body) = Head::read(packed)?;
         if self.get(&head.run).is_some() {
             return Err(JournalError::Content(format!("run {} already exists", head.run)));
         }
-        let mut rest = &packed[end + 1..];
-        let mut files = Vec::new();
-        for part in &head.files {
-            if !FILES.contains(&part.name.as_str()) || files.iter().any(|(name, _)| *name == part.name) {
-                return Err(wrong(&format!("it contains the file `{}`", part.name)));
-            }
-            let (bytes, more) =
-                rest.split_at_checked(part.bytes).ok_or_else(|| wrong("its end is missing"))?;
-            if digest("", bytes) != part.sha256 {
-                return Err(wrong(&format!("`{}` does not match its checksum", part.name)));
-            }
-            files.push((part.name.clone(), bytes));
-            rest = more;
-        }
-        if !rest.is_empty() || FILES[..2].iter().any(|name| !files.iter().any(|(n, _)| n == name)) {
-            return Err(wrong("files are missing, or it has more data"));
-        }
+        let files = head.files_in(body)?;
         let runs = self.runs();
         let part = runs.join(format!(".part-{}", head.run));
         let _ = fs::remove_dir_all(&part);

@@ -52,20 +52,7 @@ impl Records {
 
     /// Parses a journal. `plan` is the digest of the plan that the journal must belong to.
     pub fn read(bytes: &[u8], keys: &Keys, plan: &str) -> Result<Records, JournalError> {
-        let damaged = |offset: usize, reason: String| JournalError::Damaged { offset: offset as u64, reason };
-        if bytes.is_empty() {
-            return Err(damaged(0, "the file is empty".to_string()));
-        }
-        let Some(first) = bytes.iter().position(|b| *b == b'\n') else {
-            return Err(damaged(0, "the header is incomplete, so the run had not started".to_string()));
-        };
-        let line = std::str::from_utf8(&bytes[..first])
-            .map_err(|_| damaged(0, "the file is not text".to_string()))?;
-        let header = Header::read(line)?;
-        if header.plan != plan {
-            return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
-        }
-        let mut offset = first + 1;
+        let (header, mut offset) = read_header(bytes, plan)?;
         let mut events = Vec::new();
         let mut chain = header.chain();
         let mut clock = header.clock;
@@ -102,6 +89,27 @@ impl Records {
         let incomplete = (bytes > 0).then_some(IncompleteRecord { offset: end, bytes });
         Ok(Records { header, events, times, incomplete, chain, end })
     }
+}
+
+/// Parses the first line. Also returns the offset of the first record.
+fn read_header(bytes: &[u8], plan: &str) -> Result<(Header, usize), JournalError> {
+    if bytes.is_empty() {
+        return Err(damaged(0, "the file is empty".to_string()));
+    }
+    let Some(first) = bytes.iter().position(|b| *b == b'\n') else {
+        return Err(damaged(0, "the header is incomplete, so the run had not started".to_string()));
+    };
+    let line =
+        std::str::from_utf8(&bytes[..first]).map_err(|_| damaged(0, "the file is not text".to_string()))?;
+    let header = Header::read(line)?;
+    if header.plan != plan {
+        return Err(JournalError::OtherRun { found: header.plan, wanted: plan.to_string() });
+    }
+    Ok((header, first + 1))
+}
+
+fn damaged(offset: usize, reason: String) -> JournalError {
+    JournalError::Damaged { offset: offset as u64, reason }
 }
 
 /// Verifies the chain hash of a line. Returns the line without it, and the hash.

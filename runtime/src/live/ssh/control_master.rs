@@ -73,15 +73,32 @@ impl SshTarget<'_> {
         fs::create_dir(&dir.0).map_err(|e| format!("cannot create a control socket: {e}"))?;
         let socket = dir.0.join("master");
         let log = dir.0.join("log");
+        let mut ssh = self.command_with_shell(&socket, &log)?;
+        // Starting a program blocks its thread for a millisecond or two. In separate tasks, several programs
+        // can start in parallel on the worker threads that already exist.
+        let started = tokio::spawn(async move { ssh.spawn() }).await;
+        let mut ssh = started.map_err(|e| e.to_string())?.map_err(failed)?;
+        let Ok(greeting) = PersistentShell::of(&mut ssh, first).await else {
+            return match ssh.wait().await.map_err(failed)?.code() {
+                Some(SSH_FAILED) => Err(reason(&log)),
+                _ => Ok(None),
+            };
+        };
+        let session = Session::resume_mux(socket.into_boxed_path(), Some(log.into_boxed_path()));
+        Ok(Some((ControlMaster::new(session, dir, Some(ssh))?, greeting)))
+    }
+
+    /// Returns the ssh command of a master whose first session is a POSIX shell.
+    fn command_with_shell(&self, socket: &Path, log: &Path) -> Result<Command, String> {
         let mut ssh = Command::new("ssh");
         // A proxy command, or the ssh that `ProxyJump` starts, writes its errors to stderr. ssh itself writes
         // them to the file of `-E`.
-        let errors = fs::OpenOptions::new().create(true).append(true).open(&log);
+        let errors = fs::OpenOptions::new().create(true).append(true).open(log);
         let errors = errors.map_err(|e| format!("cannot create the log of ssh: {e}"))?;
         ssh.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors);
         // A separate process group, because input at the terminal is meant for kup.
         ssh.process_group(0).kill_on_drop(true);
-        ssh.args(["-M", "-T", "-a", "-x", "-S"]).arg(&socket).arg("-E").arg(&log);
+        ssh.args(["-M", "-T", "-a", "-x", "-S"]).arg(socket).arg("-E").arg(log);
         ssh.args(["-o", "BatchMode=yes", "-o", "StrictHostKeyChecking=yes"]);
         ssh.args(["-o", "ControlPersist=no", "-o", "RemoteCommand=none"]);
         ssh.arg("-o").arg(format!("ConnectTimeout={}", CONNECT_TIMEOUT.as_secs()));
@@ -98,18 +115,7 @@ impl SshTarget<'_> {
             ssh.env(ASKPASS_REQUIRE, "force").env("SSH_ASKPASS", "false");
         }
         ssh.args([self.host, PersistentShell::LINE]);
-        // Starting a program blocks its thread for a millisecond or two. In separate tasks, several programs
-        // can start in parallel on the worker threads that already exist.
-        let started = tokio::spawn(async move { ssh.spawn() }).await;
-        let mut ssh = started.map_err(|e| e.to_string())?.map_err(failed)?;
-        let Ok(greeting) = PersistentShell::of(&mut ssh, first).await else {
-            return match ssh.wait().await.map_err(failed)?.code() {
-                Some(SSH_FAILED) => Err(reason(&log)),
-                _ => Ok(None),
-            };
-        };
-        let session = Session::resume_mux(socket.into_boxed_path(), Some(log.into_boxed_path()));
-        Ok(Some((ControlMaster::new(session, dir, Some(ssh))?, greeting)))
+        Ok(ssh)
     }
 
     /// Connects without starting a shell.
