@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use dsl::eval::{Data, Env, Facts, eval, parse_value, read_data};
 use dsl::nearest;
-use dsl::program::{Param, ParamRole, Program, Set};
+use dsl::program::{Expr, Param, ParamRole, Program, Set};
 use dsl::value::{LOCAL, Secret, Type, Value};
 use dsl::window::Window;
 use indexmap::IndexMap;
@@ -155,28 +155,9 @@ pub fn resolve(
     for param in program.params_in_order() {
         let is_fixed = program.fixed.iter().any(|fixed| fixed.id == param.id);
         let value = match (given.get(&param.name).filter(|_| !is_fixed), &param.default) {
-            // An empty shell variable must not start an upgrade at noon.
-            (Some(given), _) if param.role == Some(ParamRole::Window) && given.is_empty() => {
-                Err(ParamError {
-                    message: format!("`{}` is empty", param.name),
-                    hint: format!("write a window, or `--set {}=none` to start at once", param.name),
-                    missing: None,
-                })
-            }
-            (Some(given), _) => {
-                let value = given.value(&param.ty).and_then(|value| existing(value, facts));
-                value.map_err(|why| invalid(param, given, &why))
-            }
+            (Some(given), _) => given_value(param, given, facts),
             (None, Some(_)) if !is_known => Ok(Value::None),
-            (None, Some(default)) => {
-                let env = Env { params: &values, locals: &[], later: &[], here: None, it: None, facts };
-                let known = refuse_missing_facts(default, &param.ty, &env);
-                known.and_then(|()| eval(default, &env)).map_err(|wrong| ParamError {
-                    message: format!("the default of `{}` has no value here: {}", param.name, wrong.message),
-                    hint: format!("give one with `--set {}=VALUE`", param.name),
-                    missing: None,
-                })
-            }
+            (None, Some(default)) => default_value(param, default, &values, facts),
             (None, None) if matches!(param.ty, Type::Optional(_)) => Ok(Value::None),
             (None, None) => {
                 let doc = if param.doc.is_empty() { String::new() } else { format!(": {}", param.doc) };
@@ -193,6 +174,36 @@ pub fn resolve(
     }
     let values = program.params.iter().map(|param| values[param.id as usize].clone());
     if errors.is_empty() { Ok(values.collect()) } else { Err(errors) }
+}
+
+/// Reads the value that a user has given for a parameter.
+fn given_value(param: &Param, given: &GivenValue, facts: &dyn Facts) -> Result<Value, ParamError> {
+    // An empty shell variable must not start an upgrade at noon.
+    if param.role == Some(ParamRole::Window) && given.is_empty() {
+        return Err(ParamError {
+            message: format!("`{}` is empty", param.name),
+            hint: format!("write a window, or `--set {}=none` to start at once", param.name),
+            missing: None,
+        });
+    }
+    let value = given.value(&param.ty).and_then(|value| existing(value, facts));
+    value.map_err(|why| invalid(param, given, &why))
+}
+
+/// Evaluates the default of a parameter. `params` has the values of the earlier parameters.
+fn default_value(
+    param: &Param,
+    default: &Expr,
+    params: &[Value],
+    facts: &dyn Facts,
+) -> Result<Value, ParamError> {
+    let env = Env { params, locals: &[], later: &[], here: None, it: None, facts };
+    let known = refuse_missing_facts(default, &param.ty, &env);
+    known.and_then(|()| eval(default, &env)).map_err(|wrong| ParamError {
+        message: format!("the default of `{}` has no value here: {}", param.name, wrong.message),
+        hint: format!("give one with `--set {}=VALUE`", param.name),
+        missing: None,
+    })
 }
 
 /// Returns the error for a value that has the right type, but does not fit the role of its parameter.
@@ -319,7 +330,7 @@ fn example(ty: &Type) -> String {
 
 #[cfg(test)]
 mod tests {
-    use dsl::program::{Expr, ExprKind, Func, OnFailure, Policy, Set};
+    use dsl::program::{ExprKind, Func, OnFailure, Policy, Set};
     use dsl::span::{FileId, Span};
 
     use super::*;

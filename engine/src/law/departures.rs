@@ -127,28 +127,12 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
     let joins: Vec<(&str, StepId)> = joins.filter(|(node, _)| servers.contains(node)).collect();
     for fact in judge.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
         let id = fact.step;
-        let order = judge.order;
         let leaves = fact.name.is_departure();
         let is_outage = fact.name == Name::Interrupted && fact.disrupts && rejoined(plan.step(id)).is_none();
         if !(leaves || is_outage) || !judge.is_new(id, LAW) {
             continue;
         }
-        // Lanes that run one at a time can have an order that only the run knows.
-        let is_earlier = |a: StepId| {
-            order.is_before(a, id) || (!order.is_before(id, a) && judge.side_by_side(a, id).is_none())
-        };
-        let is_gone = |other: &Fact<'_>| {
-            let is_back = |(node, join): &(&str, StepId)| {
-                *node == other.of && order.is_before(other.step, *join) && is_earlier(*join)
-            };
-            other.of != fact.of
-                && !order.is_before(id, other.step)
-                && order.decisions([id, other.step]).is_some()
-                && !joins.iter().any(is_back)
-        };
-        let mut nodes = HashSet::new();
-        let gone = departures.iter().filter(|other| is_gone(other) && nodes.insert(other.of));
-        let gone: Vec<StepId> = gone.map(|other| other.step).collect();
+        let gone = gone_at(judge, fact, &departures, &joins);
         let left = all - gone.len() - 1;
         let is_broken = match (leaves, gone.len()) {
             // One of two servers can be replaced.
@@ -165,4 +149,31 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
             return judge.report(LAW, id, &[gone, vec![id]].concat(), text, fix);
         }
     }
+}
+
+/// Returns the departure of each other server that can be away at the step of a fact.
+fn gone_at(
+    judge: &Judge<'_>,
+    fact: &Fact<'_>,
+    departures: &[&&Fact<'_>],
+    joins: &[(&str, StepId)],
+) -> Vec<StepId> {
+    let id = fact.step;
+    let order = judge.order;
+    // Lanes that run one at a time can have an order that only the run knows.
+    let is_earlier = |a: StepId| {
+        order.is_before(a, id) || (!order.is_before(id, a) && judge.side_by_side(a, id).is_none())
+    };
+    let is_gone = |other: &Fact<'_>| {
+        let is_back = |(node, join): &(&str, StepId)| {
+            *node == other.of && order.is_before(other.step, *join) && is_earlier(*join)
+        };
+        other.of != fact.of
+            && !order.is_before(id, other.step)
+            && order.decisions([id, other.step]).is_some()
+            && !joins.iter().any(is_back)
+    };
+    let mut nodes = HashSet::new();
+    let gone = departures.iter().filter(|other| is_gone(other) && nodes.insert(other.of));
+    gone.map(|other| other.step).collect()
 }

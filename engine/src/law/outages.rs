@@ -61,12 +61,7 @@ impl<'p> Outages<'p> {
         let mut control_plane = Vec::new();
         let mut etcd = Vec::new();
         let mut workers = Vec::new();
-        let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(facts.ended.len());
-        for fact in &facts.ended {
-            if let Some(absence) = fact.name.absence() {
-                returns.entry((fact.of, absence)).or_default().push(fact.step);
-            }
-        }
+        let returns = Outages::returns(&facts.ended);
         let is_restored = |node: &str| {
             plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
         };
@@ -108,6 +103,17 @@ impl<'p> Outages<'p> {
             }
         }
         Outages { plan, order, control_plane, etcd, workers, returns }
+    }
+
+    /// Returns the steps that end each kind of absence of each node.
+    fn returns(ended: &[Fact<'p>]) -> HashMap<(&'p str, Absence), Vec<StepId>> {
+        let mut returns: HashMap<_, Vec<StepId>> = HashMap::with_capacity(ended.len());
+        for fact in ended {
+            if let Some(absence) = fact.name.absence() {
+                returns.entry((fact.of, absence)).or_default().push(fact.step);
+            }
+        }
+        returns
     }
 
     /// Reports control plane nodes that can be out of service at the same time as another one, and the same for the

@@ -124,26 +124,11 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
     let Judge { plan, inventory, .. } = *judge;
     let undoable: HashSet<StepId> = undoable.iter().copied().collect();
     let drains = drains(plan);
-    let blocks =
-        || plan.ids().filter(|id| plan.step(*id).changes() && !plan.step(*id).undo.steps().is_empty());
-    // The steps that mention each needed claim, also in their `undo` blocks.
-    let mut mentions: HashMap<&Claim, Vec<StepId>> = HashMap::new();
-    for step in blocks().map(|id| plan.step(id)) {
-        let needs = step.undo_claims().flat_map(|claims| &claims.needs).chain(&step.needs);
-        mentions.extend(needs.map(|need| (need, Vec::new())));
-    }
-    for (id, step) in plan.ids().zip(&plan.steps) {
-        let in_block = step.undo_claims().flat_map(|claims| claims.ensures.iter().chain(&claims.ends));
-        for claim in [&step.needs, &step.ensures, &step.ends].into_iter().flatten().chain(in_block) {
-            if let Some(steps) = mentions.get_mut(claim) {
-                steps.push(id);
-            }
-        }
-    }
+    let mentions = mentions(plan);
     let has_etcd = inventory.nodes.values().any(|node| node.etcd);
-    for id in blocks() {
+    for id in with_undo_block(plan) {
         let step = plan.step(id);
-        let block = plan.step(id).undo_block();
+        let block = step.undo_block();
         for (i, undo) in block.iter().enumerate() {
             // The undo of a step that needs a drained node needs one, too.
             let inherited = step.needs.iter().filter(|need| {
@@ -187,6 +172,29 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
             }
         }
     }
+}
+
+/// Returns the changes that have an `undo` block.
+fn with_undo_block(plan: &Plan) -> impl Iterator<Item = StepId> {
+    plan.ids().filter(move |id| plan.step(*id).changes() && !plan.step(*id).undo.steps().is_empty())
+}
+
+/// Returns the steps that mention each claim that an undo needs, also in their `undo` blocks.
+fn mentions(plan: &Plan) -> HashMap<&Claim, Vec<StepId>> {
+    let mut mentions: HashMap<&Claim, Vec<StepId>> = HashMap::new();
+    for step in with_undo_block(plan).map(|id| plan.step(id)) {
+        let needs = step.undo_claims().flat_map(|claims| &claims.needs).chain(&step.needs);
+        mentions.extend(needs.map(|need| (need, Vec::new())));
+    }
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        let in_block = step.undo_claims().flat_map(|claims| claims.ensures.iter().chain(&claims.ends));
+        for claim in [&step.needs, &step.ensures, &step.ends].into_iter().flatten().chain(in_block) {
+            if let Some(steps) = mentions.get_mut(claim) {
+                steps.push(id);
+            }
+        }
+    }
+    mentions
 }
 
 /// Describes a need that is not met, and how to fix it. `is_ended` says whether a step ends it.
@@ -293,26 +301,20 @@ struct Cause {
     is_extra: bool,
 }
 
+/// The outages at the start of a rollback.
+struct RunOutages<'p> {
+    /// The outages that the run itself has begun and not ended.
+    forward: HashSet<Outage<'p>>,
+    /// The outages that each step changes, with their states before it.
+    changed: HashMap<StepId, Vec<(Outage<'p>, bool)>>,
+    /// All outages, with their causes.
+    out: BTreeMap<Outage<'p>, Cause>,
+}
+
 /// Reports undos that take a node out of service while the rollback has left others so.
 fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
-    let Judge { plan, inventory, .. } = *judge;
-    // The outages of the run, and for each step those that it changes, with their states before it.
-    let mut forward: HashSet<Outage<'_>> = HashSet::new();
-    let mut changed: HashMap<StepId, Vec<(Outage<'_>, bool)>> = HashMap::new();
-    let mut out: BTreeMap<Outage<'_>, Cause> = BTreeMap::new();
-    for (id, step) in undoable.iter().map(|id| (*id, plan.step(*id))) {
-        for ended in step.ends.iter().filter_map(outage) {
-            forward.remove(&ended);
-            out.remove(&ended);
-            changed.entry(id).or_default().push((ended, true));
-        }
-        for begun in step.ensures.iter().filter_map(outage) {
-            if forward.insert(begun) {
-                out.insert(begun, Cause { line: line(step), is_extra: false });
-                changed.entry(id).or_default().push((begun, false));
-            }
-        }
-    }
+    let plan = judge.plan;
+    let RunOutages { mut forward, mut changed, mut out } = run_outages(plan, undoable);
     for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
         let changed = changed.remove(&id).unwrap_or_default();
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
@@ -330,14 +332,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
             if !restores {
                 judge_outage(judge, id, undo, &out);
             } else if undo.kind == program::Kind::Restore && !block.iter().any(is_command) {
-                let runs =
-                    |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
-                if let Some(member) = inventory.nodes.values().find(runs) {
-                    let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
-                    let schedule = vec![undo_line(undo)];
-                    let fix = RESTORE_FIX.to_string();
-                    report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
-                }
+                judge_restore(judge, id, undo, &out);
             }
             for begun in claims.ensures.iter().filter_map(outage) {
                 out.insert(begun, Cause { line: undo_line(undo), is_extra: !forward.contains(&begun) });
@@ -359,6 +354,38 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
         for one in touched {
             out.entry(one).and_modify(|cause| cause.is_extra = !forward.contains(&one));
         }
+    }
+}
+
+/// Follows the steps of a run up to the start of its rollback.
+fn run_outages<'p>(plan: &'p Plan, undoable: &[StepId]) -> RunOutages<'p> {
+    let mut forward: HashSet<Outage<'_>> = HashSet::new();
+    let mut changed: HashMap<StepId, Vec<(Outage<'_>, bool)>> = HashMap::new();
+    let mut out: BTreeMap<Outage<'_>, Cause> = BTreeMap::new();
+    for (id, step) in undoable.iter().map(|id| (*id, plan.step(*id))) {
+        for ended in step.ends.iter().filter_map(outage) {
+            forward.remove(&ended);
+            out.remove(&ended);
+            changed.entry(id).or_default().push((ended, true));
+        }
+        for begun in step.ensures.iter().filter_map(outage) {
+            if forward.insert(begun) {
+                out.insert(begun, Cause { line: line(step), is_extra: false });
+                changed.entry(id).or_default().push((begun, false));
+            }
+        }
+    }
+    RunOutages { forward, changed, out }
+}
+
+/// Reports an undo that restores etcd while a member still runs.
+fn judge_restore(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
+    let runs = |node: &&Node| node.etcd && !out.contains_key(&(node.name.as_str(), Absence::Stopped));
+    if let Some(member) = judge.inventory.nodes.values().find(runs) {
+        let text = format!("{} while etcd still runs on {}", can_run(undo), member.name);
+        let schedule = vec![undo_line(undo)];
+        let fix = RESTORE_FIX.to_string();
+        report(judge, undo, Violation { law: Law::NeedsFirst, step: id, text, schedule, fix });
     }
 }
 

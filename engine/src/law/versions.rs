@@ -119,28 +119,41 @@ impl<'p> Versions<'p> {
         if changes.is_empty() && undone.next().is_none() {
             return versions;
         }
-        versions.components.reserve(inventory.nodes.len());
+        versions.add_components();
+        versions.add_changes(judge, changes);
+        versions.add_restarts(&facts.ensured);
+        versions
+    }
+
+    /// Adds the components that the cluster has before the run.
+    fn add_components(&mut self) {
+        let inventory = self.inventory;
+        self.components.reserve(inventory.nodes.len());
         for node in inventory.nodes.values() {
-            versions.component(Kind::Kubelet, &node.name);
+            self.component(Kind::Kubelet, &node.name);
             if node.control_plane {
-                versions.component(Kind::ApiServer, &node.name);
+                self.component(Kind::ApiServer, &node.name);
             }
         }
         if inventory.nodes.values().all(|node| !node.control_plane) {
-            versions.component(Kind::ApiServer, CLUSTER);
+            self.component(Kind::ApiServer, CLUSTER);
         }
         // kubeadm keeps kube-proxy on the version of the control plane, so it must go back before the API servers.
         if inventory.nodes.values().any(|node| node.apiserver.is_some()) {
-            versions.component(Kind::KubeProxy, CLUSTER);
+            self.component(Kind::KubeProxy, CLUSTER);
         }
+    }
+
+    /// Adds each claim about a version to its components.
+    fn add_changes(&mut self, judge: &Judge<'p>, changes: Vec<VersionClaim<'p>>) {
         let installed = installed(judge, &changes);
         for VersionClaim { kind, fact, own } in changes {
             let id = fact.step;
-            let step = plan.step(fact.step);
+            let step = judge.plan.step(id);
             let is_installed = fact.name == Name::KubeletInstalled;
             let own = own.map(|version| Change { step: id, version, is_certain: !is_installed });
-            for node in versions.targets(kind, fact.of) {
-                let component = versions.component(kind, node);
+            for node in self.targets(kind, fact.of) {
+                let component = self.component(kind, node);
                 match (&step.work, own) {
                     // An older kubelet may be installed, and the newer one still run.
                     (Work::Done(_), Some(found)) if is_installed => {
@@ -155,16 +168,19 @@ impl<'p> Versions<'p> {
                 }
             }
         }
-        for fact in &facts.ensured {
+    }
+
+    /// Adds the steps that can restart a kubelet.
+    fn add_restarts(&mut self, ensured: &[Fact<'p>]) {
+        for fact in ensured {
             // kup does not know what a command does, and many playbooks restart the kubelet with one.
             let is_command = fact.name == Name::Interrupted && fact.is_command;
             if (is_command || fact.name == Name::KubeletRestarted)
-                && let Some(kubelet) = versions.components.get_mut(&(Kind::Kubelet, fact.of))
+                && let Some(kubelet) = self.components.get_mut(&(Kind::Kubelet, fact.of))
             {
                 kubelet.restarts.push(fact.step);
             }
         }
-        versions
     }
 
     /// Returns a component, and adds it if necessary.

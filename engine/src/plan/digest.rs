@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::{Deserialize, Serialize};
 
-use super::{Gate, Plan, Question, ScopeKind, Step, Undo, UndoStep, Vertex};
+use super::{Gate, Plan, Question, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
 use crate::hash::Sha256;
 
 /// The files on the local machine that the steps of a plan read, as they were when the plan was made.
@@ -67,6 +67,30 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     write!(text, "plan 1 {:?}", plan.on_failure)?;
     describe_arguments(&plan.params, text)?;
     writeln!(text)?;
+    describe_inputs(plan, text)?;
+    for hook in &plan.hooks {
+        write!(text, "hook {:?} {:?} {:?}", hook.on, hook.when, hook.scope.map(|scope| scope.0))?;
+        hook.steps.iter().try_for_each(|step| describe_single("does", step, text))?;
+        writeln!(text)?;
+    }
+    for accepted in &plan.accepted {
+        writeln!(text, "accepted {:?}", accepted.finding)?;
+    }
+    for scope in &plan.scopes {
+        describe_scope(scope, text)?;
+    }
+    for step in &plan.steps {
+        describe_step(step, text)?;
+    }
+    for block in &plan.attached {
+        writeln!(text, "attached {} {:?} canary={}", block.scope.0, block.point, block.is_for_canary)?;
+    }
+    describe_gates(plan, text)?;
+    describe_edges(plan, text)
+}
+
+/// Describes the scripts, files, tables, gates and hosts that the steps use.
+fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
     for (name, script) in &plan.scripts {
         writeln!(text, "script {name:?} {script:?}")?;
     }
@@ -82,45 +106,36 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     if !plan.hosts.is_empty() {
         writeln!(text, "hosts {:?}", plan.hosts)?;
     }
-    for hook in &plan.hooks {
-        write!(text, "hook {:?} {:?} {:?}", hook.on, hook.when, hook.scope.map(|scope| scope.0))?;
-        hook.steps.iter().try_for_each(|step| describe_single("does", step, text))?;
-        writeln!(text)?;
-    }
-    for accepted in &plan.accepted {
-        writeln!(text, "accepted {:?}", accepted.finding)?;
-    }
-    for scope in &plan.scopes {
-        write!(text, "scope {:?} {:?} ", scope.key, scope.parent.map(|parent| parent.0))?;
-        match &scope.kind {
-            ScopeKind::Playbook => write!(text, "playbook")?,
-            ScopeKind::Stage(_) => write!(text, "stage")?,
-            ScopeKind::Each(lanes) => {
-                let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
-                write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
-                for pool in &lanes.pools.all {
-                    let ids: Vec<u32> = pool.lanes.iter().map(|lane| lane.0).collect();
-                    write!(text, " pool {ids:?} {:?}", pool.batches)?;
-                }
-                lanes.pools.barriers.iter().try_for_each(|lane| write!(text, " barrier {}", lane.0))?;
-                lanes.questions.iter().try_for_each(|question| describe_question(question, text))?;
+    Ok(())
+}
+
+fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
+    write!(text, "scope {:?} {:?} ", scope.key, scope.parent.map(|parent| parent.0))?;
+    match &scope.kind {
+        ScopeKind::Playbook => write!(text, "playbook")?,
+        ScopeKind::Stage(_) => write!(text, "stage")?,
+        ScopeKind::Each(lanes) => {
+            let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
+            write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
+            for pool in &lanes.pools.all {
+                let ids: Vec<u32> = pool.lanes.iter().map(|lane| lane.0).collect();
+                write!(text, " pool {ids:?} {:?}", pool.batches)?;
             }
-            ScopeKind::Lane { of, is_node } => write!(text, "lane {of:?} {is_node}")?,
-            ScopeKind::Task(_) => write!(text, "task")?,
-            ScopeKind::When(when) => {
-                write!(text, "when {}", when.is)?;
-                describe_expression(&when.cond, text)?;
-            }
-            ScopeKind::Parallel => write!(text, "parallel")?,
+            lanes.pools.barriers.iter().try_for_each(|lane| write!(text, " barrier {}", lane.0))?;
+            lanes.questions.iter().try_for_each(|question| describe_question(question, text))?;
         }
-        writeln!(text)?;
+        ScopeKind::Lane { of, is_node } => write!(text, "lane {of:?} {is_node}")?,
+        ScopeKind::Task(_) => write!(text, "task")?,
+        ScopeKind::When(when) => {
+            write!(text, "when {}", when.is)?;
+            describe_expression(&when.cond, text)?;
+        }
+        ScopeKind::Parallel => write!(text, "parallel")?,
     }
-    for step in &plan.steps {
-        describe_step(step, text)?;
-    }
-    for block in &plan.attached {
-        writeln!(text, "attached {} {:?} canary={}", block.scope.0, block.point, block.is_for_canary)?;
-    }
+    writeln!(text)
+}
+
+fn describe_gates(plan: &Plan, text: &mut Text) -> fmt::Result {
     for (what, gates) in [("approve", &plan.approvals), ("window", &plan.windows)] {
         for (gate, about) in gates {
             let (kind, id) = match gate {
@@ -133,6 +148,10 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     for gate in &plan.without_window {
         writeln!(text, "no window {:?}", plan.gate_key(*gate))?;
     }
+    Ok(())
+}
+
+fn describe_edges(plan: &Plan, text: &mut Text) -> fmt::Result {
     let name = |vertex| match plan.graph[vertex] {
         Vertex::Step(id) => (0, id.0),
         Vertex::Open(id) => (1, id.0),

@@ -36,17 +36,7 @@ impl<'p> Draft<'p> {
         frame: &Frame,
         matches: &Matches<'p>,
     ) {
-        let Some(over) = self.decide(&each.over, frame, place.stage) else { return };
-        let mut elements = elements(over);
-        if elements.is_empty() {
-            // The default of a parameter can also contain a condition.
-            let default = match &each.over.kind {
-                ExprKind::Param(id) => self.program.param(*id).default.as_ref(),
-                _ => None,
-            };
-            self.note_unmatched(default.unwrap_or(&each.over), each.over.span, frame);
-        }
-        self.note_ungrouped(each, &elements);
+        let Some(mut elements) = self.elements_of(each, place.stage, frame) else { return };
         // Inside the lane of a node, all steps belong to this node.
         let has_begun = self.has_begun(place.scope);
         if !has_begun {
@@ -64,14 +54,8 @@ impl<'p> Draft<'p> {
         let mut questions = Vec::new();
         let mut inner = frame.clone();
         for element in elements {
-            let is_node = matches!(element, Value::Node(_));
-            let of = lane_name(&element);
-            let key = self.key_in(&place, &of);
-            let is_point = |outages: &Outages, point: &Point| outages.is_lane(point, &key, has_canaries);
-            let mut of_lane = self.matches(&is_point, Some(&of), Some(place.stage), frame);
-            let lane = self.scope(ScopeKind::Lane { of, is_node }, key, Some(scope));
-            let in_lane =
-                Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
+            let (in_lane, of_lane) = self.add_lane(&element, scope, has_canaries, &place, frame);
+            let lane = in_lane.scope;
             ids.push(lane);
             if has_begun {
                 self.hold_own(Gate::Scope(lane), &each.policy, &in_lane.policies, place.scope, each.span);
@@ -92,14 +76,7 @@ impl<'p> Draft<'p> {
                 questions.extend(self.question(call, &inner));
             }
             self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
-            let first = self.plan.steps.len();
-            self.attach_before(&mut of_lane, &in_lane);
-            self.block(&each.body, &in_lane, &mut inner);
-            self.attach_after(of_lane, &in_lane, None);
-            // An `each` inside the lane of a node does not end the work on this node.
-            if !has_begun {
-                self.await_recoveries(Some(first), &in_lane, &inner, each.span);
-            }
+            self.lane_steps(each, of_lane, &in_lane, &mut inner, has_begun);
         }
         self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
@@ -109,6 +86,60 @@ impl<'p> Draft<'p> {
         if takes_nodes_out {
             self.limit_order(scope, &batch, &barriers, &place.policies);
         }
+    }
+
+    /// Evaluates the set or list of an `each`. Notes an empty set, and nodes without a group.
+    fn elements_of(&mut self, each: &'p Each, stage: ScopeId, frame: &Frame) -> Option<Vec<Value>> {
+        let elements = elements(self.decide(&each.over, frame, stage)?);
+        if elements.is_empty() {
+            // The default of a parameter can also contain a condition.
+            let default = match &each.over.kind {
+                ExprKind::Param(id) => self.program.param(*id).default.as_ref(),
+                _ => None,
+            };
+            self.note_unmatched(default.unwrap_or(&each.over), each.over.span, frame);
+        }
+        self.note_ungrouped(each, &elements);
+        Some(elements)
+    }
+
+    /// Adds the steps of a lane, with the attached ones. `has_begun` is true inside the lane of a node.
+    fn lane_steps(
+        &mut self,
+        each: &'p Each,
+        mut matches: Matches<'p>,
+        place: &Place<'p>,
+        frame: &mut Frame,
+        has_begun: bool,
+    ) {
+        let first = self.plan.steps.len();
+        self.attach_before(&mut matches, place);
+        self.block(&each.body, place, frame);
+        self.attach_after(matches, place, None);
+        // An `each` inside the lane of a node does not end the work on this node.
+        if !has_begun {
+            self.await_recoveries(Some(first), place, frame, each.span);
+        }
+    }
+
+    /// Adds the scope of a lane to an `each`. Returns the place in it, and the attachments that match it.
+    fn add_lane(
+        &mut self,
+        element: &Value,
+        each: ScopeId,
+        has_canaries: bool,
+        place: &Place<'p>,
+        frame: &Frame,
+    ) -> (Place<'p>, Matches<'p>) {
+        let is_node = matches!(element, Value::Node(_));
+        let of = lane_name(element);
+        let key = self.key_in(place, &of);
+        let is_point = |outages: &Outages, point: &Point| outages.is_lane(point, &key, has_canaries);
+        let of_lane = self.matches(&is_point, Some(&of), Some(place.stage), frame);
+        let lane = self.scope(ScopeKind::Lane { of, is_node }, key, Some(each));
+        let in_lane =
+            Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
+        (in_lane, of_lane)
     }
 
     /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.

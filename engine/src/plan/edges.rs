@@ -5,10 +5,16 @@ use dsl::code;
 use petgraph::algo::toposort;
 
 use super::build::{Draft, plan_error};
-use super::{ScopeId, ScopeKind, Vertex};
+use super::{Plan, ScopeId, ScopeKind, Vertex};
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
-    let plan = &mut draft.plan;
+    connect_blocks(&mut draft.plan);
+    connect_stages(draft);
+    refuse_cycle(draft);
+}
+
+/// Connects the steps and scopes inside each stage.
+fn connect_blocks(plan: &mut Plan) {
     for (id, children) in plan.scope_ids().zip(plan.children()).skip(1) {
         let (open, close) = (plan.scope(id).open, plan.scope(id).close);
         let in_order = !matches!(plan.scope(id).kind, ScopeKind::Each(_) | ScopeKind::Parallel);
@@ -30,7 +36,11 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             plan.graph.add_edge(last, close, ());
         }
     }
-    // The stages.
+}
+
+/// Connects each stage with those that it waits for, and with the start and the end of the playbook.
+fn connect_stages(draft: &mut Draft<'_>) {
+    let plan = &mut draft.plan;
     let (open, close) = (plan.scope(ScopeId(0)).open, plan.scope(ScopeId(0)).close);
     for (stage, id) in draft.program.stages.iter().zip(&draft.stages) {
         let first = plan.scope(*id).open;
@@ -51,6 +61,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     if draft.stages.is_empty() {
         plan.graph.add_edge(open, close, ());
     }
+}
+
+fn refuse_cycle(draft: &mut Draft<'_>) {
+    let plan = &draft.plan;
     // A cycle needs a stage that waits for a later one.
     let mut stages = (0..).zip(&draft.program.stages);
     if stages.all(|(id, stage)| stage.after.iter().all(|before| before.0 < id)) {

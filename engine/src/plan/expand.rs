@@ -13,6 +13,7 @@ use super::attach::{Matches, Outages};
 use super::build::{Args, Draft, Frame, plan_error};
 use super::policies::Policies;
 use super::{Branch, Gate, Scope, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, Work, service};
+use crate::claim::Claim;
 
 /// The maximum depth of task calls. No hand-written playbook reaches it, and `check` already rejects recursion.
 pub(super) const DEEPEST: usize = 64;
@@ -243,19 +244,7 @@ impl<'p> Draft<'p> {
         matches: &Matches<'p>,
     ) -> Option<Expr> {
         let task = self.task(step);
-        let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
-        for (arg, param) in step.args.iter().zip(&task.params) {
-            let added = self.add_arg(&mut args, arg, &param.ty, frame);
-            self.keep(added);
-        }
-        if args.known.len() < step.args.len() {
-            return None;
-        }
-        for (written, arg) in step.args.iter().zip(&args.known) {
-            if matches!(arg, Value::Nodes(nodes) if nodes.is_empty()) {
-                self.note_unmatched(written, written.span, frame);
-            }
-        }
+        let args = self.checked_args(step, frame)?;
         let place = place.clone().with(&step.policy);
         let TaskBody::Steps { policy, body, gives, slots } = &task.body else {
             return self.step(step, args, &place.with_attached(matches), frame, matches);
@@ -289,6 +278,25 @@ impl<'p> Draft<'p> {
         self.keep(self.simplify(gives, &inner_frame))
     }
 
+    /// Evaluates the arguments of a call. Reports each one that fails, and notes empty sets of nodes.
+    fn checked_args(&mut self, step: &'p program::Step, frame: &Frame) -> Option<Args> {
+        let task = self.task(step);
+        let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
+        for (arg, param) in step.args.iter().zip(&task.params) {
+            let added = self.add_arg(&mut args, arg, &param.ty, frame);
+            self.keep(added);
+        }
+        if args.known.len() < step.args.len() {
+            return None;
+        }
+        for (written, arg) in step.args.iter().zip(&args.known) {
+            if matches!(arg, Value::Nodes(nodes) if nodes.is_empty()) {
+                self.note_unmatched(written, written.span, frame);
+            }
+        }
+        Some(args)
+    }
+
     /// Returns the `name` of a policy.
     fn name(&mut self, policy: &Policy, frame: &Frame) -> Option<String> {
         let name = self.simplify(policy.name.as_deref()?, frame);
@@ -306,18 +314,7 @@ impl<'p> Draft<'p> {
     ) -> Option<Expr> {
         let task = self.task(call);
         let action = self.action(task);
-        let mut node = node_of(task, &args.known);
-        if matches!(task.body, TaskBody::Script(_)) {
-            // A script can read the node around it even if its task has no parameter for a node.
-            node = node.or_else(|| frame.here.clone());
-        }
-        if let Some(name) = &node
-            && !self.cluster.inventory.nodes.contains_key(name)
-        {
-            let text = format!("there is no node `{name}`");
-            let hints = ["`kup plan` lists the nodes it knows"];
-            self.find(plan_error(code::K0603, Some(call.span), text, "not in the inventory", &hints));
-        }
+        let node = self.node_of_call(call, &args, frame);
         let name = self.name(&call.policy, frame);
         let text = name.unwrap_or_else(|| self.text(task, &args, frame.here.as_deref()));
         let id = StepId(self.plan.steps.len() as u32);
@@ -327,38 +324,14 @@ impl<'p> Draft<'p> {
         // A command on the local host changes the node of its lane.
         let subject = node.as_deref().or(frame.here.as_deref());
         let claims = self.claims(header, &args.known, subject, frame.here.as_deref());
-        let result = match &call.result {
-            Some(binding) => Some(binding.name.as_str()),
-            None if matches.use_result() => {
-                self.plan.results_for_attachments.insert(id);
-                Some("result")
-            }
-            None => None,
-        };
-        let gives = result.and(header.gives.clone());
-        let result = result.zip(gives.clone());
-        let result = result.map(|(name, ty)| Expr {
-            kind: ExprKind::Result(id.0, name.to_string()),
-            ty,
-            span: call.span,
-        });
+        let result = self.used_result(call, id, matches);
         let undo = self.undo(call, &args, frame);
         let undo = self.keep(undo).unwrap_or(Undo::Nothing);
         let (timeout, retry) = place.policies.limits(&header.policy, self.settings(frame));
         let key = self.key_in(place, &task.name);
         let vertex = self.plan.graph.add_node(Vertex::Step(id));
         let (args, later) = args.by_name(task);
-        // The same steps then work for the members of a stacked and of an external etcd.
-        let is_about_pods = match header.prepares {
-            true => service::cordoned(&claims.ensures),
-            false => service::cordoned(&claims.follows),
-        };
-        let inventory = self.cluster.inventory;
-        let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);
-        let work = match is_about_pods.filter(is_outside).filter(|_| !inventory.cluster.is_empty()) {
-            Some(host) => Work::NotNeeded(format!("{host} is not a Kubernetes node, so it has no pods")),
-            None => Work::Runs,
-        };
+        let work = self.work_before_probes(if header.prepares { &claims.ensures } else { &claims.follows });
         self.plan.steps.push(Step {
             key,
             action,
@@ -367,7 +340,7 @@ impl<'p> Draft<'p> {
             node,
             args,
             later,
-            gives,
+            gives: result.as_ref().map(|result| result.ty.clone()),
             effect: header.effect,
             long: header.long || call.policy.long,
             timeout,
@@ -390,6 +363,49 @@ impl<'p> Draft<'p> {
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
         self.attach_gates(matches, gate, place, place.scope);
         result
+    }
+
+    /// Returns the node on which a call works. Reports a node that is not in the inventory.
+    fn node_of_call(&mut self, call: &program::Step, args: &Args, frame: &Frame) -> Option<String> {
+        let task = self.task(call);
+        let mut node = node_of(task, &args.known);
+        if matches!(task.body, TaskBody::Script(_)) {
+            // A script can read the node around it even if its task has no parameter for a node.
+            node = node.or_else(|| frame.here.clone());
+        }
+        if let Some(name) = &node
+            && !self.cluster.inventory.nodes.contains_key(name)
+        {
+            let text = format!("there is no node `{name}`");
+            let hints = ["`kup plan` lists the nodes it knows"];
+            self.find(plan_error(code::K0603, Some(call.span), text, "not in the inventory", &hints));
+        }
+        node
+    }
+
+    /// Returns the result of a step, if a `let` or an attachment uses it.
+    fn used_result(&mut self, call: &program::Step, id: StepId, matches: &Matches<'p>) -> Option<Expr> {
+        let name = match &call.result {
+            Some(binding) => binding.name.as_str(),
+            None if matches.use_result() => {
+                self.plan.results_for_attachments.insert(id);
+                "result"
+            }
+            None => return None,
+        };
+        let ty = self.task(call).header.gives.clone()?;
+        Some(Expr { kind: ExprKind::Result(id.0, name.to_string()), ty, span: call.span })
+    }
+
+    /// Returns that a step runs, unless these claims cordon a host outside the cluster. The same steps then
+    /// work for the members of a stacked and of an external etcd.
+    fn work_before_probes(&self, claims: &[Claim]) -> Work {
+        let inventory = self.cluster.inventory;
+        let is_outside = |node: &&str| inventory.nodes.get(*node).is_some_and(|node| node.outside_cluster);
+        match service::cordoned(claims).filter(is_outside).filter(|_| !inventory.cluster.is_empty()) {
+            Some(host) => Work::NotNeeded(format!("{host} is not a Kubernetes node, so it has no pods")),
+            None => Work::Runs,
+        }
     }
 
     /// Returns the name of a task's action. If the task is a script, its text is stored in the plan under this name.

@@ -31,14 +31,7 @@ pub type ProbeResult = Result<Check, Failure>;
 /// Those in [`Plan::fails_now`] are not among them.
 pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<StepId> {
     let mut branches: Vec<InBranch> = plan.steps.iter().map(|step| InBranch::of(plan, step)).collect();
-    let mut known: Vec<Option<&ProbeResult>> = vec![None; plan.steps.len()];
-    for (id, probe) in probes {
-        // Work that is done now may no longer be done when the `when` is decided, so the step is probed again then.
-        let is_open = matches!(branches[id.0 as usize], InBranch::Undecided);
-        if !is_open || !matches!(probe, Ok(Check::Done(_))) {
-            known[id.0 as usize] = Some(probe);
-        }
-    }
+    let known = usable_probes(probes, &branches);
     let order = Order::of(plan);
     let previous = repeats::previous(plan, &order);
     let surpassed = repeats::surpassed(plan, &order, &previous, probes);
@@ -62,23 +55,8 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
         false => vec![true; plan.steps.len()],
     };
     blocks.of_later_canaries(&wanted).into_iter().for_each(|id| certain[id.0 as usize] = false);
-    let (mut later, too_early) =
-        repeats::checks_after_changes(plan, &order, &blocks.without_attached(&wanted));
-    if !plan.attached.is_empty() {
-        // Only an attached check can wait for an attached change. A check of the playbook still blocks the run.
-        let (after_any, _) = repeats::checks_after_changes(plan, &order, &wanted);
-        (0..later.len())
-            .filter(|i| blocks.is_attached[*i])
-            .for_each(|i| later[i] = after_any[i] || !counts[i]);
-    }
-    for (block, steps) in blocks.all() {
-        for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
-            branches[i] = InBranch::Unused(match blocks.can_change(block) {
-                true => "the steps to which it is attached have no work",
-                false => "the playbook has no work",
-            });
-        }
-    }
+    let (later, too_early) = late_checks(&forecast, &wanted, &counts);
+    mark_unused(&mut branches, blocks, &in_plan, &counts);
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
@@ -86,13 +64,8 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
             InBranch::Unused(why) => Work::Unused(why.to_string()),
             InBranch::Runs | InBranch::Undecided => work_of(plan.step(id), known[i], wanted[i]),
         };
-        // When the step starts, the current state is what the earlier step has left.
-        if let (Work::Change { current, desired }, Some(previous)) = (&mut work, previous[i])
-            && let Work::Change { desired: left, .. } = &plan.step(previous).work
-            && !left.is_empty()
-            && *left != *desired
-        {
-            current.clone_from(left);
+        if let Some(previous) = previous[i] {
+            start_from(&mut work, &plan.step(previous).work);
         }
         // A check that comes after a change runs again during the run.
         if later[i] && matches!(work, Work::Done(_)) {
@@ -109,6 +82,59 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     plan.fails_now = failed.map(|(id, _)| *id).collect();
     let ignored = |id: &StepId| later[id.0 as usize] || surpassed[id.0 as usize];
     plan.ids().filter(|id| ignored(id) && !plan.fails_now.contains(id)).collect()
+}
+
+/// Returns the probe of each step, if the forecast can rely on it.
+fn usable_probes<'a>(
+    probes: &'a HashMap<StepId, ProbeResult>,
+    branches: &[InBranch],
+) -> Vec<Option<&'a ProbeResult>> {
+    let mut known: Vec<Option<&ProbeResult>> = vec![None; branches.len()];
+    for (id, probe) in probes {
+        // Work that is done now may no longer be done when the `when` is decided, so the step is probed again then.
+        let is_open = matches!(branches[id.0 as usize], InBranch::Undecided);
+        if !is_open || !matches!(probe, Ok(Check::Done(_))) {
+            known[id.0 as usize] = Some(probe);
+        }
+    }
+    known
+}
+
+/// Does the same as [`repeats::checks_after_changes`], with the rules for attached steps.
+fn late_checks(forecast: &Forecast<'_>, wanted: &[bool], counts: &[bool]) -> (Vec<bool>, Vec<bool>) {
+    let Forecast { plan, order, blocks, .. } = forecast;
+    let (mut later, too_early) = repeats::checks_after_changes(plan, order, &blocks.without_attached(wanted));
+    if !plan.attached.is_empty() {
+        // Only an attached check can wait for an attached change. A check of the playbook still blocks the run.
+        let (after_any, _) = repeats::checks_after_changes(plan, order, wanted);
+        (0..later.len())
+            .filter(|i| blocks.is_attached[*i])
+            .for_each(|i| later[i] = after_any[i] || !counts[i]);
+    }
+    (later, too_early)
+}
+
+/// Records why the steps of attached blocks do not run.
+fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool], counts: &[bool]) {
+    for (block, steps) in blocks.all() {
+        for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
+            branches[i] = InBranch::Unused(match blocks.can_change(block) {
+                true => "the steps to which it is attached have no work",
+                false => "the playbook has no work",
+            });
+        }
+    }
+}
+
+/// Lets the change of a repeated step start from the state that its previous occurrence leaves.
+fn start_from(work: &mut Work, previous: &Work) {
+    if let Work::Change { current, desired } = work
+        && let Work::Change { desired: left, .. } = previous
+        && !left.is_empty()
+        && *left != *desired
+    {
+        current.clone_from(left);
+    }
 }
 
 /// Returns the facts that some step needs and that hold already, because a probe found their preparation done.

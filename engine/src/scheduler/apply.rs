@@ -64,12 +64,13 @@
 //! ```
 
 use dsl::program::Effect;
+use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
 use super::state::{
     KUP, LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState,
 };
-use crate::event::{Event, Fired, HookEnd, Outcome};
+use crate::event::{Event, Failure, Fired, HookEnd, Outcome};
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::reason::Reason;
 use crate::retry::Tries;
@@ -118,38 +119,14 @@ impl State {
             }
             Event::WhenDecided { scope, done, .. } => self.scope_mut(*scope).runs = Some(*done),
 
-            Event::StepSkipped { step, .. } => {
-                self.awaited_windows.remove(&Gate::Step(*step));
-                if self.step(*step).state == StepState::Undone {
-                    // An undone step has left nothing that could be undone.
-                    self.step_mut(*step).undo_state = None;
-                }
-                // A step that was skipped halfway is undone in its place in the order, because later steps
-                // now build on it.
-                self.end(now, *step, StepState::Skipped);
-                return self.pass(plan, *step);
-            }
+            Event::StepSkipped { step, .. } => return self.step_skipped(plan, now, *step),
             Event::AttemptStarted { step, attempt } => self.attempt_started(*step, *attempt),
             Event::UnplannedWork { step, steps, first, .. } => {
                 self.unplanned.extend(steps);
                 return self.run_first(first, *step);
             }
             Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
-            Event::WorkFound { step, before, .. } => {
-                self.note_change(plan, *step);
-                // Downloads can run days before the window. The checks must still run again when it opens.
-                let keeps_checks = plan.step(*step).only_downloads() && !plan.windows.is_empty();
-                if plan.step(*step).touches_cluster() && !keeps_checks {
-                    self.passed_checks.clear();
-                }
-                let record = self.set(*step, StepState::Running { phase: Phase::Starting });
-                record.undo_round = record.undo_attempt;
-                record.undo_state.get_or_insert_with(|| before.clone());
-                if record.tries.outages == 0 {
-                    // The step may have waited because of a law.
-                    record.reason = Reason::default();
-                }
-            }
+            Event::WorkFound { step, before, .. } => self.work_found(plan, *step, before),
             Event::WorkBegan { step, handle, .. } => {
                 let record = self.set(*step, StepState::Running { phase: Phase::Following });
                 record.handle = Some(handle.clone());
@@ -157,38 +134,12 @@ impl State {
             }
             Event::StepWaiting { step, reason, .. } => self.step_mut(*step).reason.clone_from(reason),
             Event::AttemptFailed { step, failure, until, .. } => {
-                self.failed_in_a_row += usize::from(!failure.is_busy());
-                let record = self.set(*step, StepState::BackingOff { until: *until });
-                record.again = false;
-                record.tries = record.tries.after(failure, now);
-                // The next attempt waits for the same reason.
-                record.reason = if failure.is_busy() { failure.reason() } else { Reason::default() };
+                self.attempt_failed(now, *step, failure, *until)
             }
             Event::StepDone { step, changed, value, .. } => {
-                // The text of a successful check is a message and not a result, because the work was already done.
-                let was_probed = self.step(*step).state == StepState::Running { phase: Phase::Probing };
-                self.failed_in_a_row = 0;
-                self.end(now, *step, StepState::Done);
-                let record = self.step_mut(*step);
-                record.changed = *changed;
-                if plan.step(*step).gives.is_some() && !was_probed {
-                    record.value = Some(value.clone());
-                }
-                if was_probed && plan.step(*step).effect == Effect::Reads {
-                    self.passed_checks.push_back((*step, Some(now)));
-                }
-                return self.pass(plan, *step);
+                return self.step_done(plan, now, *step, *changed, value);
             }
-            Event::StepFailed { step, failure, .. } => {
-                self.end(now, *step, StepState::Failed);
-                self.step_mut(*step).failed = true;
-                if let Some(lane) = plan.lane_of(plan.step(*step).scope) {
-                    self.scope_mut(lane).failed = true;
-                }
-                if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, *step)) {
-                    self.stops.add_failure(plan.step(*step));
-                }
-            }
+            Event::StepFailed { step, failure, .. } => self.step_failed(plan, now, *step, failure),
 
             Event::DrainGaveWay { step, to, .. } => self.step_mut(*step).gave_way_to = Some(*to),
             Event::UndoStarted { step, attempt } => {
@@ -196,38 +147,12 @@ impl State {
                 record.undo_attempt = *attempt;
                 record.reason = Reason::default();
             }
-            Event::UndoDone { step } | Event::UndoFailed { step, .. } => {
-                let is_undone = matches!(event, Event::UndoDone { .. });
-                let record =
-                    self.set(*step, if is_undone { StepState::Undone } else { StepState::UndoFailed });
-                record.again = false;
-                record.ended_at = Some(now);
-                record.reason = Reason::default();
-            }
+            Event::UndoDone { step } => self.undo_ended(now, *step, StepState::Undone),
+            Event::UndoFailed { step, .. } => self.undo_ended(now, *step, StepState::UndoFailed),
 
-            Event::StepWaived { step, by, why } => {
-                if by == POSTPONER {
-                    self.postponed.extend(plan.step(*step).node.clone());
-                }
-                if by == KUP {
-                    self.leave_lane_out(plan, *step);
-                }
-                self.end_probe(*step);
-                self.step_mut(*step).skipped_by = Some(format!("skipped by {by}: {why}"));
-                self.forget_failure(plan, *step);
-            }
+            Event::StepWaived { step, by, why } => self.skip_asked(plan, *step, by, why),
             Event::NodeLeftOut { node, by, why } => self.exclude_node(plan, node, by, why),
-            Event::RetryAsked { step, .. } => {
-                // The last decision about the step counts, but a node that was left out stays out.
-                let cancels_skip = !self.rollback_started && self.left_out_node(plan, *step).is_none();
-                let record = self.step_mut(*step);
-                record.again = record.attempt > 0;
-                record.gave_way_to = None;
-                if cancels_skip {
-                    record.skipped_by = None;
-                }
-                self.forget_failure(plan, *step);
-            }
+            Event::RetryAsked { step, .. } => self.retry_asked(plan, *step),
             Event::FindingAccepted(accepted) => self.accepted.push(accepted.clone()),
 
             Event::WindowAwaited { gate, opens, .. } => {
@@ -244,15 +169,7 @@ impl State {
             Event::ApprovalRefused { gate, .. } => self.open_approvals.retain(|open| open != gate),
 
             Event::HookStarted { fired, reason, output } => {
-                self.last_hook = self.last_hook.max(fired.number);
-                if plan.hooks[fired.hook as usize].holds() {
-                    self.scope_mut(fired.scope).blocking_hooks += 1;
-                }
-                let fired = *fired;
-                let reason = reason.clone();
-                let output = output.clone();
-                let open = OpenHook { fired, reason, output, waits: String::new(), stopped: false };
-                self.hooks.insert(fired.number, open);
+                self.hook_started(plan, *fired, reason.clone(), output.clone())
             }
             Event::HookWaiting { fired, reason } => {
                 if let Some(open) = self.hooks.get_mut(&fired.number) {
@@ -325,6 +242,117 @@ impl State {
         if record.tries.outages == 0 {
             record.reason = Reason::default();
         }
+    }
+
+    fn step_skipped(&mut self, plan: &Plan, now: u64, step: StepId) -> Vec<Vertex> {
+        self.awaited_windows.remove(&Gate::Step(step));
+        if self.step(step).state == StepState::Undone {
+            // An undone step has left nothing that could be undone.
+            self.step_mut(step).undo_state = None;
+        }
+        // A step that was skipped halfway is undone in its place in the order, because later steps
+        // now build on it.
+        self.end(now, step, StepState::Skipped);
+        self.pass(plan, step)
+    }
+
+    fn work_found(&mut self, plan: &Plan, step: StepId, before: &Value) {
+        self.note_change(plan, step);
+        // Downloads can run days before the window. The checks must still run again when it opens.
+        let keeps_checks = plan.step(step).only_downloads() && !plan.windows.is_empty();
+        if plan.step(step).touches_cluster() && !keeps_checks {
+            self.passed_checks.clear();
+        }
+        let record = self.set(step, StepState::Running { phase: Phase::Starting });
+        record.undo_round = record.undo_attempt;
+        record.undo_state.get_or_insert_with(|| before.clone());
+        if record.tries.outages == 0 {
+            // The step may have waited because of a law.
+            record.reason = Reason::default();
+        }
+    }
+
+    fn attempt_failed(&mut self, now: u64, step: StepId, failure: &Failure, until: u64) {
+        self.failed_in_a_row += usize::from(!failure.is_busy());
+        let record = self.set(step, StepState::BackingOff { until });
+        record.again = false;
+        record.tries = record.tries.after(failure, now);
+        // The next attempt waits for the same reason.
+        record.reason = if failure.is_busy() { failure.reason() } else { Reason::default() };
+    }
+
+    fn step_done(
+        &mut self,
+        plan: &Plan,
+        now: u64,
+        step: StepId,
+        changed: bool,
+        value: &Value,
+    ) -> Vec<Vertex> {
+        // The text of a successful check is a message and not a result, because the work was already done.
+        let was_probed = self.step(step).state == StepState::Running { phase: Phase::Probing };
+        self.failed_in_a_row = 0;
+        self.end(now, step, StepState::Done);
+        let record = self.step_mut(step);
+        record.changed = changed;
+        if plan.step(step).gives.is_some() && !was_probed {
+            record.value = Some(value.clone());
+        }
+        if was_probed && plan.step(step).effect == Effect::Reads {
+            self.passed_checks.push_back((step, Some(now)));
+        }
+        self.pass(plan, step)
+    }
+
+    fn step_failed(&mut self, plan: &Plan, now: u64, step: StepId, failure: &Failure) {
+        self.end(now, step, StepState::Failed);
+        self.step_mut(step).failed = true;
+        if let Some(lane) = plan.lane_of(plan.step(step).scope) {
+            self.scope_mut(lane).failed = true;
+        }
+        if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, step)) {
+            self.stops.add_failure(plan.step(step));
+        }
+    }
+
+    fn undo_ended(&mut self, now: u64, step: StepId, state: StepState) {
+        let record = self.set(step, state);
+        record.again = false;
+        record.ended_at = Some(now);
+        record.reason = Reason::default();
+    }
+
+    fn skip_asked(&mut self, plan: &Plan, step: StepId, by: &str, why: &str) {
+        if by == POSTPONER {
+            self.postponed.extend(plan.step(step).node.clone());
+        }
+        if by == KUP {
+            self.leave_lane_out(plan, step);
+        }
+        self.end_probe(step);
+        self.step_mut(step).skipped_by = Some(format!("skipped by {by}: {why}"));
+        self.forget_failure(plan, step);
+    }
+
+    fn retry_asked(&mut self, plan: &Plan, step: StepId) {
+        // The last decision about the step counts, but a node that was left out stays out.
+        let cancels_skip = !self.rollback_started && self.left_out_node(plan, step).is_none();
+        let record = self.step_mut(step);
+        record.again = record.attempt > 0;
+        record.gave_way_to = None;
+        if cancels_skip {
+            record.skipped_by = None;
+        }
+        self.forget_failure(plan, step);
+    }
+
+    fn hook_started(&mut self, plan: &Plan, fired: Fired, reason: String, output: String) {
+        self.last_hook = self.last_hook.max(fired.number);
+        if plan.hooks[fired.hook as usize].holds() {
+            self.scope_mut(fired.scope).blocking_hooks += 1;
+        }
+        let open = OpenHook { fired, reason, output, waits: String::new(), stopped: false };
+        self.hooks.insert(fired.number, open);
     }
 
     /// Ends an attempt that has not started its work, if there is one.
