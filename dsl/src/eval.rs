@@ -168,24 +168,28 @@ fn elements(value: Value, ty: &Type) -> Vec<Value> {
 }
 
 fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
-    let fact = |node: &str, fact: &str| env.facts.fact(node, fact);
-    let arg = match (func, args) {
+    match (func, args) {
         (Func::Label, [key, of]) => {
             let key = eval(key, env)?;
             let of = eval(of, env)?;
             let label = key.as_text().zip(of.as_text()).and_then(|(key, node)| env.facts.label(node, key));
-            return Ok(Value::Text(label.unwrap_or_default()));
+            Ok(Value::Text(label.unwrap_or_default()))
         }
         (Func::Groups, [set, key]) => {
-            return groups(names(eval(set, env)?), |node| eval(key, &Env { it: Some(node), ..*env }));
+            groups(names(eval(set, env)?), |node| eval(key, &Env { it: Some(node), ..*env }))
         }
-        (Func::Nodes, _) => return named_nodes(args, env),
+        (Func::Nodes, _) => named_nodes(args, env),
         (Func::Groups, _) | (_, [] | [_, _, ..]) => {
             let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
-            return Err(problem.at(expr.span));
+            Err(problem.at(expr.span))
         }
-        (_, [arg]) => arg,
-    };
+        (_, [arg]) => call_with_one(func, arg, expr, env),
+    }
+}
+
+/// Evaluates the call of a function with one argument.
+fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
+    let fact = |node: &str, fact: &str| env.facts.fact(node, fact);
     let value = eval_ref(arg, env)?;
     Ok(match func {
         Func::First => {

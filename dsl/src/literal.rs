@@ -65,10 +65,7 @@ fn size(text: &str) -> Option<Result<u64, String>> {
 /// describes the expected type and shows an example.
 pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
     let trimmed = text.trim();
-    let expected = |example: String| {
-        format!("expected {}, found `{text}`; write for example `{example}`", ty.describe())
-    };
-    let wrong_type = || expected(plain(ty));
+    let wrong_type = || expected(text, ty, &plain(ty));
     let items = |list: &str| items(list).map_err(|why| format!("`{text}` {why}"));
     let is_nested = |item: &Type| match item {
         Type::Record(_) => true,
@@ -105,15 +102,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Type::Minor => {
             Release::read(text).map(|release| Value::Minor(release.minor())).map_err(|_| wrong_type())
         }
-        Type::Batch => {
-            let size = |text: &String| BatchSize::from_value(&quantity(text).ok()?);
-            match items(trimmed)?.iter().map(size).collect::<Option<Vec<_>>>() {
-                Some(sizes) if !sizes.is_empty() => Ok(Value::Batch(Batch(sizes))),
-                _ => Err(format!(
-                    "expected a batch, found `{text}`; write for example `3`, `10%` or `[1, 5, 20%]`"
-                )),
-            }
-        }
+        Type::Batch => parse_batch(text, &items(trimmed)?),
         Type::Word(words) if words.iter().any(|word| word == trimmed) => Ok(Value::Word(trimmed.to_string())),
         Type::Word(words) => {
             let near = crate::nearest(trimmed, words.iter().map(String::as_str));
@@ -133,19 +122,36 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         }
         Type::Optional(_) if matches!(trimmed, "" | "none") => Ok(Value::None),
         Type::Optional(of) => parse_value(text, of),
-        Type::List(_) | Type::Record(_) => {
-            let is_meant = |written: &ast::Expr| match written.kind {
-                ast::ExprKind::List(_) => matches!(ty, Type::List(_)),
-                ast::ExprKind::Record(_) => matches!(ty, Type::Record(_)),
-                _ => false,
-            };
-            match parse_expr(trimmed).filter(is_meant) {
-                Some(written) => read_written(trimmed, &written, ty),
-                // The example has quotes, because they are needed between brackets.
-                None => Err(expected(ty.example())),
-            }
-        }
+        Type::List(_) | Type::Record(_) => parse_nested(text, ty),
         Type::Secret => Secret::parse(trimmed).map(Value::Secret),
+    }
+}
+
+/// Describes a text that does not have the expected type.
+fn expected(text: &str, ty: &Type, example: &str) -> String {
+    format!("expected {}, found `{text}`; write for example `{example}`", ty.describe())
+}
+
+fn parse_batch(text: &str, items: &[String]) -> Result<Value, String> {
+    let size = |text: &String| BatchSize::from_value(&quantity(text).ok()?);
+    match items.iter().map(size).collect::<Option<Vec<_>>>() {
+        Some(sizes) if !sizes.is_empty() => Ok(Value::Batch(Batch(sizes))),
+        _ => Err(format!("expected a batch, found `{text}`; write for example `3`, `10%` or `[1, 5, 20%]`")),
+    }
+}
+
+/// Parses a record or a nested list, which has the syntax of a playbook.
+fn parse_nested(text: &str, ty: &Type) -> Result<Value, String> {
+    let trimmed = text.trim();
+    let is_meant = |written: &ast::Expr| match written.kind {
+        ast::ExprKind::List(_) => matches!(ty, Type::List(_)),
+        ast::ExprKind::Record(_) => matches!(ty, Type::Record(_)),
+        _ => false,
+    };
+    match parse_expr(trimmed).filter(is_meant) {
+        Some(written) => read_written(trimmed, &written, ty),
+        // The example has quotes, because they are needed between brackets.
+        None => Err(expected(text, ty, &ty.example())),
     }
 }
 

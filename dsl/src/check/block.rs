@@ -8,8 +8,8 @@ use crate::law::Law;
 use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::program::{
-    Block, Each, Effect, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt, Timeout,
-    WindowPolicy,
+    Block, Each, Effect, Expr, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt,
+    Timeout, WindowPolicy,
 };
 use crate::span::Span;
 use crate::value::{Type, Value};
@@ -206,49 +206,10 @@ impl<'a> Checker<'a> {
         let over = self.expr(frame, &each.over, None);
         let over = self.keep(over);
         self.must_be_in_time(frame, over.as_ref(), "the set of an `each`");
-        let element = match over.as_ref().map(|o| &o.ty) {
-            Some(Type::Nodes) => Some(Type::Node),
-            Some(Type::List(of)) => Some((**of).clone()),
-            Some(other) => {
-                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
-                if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
-                    problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
-                }
-                self.found.push(problem);
-                None
-            }
-            None => None,
-        };
+        let element = over.as_ref().and_then(|over| self.element_type(each, &over.ty));
         let variable = self.text(each.name);
-        let mut order = Vec::with_capacity(each.order.len());
-        for (span, last) in &each.order {
-            let name = self.text(*span);
-            if fact(name).is_some() {
-                self.references.add(*span, Meaning::Fact);
-                if element.as_ref().is_some_and(|e| *e != Type::Node) {
-                    self.report(Problem::NotASet("a list"), each.over.span);
-                }
-            } else {
-                let problem = Problem::UnknownFact(name).at(*span);
-                let problem = match self.scopes[frame.module].contains_key(name) {
-                    true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
-                    false => problem.suggest(name, fact_names()),
-                };
-                self.found.push(problem);
-            }
-            order.push(OrderKey { fact: name.to_string(), last: *last });
-        }
-        let mut options = HashMap::new();
-        for (name, values) in &each.options {
-            let Some(option) = self.option("each", *name) else { continue };
-            if options.remove(option.name).is_some() {
-                self.duplicate("argument", *name);
-            }
-            let value = self.joined(frame, values, &option.ty);
-            let value = self.keep(value);
-            self.must_be_in_time(frame, value.as_ref(), &format!("`{}`", option.name));
-            options.extend(value.map(|value| (option.name, value)));
-        }
+        let order = self.order_keys(frame, each, element.as_ref());
+        let mut options = self.each_options(frame, each);
         let [batch, canary, soak] = [&BATCH, &CANARY, &SOAK].map(|option| options.remove(option.name));
         let slot = frame.slots;
         let outside = frame.locals.len();
@@ -275,6 +236,62 @@ impl<'a> Checker<'a> {
         let name = variable.to_string();
         let over = over?;
         Some(Each { name, slot, over, order, asks, batch, canary, soak, policy, body, span: each.span })
+    }
+
+    /// Returns the type of the loop variable. `over` is the type of the set or list.
+    fn element_type(&mut self, each: &ast::Each, over: &Type) -> Option<Type> {
+        match over {
+            Type::Nodes => Some(Type::Node),
+            Type::List(of) => Some((**of).clone()),
+            other => {
+                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
+                if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
+                    problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
+                }
+                self.found.push(problem);
+                None
+            }
+        }
+    }
+
+    /// Checks the facts after `order by`.
+    fn order_keys(&mut self, frame: &Frame<'a>, each: &ast::Each, element: Option<&Type>) -> Vec<OrderKey> {
+        let variable = self.text(each.name);
+        let mut order = Vec::with_capacity(each.order.len());
+        for (span, last) in &each.order {
+            let name = self.text(*span);
+            if fact(name).is_some() {
+                self.references.add(*span, Meaning::Fact);
+                if element.is_some_and(|e| *e != Type::Node) {
+                    self.report(Problem::NotASet("a list"), each.over.span);
+                }
+            } else {
+                let problem = Problem::UnknownFact(name).at(*span);
+                let problem = match self.scopes[frame.module].contains_key(name) {
+                    true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
+                    false => problem.suggest(name, fact_names()),
+                };
+                self.found.push(problem);
+            }
+            order.push(OrderKey { fact: name.to_string(), last: *last });
+        }
+        order
+    }
+
+    /// Checks the options of an `each`, and returns their values by name.
+    fn each_options(&mut self, frame: &Frame<'a>, each: &'a ast::Each) -> HashMap<&'static str, Expr> {
+        let mut options = HashMap::new();
+        for (name, values) in &each.options {
+            let Some(option) = self.option("each", *name) else { continue };
+            if options.remove(option.name).is_some() {
+                self.duplicate("argument", *name);
+            }
+            let value = self.joined(frame, values, &option.ty);
+            let value = self.keep(value);
+            self.must_be_in_time(frame, value.as_ref(), &format!("`{}`", option.name));
+            options.extend(value.map(|value| (option.name, value)));
+        }
+        options
     }
 
     /// Checks an `if`, or a `when`, which is evaluated during the run.
@@ -321,11 +338,7 @@ impl<'a> Checker<'a> {
                     std::mem::replace(&mut policy.name, text.map(Box::new)).is_some()
                 }
                 PolicyKind::Approve(question) => {
-                    let is_name = matches!(question.kind, ast::ExprKind::Word);
-                    let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
-                    let question = self.expr(frame, question, Some(&ty));
-                    let question = self.keep(question);
-                    self.must_be_in_time(frame, question.as_ref(), "the question of an `approve`");
+                    let question = self.approval_question(frame, question);
                     std::mem::replace(&mut policy.approve, question.map(Box::new)).is_some()
                 }
                 PolicyKind::Window(text) => {
@@ -337,28 +350,11 @@ impl<'a> Checker<'a> {
                 }
                 PolicyKind::Long => std::mem::replace(&mut policy.long, true),
                 PolicyKind::Hosts(hosts) => {
-                    if !self.outermost {
-                        self.report(Problem::MisplacedHosts, line.span);
-                    }
-                    for host in hosts {
-                        let Some(name) = self.plain(host, "a host") else { continue };
-                        match is_host(&name) {
-                            true => policy.hosts.push(name),
-                            false => self.report(Problem::InvalidHost(&name), host.span),
-                        }
-                    }
+                    self.add_hosts(&mut policy, hosts, line.span);
                     false
                 }
                 PolicyKind::Allow(law, reason) => {
-                    let name = match self.name(*law, Meaning::Law) {
-                        // Plans and journals keep the name of the law.
-                        "no-undo" => Law::UndoOrSaySo.name(),
-                        name => name,
-                    };
-                    if !LAWS.contains(&name) {
-                        let problem = Problem::UnknownLaw(name).at(*law);
-                        self.found.push(problem.suggest(name, LAWS.iter().copied()));
-                    }
+                    let name = self.law_name(*law);
                     let reason = self.plain(reason, "the reason").unwrap_or_default();
                     let twice = policy.allow.iter().any(|(law, _)| law == name);
                     policy.allow.push((name.to_string(), reason));
@@ -370,6 +366,43 @@ impl<'a> Checker<'a> {
             }
         }
         (policy, around)
+    }
+
+    /// Checks the question of an `approve`. A name can have no value, and then kup does not ask.
+    fn approval_question(&mut self, frame: &Frame<'a>, question: &ast::Expr) -> Option<Expr> {
+        let is_name = matches!(question.kind, ast::ExprKind::Word);
+        let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
+        let question = self.expr(frame, question, Some(&ty));
+        let question = self.keep(question);
+        self.must_be_in_time(frame, question.as_ref(), "the question of an `approve`");
+        question
+    }
+
+    fn add_hosts(&mut self, policy: &mut Policy, hosts: &[ast::Expr], line: Span) {
+        if !self.outermost {
+            self.report(Problem::MisplacedHosts, line);
+        }
+        for host in hosts {
+            let Some(name) = self.plain(host, "a host") else { continue };
+            match is_host(&name) {
+                true => policy.hosts.push(name),
+                false => self.report(Problem::InvalidHost(&name), host.span),
+            }
+        }
+    }
+
+    /// Returns the name of the law after an `allow`. Reports an unknown one.
+    fn law_name(&mut self, law: Span) -> &'a str {
+        let name = match self.name(law, Meaning::Law) {
+            // Plans and journals keep the name of the law.
+            "no-undo" => Law::UndoOrSaySo.name(),
+            name => name,
+        };
+        if !LAWS.contains(&name) {
+            let problem = Problem::UnknownLaw(name).at(law);
+            self.found.push(problem.suggest(name, LAWS.iter().copied()));
+        }
+        name
     }
 
     /// Reports a line that occurs a second time. Its name is its first word.

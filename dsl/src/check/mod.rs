@@ -384,6 +384,19 @@ impl<'a> Checker<'a> {
                 | ast::Item::Test(_) => {}
             }
         }
+        self.require_title_and_stage(title.as_deref(), &stages);
+        self.order(&mut stages, &earlier);
+        let mut hooks = self.hooks_with_stages(hooks, &stages);
+        let stages = stages_around(stages, &mut hooks, around, outer_slots);
+        let title = title.unwrap_or_default();
+        let on_failure = on_failure.unwrap_or_default();
+        policy.hosts.extend(hosts);
+        Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
+    }
+
+    /// Reports a playbook without a title or without a stage.
+    fn require_title_and_stage(&mut self, title: Option<&str>, stages: &[Stage]) {
+        let loaded = self.loaded;
         // If a part of the file could not be parsed, it may contain the title or a stage.
         let is_in_playbook = |span: Span| span.file.0 as usize == loaded.playbook;
         let is_broken =
@@ -396,17 +409,15 @@ impl<'a> Checker<'a> {
             Some(_) if stages.is_empty() => self.found.push(Problem::NoStages.of_file()),
             Some(_) => {}
         }
-        self.order(&mut stages, &earlier);
+    }
+
+    /// Resolves the name of the stage of each hook that has one.
+    fn hooks_with_stages(&mut self, hooks: Vec<(Hook, Option<Span>)>, stages: &[Stage]) -> Vec<Hook> {
         let resolve = |(hook, name): (Hook, Option<Span>)| Hook {
-            stage: name.and_then(|name| self.stage_of_hook(name, &stages)),
+            stage: name.and_then(|name| self.stage_of_hook(name, stages)),
             ..hook
         };
-        let mut hooks: Vec<Hook> = hooks.into_iter().map(resolve).collect();
-        let stages = stages_around(stages, &mut hooks, around, outer_slots);
-        let title = title.unwrap_or_default();
-        let on_failure = on_failure.unwrap_or_default();
-        policy.hosts.extend(hosts);
-        Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
+        hooks.into_iter().map(resolve).collect()
     }
 
     /// Reports that a file is based on a module.

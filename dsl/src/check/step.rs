@@ -8,7 +8,7 @@ use crate::diagnostic::Diagnostic;
 use crate::lexer::{Kind, plain_line_ends, tokens};
 use crate::messages::{Problem, name_list};
 use crate::parse::{EQUALS, SEPARATE_UNIT};
-use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId};
+use crate::program::{Effect, Expr, ExprKind, Policy, Step, Task, TaskId, TaskParam};
 use crate::span::Span;
 use crate::synonyms;
 use crate::value::Type;
@@ -18,9 +18,39 @@ use super::expr::{Frame, HEADER, here};
 use super::unknown_verb::IGNORE_ERRORS;
 use super::{Checker, Fallible, Meaning};
 
+/// The written arguments of a step, in the order of the parameters.
+struct Assigned {
+    given: Vec<Option<Expr>>,
+    /// Whether each parameter has an argument, even a wrong one.
+    tried: Vec<bool>,
+    /// Whether an argument belongs to no parameter.
+    misplaced: bool,
+    wrong: Vec<Diagnostic>,
+}
+
 impl<'a> Checker<'a> {
     /// Resolves a step without the block after it.
     pub(super) fn step(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<Step> {
+        let (id, args) = self.resolve_verb(frame, step)?;
+        if frame.module == 0 {
+            self.templates(frame, step.span, &args);
+            self.command_line(id, &args);
+        }
+        if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
+            return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
+        }
+        match frame.task {
+            Some(HEADER) => {}
+            Some(task) => self.calls[task as usize].push((id, step.span)),
+            None => self.used_tasks[id as usize] = true,
+        }
+        self.pass_on(frame, id, &args);
+        let text = one_line(self.text(step.span));
+        Ok(Step { result: None, task: TaskId(id), args, policy: Policy::default(), text, span: step.span })
+    }
+
+    /// Finds the only task whose name and parameters fit a step. Returns it with its arguments.
+    fn resolve_verb(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<(u32, Vec<Expr>)> {
         let leading = step.args.iter().map_while(word).count();
         let mut readings: Vec<(u32, Vec<Expr>)> = Vec::new();
         // The errors for the longest verb: the one to return, and the others.
@@ -49,7 +79,10 @@ impl<'a> Checker<'a> {
                     Err(_) if self.broken_tasks.contains(&id) => {
                         (failure, others) = (Some(Problem::Consequence.at(step.span)), Vec::new());
                     }
-                    Err(why) if failure.is_none() => (failure, others) = (Some(why), found),
+                    Err(why) if failure.is_none() => {
+                        failure = Some(why);
+                        others = found;
+                    }
                     Err(_) => {}
                 }
                 // If there is an error, editors show the step as the longest verb that matches.
@@ -74,21 +107,7 @@ impl<'a> Checker<'a> {
             self.note_missing_modules(frame, &self.words(&step.args[..leading]));
             return Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)));
         };
-        if frame.module == 0 {
-            self.templates(frame, step.span, &args);
-            self.command_line(id, &args);
-        }
-        if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
-            return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));
-        }
-        match frame.task {
-            Some(HEADER) => {}
-            Some(task) => self.calls[task as usize].push((id, step.span)),
-            None => self.used_tasks[id as usize] = true,
-        }
-        self.pass_on(frame, id, &args);
-        let text = one_line(self.text(step.span));
-        Ok(Step { result: None, task: TaskId(id), args, policy: Policy::default(), text, span: step.span })
+        Ok((id, args))
     }
 
     /// Records the verb of a step and the parameters that it names.
@@ -118,6 +137,30 @@ impl<'a> Checker<'a> {
 
     /// Puts the arguments into the order of the parameters of a task.
     fn arguments(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg], step: Span) -> Fallible<Vec<Expr>> {
+        let Assigned { given, tried, misplaced, mut wrong } = self.assign(frame, id, args);
+        let task = &self.tasks[id as usize];
+        let mut complete = Vec::with_capacity(given.len());
+        for ((param, given), tried) in task.params.iter().zip(given).zip(tried) {
+            match given {
+                Some(given) => complete.push(given),
+                // The errors are already recorded, or another argument was meant for this parameter.
+                None if tried || misplaced => {}
+                None => match default_argument(frame, task, param, step) {
+                    Ok(default) => complete.push(default),
+                    Err(missing) => wrong.push(missing),
+                },
+            }
+        }
+        if wrong.is_empty() {
+            return Ok(complete);
+        }
+        let first = wrong.remove(0);
+        wrong.into_iter().for_each(|other| self.add_error(other));
+        Err(first)
+    }
+
+    /// Checks the written arguments, and finds the parameter of each.
+    fn assign(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg]) -> Assigned {
         let count = self.tasks[id as usize].params.len();
         let takes = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
         let mut given: Vec<Option<Expr>> = vec![None; count];
@@ -178,41 +221,7 @@ impl<'a> Checker<'a> {
                 Err(why) => wrong.push(self.without_equals(id, arg, next).unwrap_or(why)),
             }
         }
-        let task = &self.tasks[id as usize];
-        let mut complete = Vec::with_capacity(count);
-        for ((param, given), tried) in task.params.iter().zip(given).zip(tried) {
-            complete.push(match (given, &param.default) {
-                (Some(given), _) => given,
-                // The errors are already recorded, or another argument was meant for this parameter.
-                (None, _) if tried || misplaced => continue,
-                (None, Some(default)) if matches!(default.kind, ExprKind::Here) => {
-                    let optional = matches!(param.ty, Type::Optional(_));
-                    let Some(mut node) = here(frame.here, step, optional) else {
-                        wrong.push(Problem::MissingNode { name: &param.name, task: &task.name }.at(step));
-                        continue;
-                    };
-                    // If it is not known yet whether there is a node, the type stays optional.
-                    if optional && matches!(node.kind, ExprKind::Here) {
-                        node.ty = param.ty.clone();
-                    }
-                    node
-                }
-                (None, Some(default)) => default.clone(),
-                (None, None) => {
-                    let name = &param.name;
-                    let ty = &param.ty.describe();
-                    let example = &param.ty.example();
-                    wrong.push(Problem::MissingArgument { name, ty, task: &task.name, example }.at(step));
-                    continue;
-                }
-            });
-        }
-        if wrong.is_empty() {
-            return Ok(complete);
-        }
-        let first = wrong.remove(0);
-        wrong.into_iter().for_each(|other| self.add_error(other));
-        Err(first)
+        Assigned { given, tried, misplaced, wrong }
     }
 
     /// Recognizes the name of a parameter whose value follows without a `=`: `drain grace 2m`.
@@ -325,4 +334,29 @@ pub(super) fn one_line(text: &str) -> String {
         out.push_str(&plain_line_ends(token.text).replace('\n', "\\n"));
     }
     out
+}
+
+/// Returns the value of a parameter for which a step has no argument.
+fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Span) -> Fallible<Expr> {
+    let Some(default) = &param.default else {
+        let problem = Problem::MissingArgument {
+            name: &param.name,
+            ty: &param.ty.describe(),
+            task: &task.name,
+            example: &param.ty.example(),
+        };
+        return Err(problem.at(step));
+    };
+    if !matches!(default.kind, ExprKind::Here) {
+        return Ok(default.clone());
+    }
+    let optional = matches!(param.ty, Type::Optional(_));
+    let Some(mut node) = here(frame.here, step, optional) else {
+        return Err(Problem::MissingNode { name: &param.name, task: &task.name }.at(step));
+    };
+    // If it is not known yet whether there is a node, the type stays optional.
+    if optional && matches!(node.kind, ExprKind::Here) {
+        node.ty = param.ty.clone();
+    }
+    Ok(node)
 }

@@ -17,69 +17,79 @@ use super::{Checker, Meaning, Progress, Verbs, cycles};
 impl<'a> Checker<'a> {
     /// Declares the tasks of all modules with their parameters, and builds the scopes.
     pub(super) fn declare(&mut self, root_is_module: bool) {
-        let mut own: Vec<Vec<u32>> = Vec::with_capacity(self.loaded.modules.len());
-        for (m, module) in self.loaded.modules.iter().enumerate() {
-            let mut ids = Vec::new();
-            let is_based = self.loaded.chain.contains(&m) && module.ast.bases().next().is_some();
-            for item in &module.ast.items {
-                let (what, span) = match item {
-                    ast::Item::Task(task) => {
-                        ids.push(self.declare_task(m, task));
-                        continue;
-                    }
-                    ast::Item::Use(_)
-                    | ast::Item::Param(_)
-                    | ast::Item::At(_)
-                    | ast::Item::Set(_)
-                    | ast::Item::Hosts(_)
-                    | ast::Item::Broken { .. }
-                    | ast::Item::Test(_) => continue,
-                    ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
-                    ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
-                    _ if m == self.loaded.playbook && !root_is_module && !is_based => continue,
-                    ast::Item::Playbook { span, .. } => ("playbook", Span { end: span.start + 8, ..*span }),
-                    ast::Item::Base(path) => ("playbook", *path),
-                    ast::Item::Stage { name, .. } => ("stage", *name),
-                    ast::Item::On { event, .. } => ("on failure", *event),
-                };
-                match (is_based, what) {
-                    (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
-                    (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
-                    (false, _) => self.report(Problem::NotInAModule(what), span),
-                }
-            }
-            own.push(ids);
-        }
+        let modules = 0..self.loaded.modules.len();
+        let own: Vec<Vec<u32>> = modules.map(|m| self.declare_module(m, root_is_module)).collect();
         self.used_tasks = vec![false; self.tasks.len()];
         self.progress = vec![Progress::New; self.tasks.len()];
         self.calls = vec![Vec::new(); self.tasks.len()];
         for m in 0..self.loaded.modules.len() {
-            let uses = self.loaded.modules[m].used().map(|(used, _)| used).chain(self.loaded.modules[m].base);
-            let mut visible: Vec<usize> =
-                std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
-            visible.sort_unstable();
-            visible.dedup();
-            let mut scope = Verbs::default();
-            for id in visible.into_iter().flat_map(|v| own[v].iter()) {
-                let same = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
-                let module = |t: u32| self.declarations[t as usize].0;
-                if module(*id) == m && same.iter().any(|t| module(*t) == m) {
-                    let Task { name, span, .. } = &self.tasks[*id as usize];
-                    self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
-                } else {
-                    same.push(*id);
-                }
-            }
-            // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
-            let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
-            for same in scope.values_mut().filter(|same| same.iter().any(is_own)) {
-                same.retain(is_own);
-            }
-            for id in self.loaded.implied.iter().flat_map(|implied| &own[*implied]) {
-                scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
-            }
+            let scope = self.visible_verbs(m, &own);
             self.scopes.push(scope);
         }
+    }
+
+    /// Declares the tasks of a module, and returns their IDs. Reports the items that it cannot have.
+    fn declare_module(&mut self, m: usize, root_is_module: bool) -> Vec<u32> {
+        let module = &self.loaded.modules[m];
+        let mut ids = Vec::new();
+        let is_based = self.loaded.chain.contains(&m) && module.ast.bases().next().is_some();
+        for item in &module.ast.items {
+            let (what, span) = match item {
+                ast::Item::Task(task) => {
+                    ids.push(self.declare_task(m, task));
+                    continue;
+                }
+                ast::Item::Use(_)
+                | ast::Item::Param(_)
+                | ast::Item::At(_)
+                | ast::Item::Set(_)
+                | ast::Item::Hosts(_)
+                | ast::Item::Broken { .. }
+                | ast::Item::Test(_) => continue,
+                ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
+                ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
+                _ if m == self.loaded.playbook && !root_is_module && !is_based => continue,
+                ast::Item::Playbook { span, .. } => ("playbook", Span { end: span.start + 8, ..*span }),
+                ast::Item::Base(path) => ("playbook", *path),
+                ast::Item::Stage { name, .. } => ("stage", *name),
+                ast::Item::On { event, .. } => ("on failure", *event),
+            };
+            match (is_based, what) {
+                (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
+                (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
+                (false, _) => self.report(Problem::NotInAModule(what), span),
+            }
+        }
+        ids
+    }
+
+    /// Returns the verbs that a module can call. `own` has the tasks of each module.
+    fn visible_verbs(&mut self, m: usize, own: &[Vec<u32>]) -> Verbs {
+        let uses = self.loaded.modules[m].used().map(|(used, _)| used).chain(self.loaded.modules[m].base);
+        let mut visible: Vec<usize> =
+            std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
+        visible.sort_unstable();
+        visible.dedup();
+        let mut scope = Verbs::default();
+        for id in visible.into_iter().flat_map(|v| own[v].iter()) {
+            let same = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
+            let module = |t: u32| self.declarations[t as usize].0;
+            if module(*id) == m && same.iter().any(|t| module(*t) == m) {
+                let Task { name, span, .. } = &self.tasks[*id as usize];
+                self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
+            } else {
+                same.push(*id);
+            }
+        }
+        // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
+        let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
+        for same in scope.values_mut().filter(|same| same.iter().any(is_own)) {
+            same.retain(is_own);
+        }
+        for id in self.loaded.implied.iter().flat_map(|implied| &own[*implied]) {
+            scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
+        }
+        scope
     }
 
     fn declare_task(&mut self, module: usize, task: &'a ast::Task) -> u32 {

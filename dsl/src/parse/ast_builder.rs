@@ -519,15 +519,7 @@ impl<'t> Builder<'t> {
             let width = c.len_utf8();
             if c == '\\' {
                 let escaped = body[i + 1..].chars().next().unwrap_or('\\');
-                match escaped {
-                    'n' => text.push('\n'),
-                    't' => text.push('\t'),
-                    '"' | '\\' | '$' => text.push(escaped),
-                    other => {
-                        let place = self.span(base + i, base + i + 1 + other.len_utf8());
-                        self.found.push(Problem::UnknownEscape(&other.escape_debug().to_string()).at(place));
-                    }
-                }
+                text.extend(self.unescape(escaped, base + i));
                 i += 1 + escaped.len_utf8();
             } else if body[i..].starts_with("${{")
                 && *last_end > Some(i)
@@ -564,6 +556,20 @@ impl<'t> Builder<'t> {
             parts.push(Expr { kind: ExprKind::Text(text), span: part });
         }
         ExprKind::Interpolated(parts)
+    }
+
+    /// Returns the character that an escape means, or reports an unknown escape. Its backslash is at `at`.
+    fn unescape(&mut self, escaped: char, at: usize) -> Option<char> {
+        match escaped {
+            'n' => Some('\n'),
+            't' => Some('\t'),
+            '"' | '\\' | '$' => Some(escaped),
+            other => {
+                let place = self.span(at, at + 1 + other.len_utf8());
+                self.found.push(Problem::UnknownEscape(&other.escape_debug().to_string()).at(place));
+                None
+            }
+        }
     }
 
     /// Parses a `${ }` of a string, which can lack its `}`. Returns its expression, or reports the error.

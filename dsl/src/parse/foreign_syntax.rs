@@ -254,25 +254,14 @@ impl<'t> Place<'t> {
 
     /// Recognizes the ways in which other languages pass a value.
     fn equals(&self) -> Option<ForeignSyntax> {
-        let rest = self.rest;
-        let before = self.before;
-        let last = self.last;
-        let at = self.at;
+        let Self { rest, before, last, at, .. } = *self;
         // The `=` of `let name = STEP` does not pass an argument.
         if first_word(self.text) == "let" && !before.contains('=') {
             return None;
         }
         let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign));
         let Some(sign) = sign else {
-            // `on= local`
-            let spaced = self.text[..at].ends_with('=') && rest.starts_with([' ', '\t']);
-            let value = self.after_blanks(at);
-            if !spaced || is_line_end(self.text, value) {
-                return None;
-            }
-            let written = self.text[..at - 1].rsplit(|c| !is_word(c)).next().unwrap_or_default();
-            let instead = format!("write `{written}={}`", value_at(rest));
-            return Some(ForeignSyntax::new(SPACES, instead, at - 1..at).fix_at(at..value, ""));
+            return self.space_after_equals();
         };
         let start = self.after_blanks(at + sign.len());
         let value = value_at(&self.text[start..]);
@@ -303,21 +292,41 @@ impl<'t> Place<'t> {
         // If there is no text before the word, the word is the verb.
         let is_verb = before.trim_start() == last;
         if sign == ":" {
-            return match ITEMS.contains(&first_word(self.text)) {
-                true => None,
-                false if !is_verb => {
-                    Some(self.report(COLON, format!("write `{last}={value}`, or only the value"), 1))
-                }
-                false => {
-                    let instead = format!("write `{}`", format!("{last} {value}").trim_end());
-                    let gap = if value.is_empty() { "" } else { " " };
-                    Some(self.report(COLON, instead, 1).fix_at(before.len()..start, gap))
-                }
-            };
+            return self.colon_before_value(is_verb, start);
         }
         let found = self.wrong_sign(sign);
         // The verb itself cannot have a value.
         Some(if is_verb { ForeignSyntax { fix: None, ..found } } else { found })
+    }
+
+    /// Recognizes `on= local`.
+    fn space_after_equals(&self) -> Option<ForeignSyntax> {
+        let Self { rest, at, .. } = *self;
+        let spaced = self.text[..at].ends_with('=') && rest.starts_with([' ', '\t']);
+        let value = self.after_blanks(at);
+        if !spaced || is_line_end(self.text, value) {
+            return None;
+        }
+        let written = self.text[..at - 1].rsplit(|c| !is_word(c)).next().unwrap_or_default();
+        let instead = format!("write `{written}={}`", value_at(rest));
+        Some(ForeignSyntax::new(SPACES, instead, at - 1..at).fix_at(at..value, ""))
+    }
+
+    /// Recognizes `name: value`. The name is a verb or an argument, and the value begins at `start`.
+    fn colon_before_value(&self, is_verb: bool, start: usize) -> Option<ForeignSyntax> {
+        let Self { before, last, .. } = *self;
+        let value = value_at(&self.text[start..]);
+        match ITEMS.contains(&first_word(self.text)) {
+            true => None,
+            false if !is_verb => {
+                Some(self.report(COLON, format!("write `{last}={value}`, or only the value"), 1))
+            }
+            false => {
+                let instead = format!("write `{}`", format!("{last} {value}").trim_end());
+                let gap = if value.is_empty() { "" } else { " " };
+                Some(self.report(COLON, instead, 1).fix_at(before.len()..start, gap))
+            }
+        }
     }
 
     /// Recognizes a wrong sign after an option of an `each`. The parser fails at the name of the option.
