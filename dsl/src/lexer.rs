@@ -65,11 +65,14 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
     while at < part.end {
         match bytes[at] {
             b'\n' => {
-                (breaks, space, flush) = ((breaks + 1).min(2), true, true);
+                breaks = (breaks + 1).min(2);
+                space = true;
+                flush = true;
                 at += 1;
             }
             b' ' | b'\t' | b'\r' => {
-                (space, flush) = (true, false);
+                space = true;
+                flush = false;
                 at += 1;
             }
             _ => {
@@ -80,7 +83,9 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
                     _ => written,
                 };
                 found.push(Token { kind, text, start: at, breaks, space, flush });
-                (breaks, space, flush) = (0, false, false);
+                breaks = 0;
+                space = false;
+                flush = false;
                 at += length;
             }
         }

@@ -249,7 +249,8 @@ fn fields<'g, T>(
         (Some(value), _) => Ok((name.clone(), value)),
         (None, Type::Optional(_)) => Ok((name.clone(), Value::None)),
         (None, ty) => {
-            let (ty, example) = (ty.describe(), ty.example());
+            let example = ty.example();
+            let ty = ty.describe();
             Err(format!("the field `{name}` is missing, {ty}; for example `{name}: {example}`"))
         }
     };

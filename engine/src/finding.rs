@@ -115,8 +115,15 @@ mod tests {
 
     fn finding(kind: &str, places: &[&str], text: &str) -> Finding {
         let places: Vec<String> = places.iter().map(ToString::to_string).collect();
-        let (kind, text, hint) = (kind.to_string(), text.to_string(), format!("look at {kind}"));
-        Finding { kind, leads: places != [""], places, text, never: String::new(), hint }
+        let hint = format!("look at {kind}");
+        Finding {
+            kind: kind.into(),
+            leads: places != [""],
+            places,
+            text: text.into(),
+            never: String::new(),
+            hint,
+        }
     }
 
     fn judged(findings: Vec<Finding>, accepted: &[&str]) -> Result<Note, String> {

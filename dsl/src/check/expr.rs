@@ -357,7 +357,9 @@ impl<'a> Checker<'a> {
         // Outside a `where`, `label` refers to the node of the loop.
         let node = || here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span));
         let of = if func == Func::Label && !frame.it { Some(node()?) } else { None };
-        if let (Func::First | Func::Rest, Some(Type::List(of))) = (func, self.listed(frame, arg)) {
+        if matches!(func, Func::First | Func::Rest)
+            && let Some(Type::List(of)) = self.listed(frame, arg)
+        {
             ty = if func == Func::Rest { Type::List(of.clone()) } else { (*of).clone() };
             want = Some(Type::List(of));
         }

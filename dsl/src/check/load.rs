@@ -79,7 +79,8 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
             };
             loaded.found.push(problem.of_file());
             loaded.add(root, String::new());
-            (loaded.chain, loaded.order) = (vec![0], vec![0]);
+            loaded.chain = vec![0];
+            loaded.order = vec![0];
             return loaded;
         }
     }

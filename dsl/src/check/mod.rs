@@ -586,10 +586,13 @@ fn unknown_type(name: &str, span: Span) -> Diagnostic {
 /// Turns the `before` and `after` blocks of the playbook into separate stages.
 fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
     let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
-    let stage = |name: &str, body: Block, after: Vec<StageId>| {
-        let name = name.to_string();
-        let policy = Policy::default();
-        Stage { name, after, policy, body, slots, span }
+    let stage = |name: &str, body: Block, after: Vec<StageId>| Stage {
+        name: name.to_string(),
+        after,
+        policy: Policy::default(),
+        body,
+        slots,
+        span,
     };
     if let Some(before) = around.before {
         for one in &mut stages {

@@ -66,8 +66,9 @@ fn complete(mut given: Fields, wanted: &[(String, Type)], span: Span) -> Fallibl
             Some(at) => given.swap_remove(at),
             None if matches!(ty, Type::Optional(_)) => (name.clone(), none(ty, span)),
             None => {
-                let (ty, example) = (&ty.describe(), &ty.example());
-                return Err(Problem::MissingField { name, ty, example }.at(span));
+                return Err(
+                    Problem::MissingField { name, ty: &ty.describe(), example: &ty.example() }.at(span)
+                );
             }
         });
     }

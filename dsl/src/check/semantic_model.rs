@@ -114,7 +114,8 @@ impl SemanticModel {
         model.diagnostics.sort_by_key(|d| d.span.map(|s| (s.file, s.start)));
         model.is_tried = loaded.is_tried;
         model.tree = loaded.modules.swap_remove(0).ast;
-        (model.sources, model.shipped) = (loaded.sources, loaded.shipped);
+        model.sources = loaded.sources;
+        model.shipped = loaded.shipped;
         model
     }
 
@@ -153,8 +154,11 @@ impl SemanticModel {
         if checker.references.is_active {
             self.declarations = checker.declarations.iter().map(|(_, task)| (*task).clone()).collect();
         }
-        (self.references, self.locals) = (checker.references.all, checker.references.locals);
-        (self.diagnostics, self.tasks) = (checker.found, checker.tasks);
-        (self.scopes, self.params) = (checker.scopes, checker.params);
+        self.references = checker.references.all;
+        self.locals = checker.references.locals;
+        self.diagnostics = checker.found;
+        self.tasks = checker.tasks;
+        self.scopes = checker.scopes;
+        self.params = checker.params;
     }
 }

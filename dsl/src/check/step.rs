@@ -77,7 +77,8 @@ impl<'a> Checker<'a> {
                         continue;
                     }
                     Err(_) if self.broken_tasks.contains(&id) => {
-                        (failure, others) = (Some(Problem::Consequence.at(step.span)), Vec::new());
+                        failure = Some(Problem::Consequence.at(step.span));
+                        others = Vec::new();
                     }
                     Err(why) if failure.is_none() => {
                         failure = Some(why);
@@ -226,7 +227,8 @@ impl<'a> Checker<'a> {
 
     /// Recognizes the name of a parameter whose value follows without a `=`: `drain grace 2m`.
     fn without_equals(&self, id: u32, arg: &Arg, next: Option<&Arg>) -> Option<Diagnostic> {
-        let (name, Arg::Plain(values)) = (word(arg)?, next?) else { return None };
+        let name = word(arg)?;
+        let Arg::Plain(values) = next? else { return None };
         let is_param = self.tasks[id as usize].slot_of(self.text(name)).is_some();
         let value = ast::span_of(values);
         let instead = format!("write `{}={}`", self.text(name), one_line(self.text(value)));

@@ -225,8 +225,14 @@ impl<'a> Checker<'a> {
         let is_here = |d: &Option<Expr>| d.as_ref().is_some_and(|d| matches!(d.kind, ExprKind::Here));
         let slot = task.params.iter().position(|p| p.ty == Type::Node && is_here(&p.default));
         let here = slot.map_or(Here::Task, |slot| Here::Local(slot as u32));
-        let (task, slots) = (Some(id as u32), task.params.len() as u32);
-        Frame { module, task, locals, slots, here, ..Frame::default() }
+        Frame {
+            module,
+            task: Some(id as u32),
+            locals,
+            slots: task.params.len() as u32,
+            here,
+            ..Frame::default()
+        }
     }
 
     /// Returns the header of a native task with the clauses that contain no expressions.

@@ -53,7 +53,9 @@ impl<'a> Checker<'a> {
     /// Returns a hint if the name has a meaning in another place or in another language.
     fn meaning_elsewhere(&self, frame: &Frame<'a>, name: &str) -> Option<String> {
         let node = frame.locals.iter().rev().find(|(_, (ty, _))| *ty == Type::Node);
-        if let (Some(_), Some((node, ..))) = (fact(name), node) {
+        if fact(name).is_some()
+            && let Some((node, ..)) = node
+        {
             return Some(format!("write a fact with its node: `{node}.{name}`"));
         }
         if let Some(constant) = synonyms::CONSTANTS.translate(name) {

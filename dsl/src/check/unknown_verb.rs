@@ -65,7 +65,9 @@ impl<'a> Checker<'a> {
         let words = near.map_or((good + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good.min(words - 1)].to(spans[words - 1]);
         let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
-        if let (0, Some(problem)) = (good, command_of_program(scope, typed)) {
+        if good == 0
+            && let Some(problem) = command_of_program(scope, typed)
+        {
             return problem.at(spans[0]);
         }
         if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
@@ -85,7 +87,9 @@ impl<'a> Checker<'a> {
             let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
             return unknown(words, span).only_hint(hint);
         }
-        if let (None, Some(line)) = (near, TEST_LINES.doc(typed[0])) {
+        if near.is_none()
+            && let Some(line) = TEST_LINES.doc(typed[0])
+        {
             return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
         // It can also be a line of a block or of a test, such as `timeout 5m`.

@@ -145,10 +145,11 @@ impl<'t> Layout<'t> {
             let end = rest.iter().position(|p| matches!(p, Piece::Block(_))).unwrap_or(rest.len());
             let (head, blocks) = rest.split_at(end);
             let brace = if blocks.is_empty() { 0 } else { " {".len() };
-            let start = (self.output.position(), self.before);
+            let position = self.output.position();
+            let before = self.before;
             if !self.flat(head, role) || self.output.column() + brace > WIDTH {
-                self.back(start.0);
-                self.before = start.1;
+                self.back(position);
+                self.before = before;
                 self.broken(head, indent, role, brace);
             }
             match blocks {
@@ -286,10 +287,13 @@ impl<'t> Layout<'t> {
 
     /// Returns whether pieces fit on the current line with `left` columns to spare.
     fn fits(&mut self, pieces: &[Piece<'t>], role: Role, left: usize) -> bool {
-        let start = (self.output.position(), self.before, self.depth);
+        let position = self.output.position();
+        let before = self.before;
+        let depth = self.depth;
         let fits = self.flat(pieces, role) && self.output.column() + left <= WIDTH;
-        self.output.back(start.0);
-        (self.before, self.depth) = (start.1, start.2);
+        self.output.back(position);
+        self.before = before;
+        self.depth = depth;
         fits
     }
 
@@ -305,7 +309,8 @@ impl<'t> Layout<'t> {
 
     fn begin(&mut self, indent: usize) {
         self.output.line(indent);
-        (self.before, self.indent) = (None, indent);
+        self.before = None;
+        self.indent = indent;
     }
 
     fn back(&mut self, position: Position) {

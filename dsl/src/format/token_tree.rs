@@ -196,7 +196,10 @@ impl<'t> Reader<'_, 't> {
 
     /// Returns whether a claim of a task begins, or the block after its claims. Each of them gets its own line.
     fn ends_header(&self, pieces: &[Piece<'t>], token: Token<'t>) -> bool {
-        let ([Piece::Token(first), .., last], 0) = (pieces, self.depth) else { return false };
+        if self.depth != 0 {
+            return false;
+        }
+        let [Piece::Token(first), .., last] = pieces else { return false };
         let is_claim = CLAIMS.contains(&token.text) && matches!(last, Piece::Group(_));
         let is_block = token.is("{") && !(is_value(Some(last)) && self.begins_record(self.at + 1));
         first.is("task") && is_claim || CLAIMS.contains(&first.text) && is_block

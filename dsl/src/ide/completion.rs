@@ -306,10 +306,13 @@ struct List {
 
 impl List {
     fn completion(&self, label: &str, kind: CompletionKind, detail: &str, doc: &str) -> Completion {
-        let label = label.to_string();
-        let detail = detail.to_string();
-        let doc = doc.to_string();
-        Completion { label, kind, detail, doc, start: self.start }
+        Completion {
+            label: label.to_string(),
+            kind,
+            detail: detail.to_string(),
+            doc: doc.to_string(),
+            start: self.start,
+        }
     }
 
     fn add(&mut self, label: &str, kind: CompletionKind, detail: &str, doc: &str) {

@@ -170,11 +170,13 @@ fn context_after<'t>(
                     [on, event, ..] if on.is("on") && !event.is("failure") => "on event",
                     head => head.first().map_or("", |first| first.text),
                 });
-                (from, brackets) = (i + 1, 0);
+                from = i + 1;
+                brackets = 0;
             }
             "}" => {
                 heads.pop();
-                (from, brackets) = (i + 1, 0);
+                from = i + 1;
+                brackets = 0;
             }
             "(" | "[" => brackets += 1,
             ")" | "]" => brackets = brackets.saturating_sub(1),

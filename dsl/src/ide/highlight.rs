@@ -94,7 +94,8 @@ impl Analysis {
                 }
                 let is_declaration = self.declaration(reference.meaning) == Some(reference.span);
                 paint(start, end, class(reference.meaning), is_declaration);
-                (at, done) = (end, end);
+                at = end;
+                done = end;
             }
             let class = match token.kind {
                 Kind::Text | Kind::OpenText => TokenClass::String,

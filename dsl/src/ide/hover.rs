@@ -98,7 +98,9 @@ fn code(lines: &str) -> String {
 fn header(model: &SemanticModel, task: &ast::Task) -> String {
     let text = model.sources.text(task.name().file);
     let start = task.start as usize;
-    if let (ast::TaskBody::Block(block), [_, ..]) = (&task.body, task.clauses.as_slice()) {
+    if let ast::TaskBody::Block(block) = &task.body
+        && !task.clauses.is_empty()
+    {
         return text[start..block.span.start as usize].trim_end().to_string();
     }
     // The closing parenthesis can be on a separate line.

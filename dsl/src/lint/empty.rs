@@ -45,8 +45,8 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
 /// K1013: a `parallel` block with only one statement.
 pub(super) fn single_parallel(subject: &Subject<'_>, found: &mut Found) {
     blocks(subject.tree, &mut |owner, block| {
-        if let (Owner::Parallel, [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)]) =
-            (owner, block.stmts.as_slice())
+        if matches!(owner, Owner::Parallel)
+            && let [Stmt::Step(_) | Stmt::Let(..) | Stmt::Each(_)] = block.stmts.as_slice()
         {
             found.push(Problem::SingleParallel.at(block.span));
         }

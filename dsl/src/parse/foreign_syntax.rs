@@ -149,8 +149,7 @@ impl<'t> Place<'t> {
     }
 
     fn quotes(&self) -> Option<ForeignSyntax> {
-        let rest = self.rest;
-        let at = self.at;
+        let Self { rest, at, .. } = *self;
         if rest.starts_with('"') && first(rest, None).0 == Kind::OpenText {
             let end = rest.lines().next().map_or(1, |l| l.trim_end().len());
             return Some(ForeignSyntax { problem: Problem::UnclosedString, at: at..at + end, fix: None });
@@ -211,8 +210,7 @@ impl<'t> Place<'t> {
 
     /// Recognizes signs that have a meaning in other languages.
     fn sign(&self) -> Option<ForeignSyntax> {
-        let rest = self.rest;
-        let at = self.at;
+        let Self { rest, at, .. } = *self;
         if rest.starts_with('\u{a0}') {
             return Some(self.report("this is a non-breaking space", "write a plain space", 2).fix(" "));
         }

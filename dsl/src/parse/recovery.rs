@@ -56,9 +56,11 @@ impl<'t> Builder<'t> {
             let offset = self.offset;
             let missing = self.missing;
             let known = self.found.len();
-            (self.source, self.offset) = (written, offset + at + open);
+            self.source = written;
+            self.offset = offset + at + open;
             blocks.push((head, self.block(pair)));
-            (self.source, self.offset) = (around, offset);
+            self.source = around;
+            self.offset = offset;
             if !text[..end].ends_with('}') {
                 // The enclosing blocks miss the same `}` and report it.
                 let inner = self.found.split_off(known).into_iter().filter(|found| found.code != code::K0102);

@@ -174,8 +174,7 @@ impl Judge<'_> {
 
     /// Returns the innermost block that contains two steps, if they can run at the same time.
     fn side_by_side(&self, a: StepId, b: StepId) -> Option<&ScopeKind> {
-        let plan = self.plan;
-        let order = self.order;
+        let Judge { plan, order, .. } = *self;
         if a == b || order.is_before(a, b) || order.is_before(b, a) {
             return None;
         }

@@ -37,7 +37,8 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
     let mut tasks = HashSet::new();
     for need in &facts.needed {
         let id = need.step;
-        let (Some(law), Some(claim)) = (law_of(need.name), claims.get(need.claim)) else { continue };
+        let Some(law) = law_of(need.name) else { continue };
+        let Some(claim) = claims.get(need.claim) else { continue };
         if !judge.is_new(id, law) || (law == Law::SnapshotFirst && !has_etcd) {
             continue;
         }

@@ -242,8 +242,7 @@ impl Need<'_> {
     /// Returns `None` if the claim holds whenever the undo of a step starts. Otherwise returns the step that has ended it, if
     /// there is one.
     fn breach(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<Option<StepId>> {
-        let plan = judge.plan;
-        let order = judge.order;
+        let Judge { plan, order, .. } = *judge;
         let own =
             |id: StepId| effect_on(&plan.step(id).ensures, &plan.step(id).ends, &|claim| claim == self.claim);
         let with = |holds: bool| {
@@ -391,9 +390,8 @@ fn judge_restore(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<
 
 /// Judges one step of a rollback. `id` is the step that it undoes, and `out` are the nodes that are out of service.
 fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<Outage<'_>, Cause>) {
-    let plan = judge.plan;
-    let inventory = judge.inventory;
-    let step = judge.plan.step(id);
+    let Judge { plan, inventory, .. } = *judge;
+    let step = plan.step(id);
     let Some(node) = taken_out(undo).or_else(|| interrupted(undo)).and_then(|name| inventory.nodes.get(name))
     else {
         return;

@@ -190,10 +190,17 @@ impl<'p> Versions<'p> {
             let of = inventory.nodes.get(node);
             let is_worker = kind == Kind::Kubelet && of.is_none_or(|node| !node.control_plane);
             let start = first_version(kind, of, inventory).map(|version| version.minor);
-            let changes = Vec::new();
-            let unknown = Vec::new();
-            let restarts = Vec::new();
-            Component { order, kind, node, is_worker, start, changes, unknown, restarts, is_open: false }
+            Component {
+                order,
+                kind,
+                node,
+                is_worker,
+                start,
+                changes: Vec::new(),
+                unknown: Vec::new(),
+                restarts: Vec::new(),
+                is_open: false,
+            }
         })
     }
 

@@ -161,9 +161,13 @@ impl<'p> Draft<'p> {
         if let Some(stage) = stage {
             locals[Attachment::STAGE as usize] = Value::Text(self.plan.scope(stage).key.clone());
         }
-        let here = node.map(String::from);
-        let settings = outer.settings.clone();
-        Frame { locals, later: outer.waiting_settings().collect(), here, settings, has_no_points: true }
+        Frame {
+            locals,
+            later: outer.waiting_settings().collect(),
+            here: node.map(String::from),
+            settings: outer.settings.clone(),
+            has_no_points: true,
+        }
     }
 
     /// Returns whether the condition after `where` holds. It does not without a node.

@@ -150,9 +150,13 @@ impl Frame {
     pub(super) fn inner(&self, args: Args, slots: u32) -> Frame {
         let Args { known: mut locals, later } = args;
         locals.resize((slots as usize).max(locals.len()), Value::None);
-        let here = self.here.clone();
-        let settings = self.settings.clone();
-        Frame { locals, later, here, settings, has_no_points: self.has_no_points }
+        Frame {
+            locals,
+            later,
+            here: self.here.clone(),
+            settings: self.settings.clone(),
+            has_no_points: self.has_no_points,
+        }
     }
 
     /// Returns the settings that wait for the result of a step, by their slots.
@@ -326,10 +330,14 @@ impl<'p> Draft<'p> {
     }
 
     fn env<'e>(&'e self, frame: &'e Frame) -> Env<'e> {
-        let locals = &frame.locals;
-        let later = &frame.later;
-        let here = frame.here.as_deref();
-        Env { params: self.settings(frame), locals, later, here, it: None, facts: &self.cluster }
+        Env {
+            params: self.settings(frame),
+            locals: &frame.locals,
+            later: &frame.later,
+            here: frame.here.as_deref(),
+            it: None,
+            facts: &self.cluster,
+        }
     }
 
     /// Returns the values of the parameters and settings in a frame.

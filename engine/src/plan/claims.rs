@@ -42,9 +42,15 @@ impl Draft<'_> {
             }
             add(&mut ensures, changed);
         }
-        let kind = header.kind;
-        let effect = header.effect;
-        UndoClaims { kind, effect, needs, ensures, follows, ends, allow: Vec::new() }
+        UndoClaims {
+            kind: header.kind,
+            effect: header.effect,
+            needs,
+            ensures,
+            follows,
+            ends,
+            allow: Vec::new(),
+        }
     }
 
     /// Adds the claims of a task that is written in kup to its steps. `first` is the index of its first step.

@@ -80,7 +80,8 @@ impl<'p> Draft<'p> {
         }
         self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
-            (lanes.lanes, lanes.questions) = (ids, questions);
+            lanes.lanes = ids;
+            lanes.questions = questions;
         }
         let takes_nodes_out = self.plan.steps[first..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {

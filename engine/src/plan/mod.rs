@@ -358,8 +358,10 @@ impl Step {
 
     /// Returns the path of the file that the step writes, if it is known before the run.
     pub(crate) fn written_file(&self) -> Option<&str> {
-        let (Kind::File, Some(Value::Text(path))) = (self.kind, self.args.get("path")) else { return None };
-        Some(path)
+        match self.args.get("path") {
+            Some(Value::Text(path)) if self.kind == Kind::File => Some(path),
+            _ => None,
+        }
     }
 }
 
@@ -627,7 +629,8 @@ impl Plan {
         }
         // A parent comes before its children.
         for (i, scope) in self.scopes.iter().enumerate().rev() {
-            let (Some(parent), inner) = (scope.parent, ranges[i].clone()) else { continue };
+            let Some(parent) = scope.parent else { continue };
+            let inner = ranges[i].clone();
             join(&mut ranges[parent.0 as usize], inner);
         }
         ranges

@@ -28,10 +28,13 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
     plan.attachments.iter().for_each(|attachment| line(&mut out, 1, &attached(attachment)));
     nodes(&mut out, plan, inventory);
     let deferred = plan.deferred_approvals().into_values().flatten().collect();
-    let children = plan.children();
-    let approvals = plan.needed_approvals();
-    let windows = plan.needed_windows();
-    let stages = Stages { plan, children, approvals, deferred, windows };
+    let stages = Stages {
+        plan,
+        children: plan.children(),
+        approvals: plan.needed_approvals(),
+        deferred,
+        windows: plan.needed_windows(),
+    };
     stages.gate(&mut out, Gate::Scope(ScopeId(0)), 0);
     let mut last = BTreeSet::new();
     for child in &stages.children[0] {

@@ -44,7 +44,8 @@ impl Plan {
             }
             let can_be_skipped =
                 matches!(&scope.kind, ScopeKind::When(branch) if branch.known() != Some(true));
-            (first[i], is_certain[i]) = (found, is_over && !can_be_skipped);
+            first[i] = found;
+            is_certain[i] = is_over && !can_be_skipped;
         }
         let mut ends = Vec::new();
         for stage in self.stages() {

@@ -56,9 +56,8 @@ impl Executor {
         (step, node): (StepId, &str),
         waiting: OnWait<'_>,
     ) -> Result<Check, Failure> {
-        let (Check::Needs { .. }, Some(applications)) = (&check, &self.applications) else {
-            return Ok(check);
-        };
+        let Check::Needs { .. } = check else { return Ok(check) };
+        let Some(applications) = &self.applications else { return Ok(check) };
         let has_waited = AtomicBool::new(false);
         let on_wait = |reason| {
             has_waited.store(true, Ordering::Relaxed);

@@ -80,9 +80,18 @@ impl Executor {
         let nodes = nodes.collect();
         let servers = servers.map(|node| node.name.clone()).collect();
         let session = Arc::new(session);
-        let first_polls = Arc::default();
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
-        Executor { plan, actions, nodes, session, servers, removed, first_polls, results, applications: None }
+        Executor {
+            plan,
+            actions,
+            nodes,
+            session,
+            servers,
+            removed,
+            first_polls: Arc::default(),
+            results,
+            applications: None,
+        }
     }
 
     /// Returns an executor for the same run whose verbs ignore some nodes. The undo of a step can still use its node.
@@ -149,7 +158,9 @@ impl Executor {
     pub(super) fn calls(&self, scheduler: &Scheduler, operation: &Operation) -> Calls {
         self.note_removed(scheduler);
         let mut calls = scheduler.calls(operation, &|action, name| self.actions.is_line(action, name))?;
-        if let (Some(step), Some(call)) = (operation.step(), calls.first_mut()) {
+        if let Some(step) = operation.step()
+            && let Some(call) = calls.first_mut()
+        {
             call.has_new_settings |= self.servers.iter().any(|node| scheduler.follows_own_change(step, node));
         }
         Ok(calls)
@@ -266,7 +277,10 @@ impl Executor {
     /// Checks a step. If it has work, the node that a user has `claimed` to be drained must have no pods.
     async fn check_with_pods(&self, job: Job, claimed: Option<String>) -> Result<Check, Failure> {
         let check = self.check(job).await?;
-        if let (Check::Needs { .. }, Some(node), Some(pods)) = (&check, claimed, &self.actions.drain_check) {
+        if let Check::Needs { .. } = check
+            && let Some(node) = claimed
+            && let Some(pods) = &self.actions.drain_check
+        {
             guarded(pods.expect_drained(&node, &self.session.ports)).await?;
         }
         Ok(check)
@@ -359,7 +373,8 @@ impl Executor {
     async fn is_missing(&self, node: Option<&str>) -> bool {
         let Session { inventory, ports, .. } = &*self.session;
         let node = node.and_then(|name| self.nodes.get(name));
-        let (Some(node), Some(presence)) = (node, &self.actions.node_presence) else { return false };
+        let Some(node) = node else { return false };
+        let Some(presence) = &self.actions.node_presence else { return false };
         presence.is_gone(node, inventory, ports, &|fact| self.plan.ensures(fact)).await
     }
 
@@ -414,10 +429,8 @@ impl Executor {
         undo: u32,
         unfinished: Option<UnfinishedWork>,
     ) -> Result<(), Failure> {
-        let (Some(UnfinishedWork { key, attempt }), Some(work)) = (unfinished, &self.actions.background_work)
-        else {
-            return Ok(());
-        };
+        let Some(UnfinishedWork { key, attempt }) = unfinished else { return Ok(()) };
+        let Some(work) = &self.actions.background_work else { return Ok(()) };
         let cx = self.context(
             Call { key, ..Call::default() },
             attempt,

@@ -359,8 +359,11 @@ async fn after_an_uncordon_no_step_is_undone_without_a_drain() {
     drained_first(&mut bench);
     let [drain, cut, uncordon, last] = &mut bench.stored.plan.steps[..] else { panic!("four steps") };
     // While the API does not answer, kup retries for the time that both steps may take.
-    (drain.timeout, cut.timeout) = (1_000, 1_000);
-    (uncordon.undo, uncordon.needs, uncordon.ends) = (Undo::Nothing, vec![], vec!["drained(w1)".into()]);
+    drain.timeout = 1_000;
+    cut.timeout = 1_000;
+    uncordon.undo = Undo::Nothing;
+    uncordon.needs = vec![];
+    uncordon.ends = vec!["drained(w1)".into()];
     last.needs.clear();
     let (outcome, told) = bench.whole().await;
     assert_eq!(outcome, Outcome::Failed);

@@ -40,8 +40,8 @@ impl Windows {
             let standing = window.at(seconds);
             let until = Duration::from_secs(u64::try_from(standing.until).unwrap_or_default());
             self.quiet.end = self.quiet.end.min(until);
-            let (window, open, until) = (text.clone(), standing.open, window.local_time(standing.until));
-            scheduler.handle(now, Input::Window { window, open, until });
+            let until = window.local_time(standing.until);
+            scheduler.handle(now, Input::Window { window: text.clone(), open: standing.open, until });
         }
     }
 

@@ -168,7 +168,8 @@ impl Journal {
         let Some((last, _)) = events.last() else { return Ok(()) };
         let mut clock = self.correct_clock(*last);
         let Some(storage) = &mut self.storage else {
-            (self.seq, self.at) = (self.seq + events.len() as u64, *last);
+            self.seq += events.len() as u64;
+            self.at = *last;
             return Ok(());
         };
         // This becomes true again only if everything succeeds. After a failed fsync, a later one may succeed

@@ -361,7 +361,8 @@ async fn keep(lease: Lease, mut held: Option<i32>, report: watch::Sender<Option<
         };
         match recovered {
             Ok(Recovered::Ours(Some(n))) => {
-                (held, watched) = (Some(n), None);
+                held = Some(n);
+                watched = None;
                 lease.fencing.store(n, Ordering::Relaxed);
             }
             Ok(Recovered::Ours(None)) => {}

@@ -227,7 +227,8 @@ fn start(plan: &Plan, inventory: &Inventory) -> State {
     let first = |version: &Option<Version>| Some((version.as_ref().map_or(0, |v| v.minor as u8), None));
     let mut state = State { has_snapshot: holds("snapshot(cluster)"), ..State::default() };
     for (i, node) in inventory.nodes.values().enumerate() {
-        (state.installed[i], state.running[i]) = (1 << FIRST, 1 << FIRST);
+        state.installed[i] = 1 << FIRST;
+        state.running[i] = 1 << FIRST;
         if node.control_plane {
             state.servers[i] = first(&node.apiserver);
         }

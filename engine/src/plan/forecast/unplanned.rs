@@ -44,8 +44,7 @@ fn add_attached(
     open: &[bool],
     (counts, wanted): (&mut [bool], &mut [bool]),
 ) -> bool {
-    let plan = forecast.plan;
-    let blocks = &forecast.blocks;
+    let Forecast { plan, blocks, .. } = forecast;
     let can_run: Vec<bool> = plan.steps.iter().map(|step| !matches!(step.work, Work::NotNeeded(_))).collect();
     let needed = blocks.all().zip(blocks.needed(&can_run, wanted)).filter(|(_, is_needed)| *is_needed);
     // A point that only reads is not repeated.

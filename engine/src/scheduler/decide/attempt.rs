@@ -148,9 +148,13 @@ impl Scheduler {
         // If an earlier probe found work and this one finds none, the step itself made the change. It must
         // count as a change, or a rollback would not undo it.
         let changed = self.has_found_work(step);
-        let value = returned.value;
-        let warnings = Some(returned.warnings);
-        self.emit(Event::StepDone { step, attempt, changed, value, warnings });
+        self.emit(Event::StepDone {
+            step,
+            attempt,
+            changed,
+            value: returned.value,
+            warnings: Some(returned.warnings),
+        });
         self.note_drain(step);
     }
 

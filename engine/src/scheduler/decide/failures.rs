@@ -31,7 +31,8 @@ impl Scheduler {
             return self.stop_for(stop, then);
         }
         let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
-        (self.run.after_stop, self.run.finishing) = (then, Some(Finishing { stop, lanes }));
+        self.run.after_stop = then;
+        self.run.finishing = Some(Finishing { stop, lanes });
         self.plan.ids().for_each(|step| self.end_needless_wait(step));
     }
 

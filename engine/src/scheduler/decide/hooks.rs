@@ -27,9 +27,14 @@ pub(super) struct Trigger {
 
 impl Trigger {
     fn of_scope(when: HookEvent, subject: HookSubject, scope: ScopeId) -> Trigger {
-        let reason = String::new();
-        let output = String::new();
-        Trigger { when, about: vec![(subject, scope)], step: None, attempt: 0, reason, output }
+        Trigger {
+            when,
+            about: vec![(subject, scope)],
+            step: None,
+            attempt: 0,
+            reason: String::new(),
+            output: String::new(),
+        }
     }
 }
 
@@ -46,10 +51,14 @@ impl Scheduler {
             let own = [(Attempt, scope), (Step, scope)];
             let around = self.plan.around(scope).filter_map(|id| Some((subject_of(&self.plan, id)?, id)));
             let about = own.into_iter().chain(around).filter(|(subject, _)| subjects.contains(subject));
-            let about = about.collect();
-            let reason = reason.to_string();
-            let output = String::new();
-            Trigger { when, about, step: Some(*step), attempt: *attempt, reason, output }
+            Trigger {
+                when,
+                about: about.collect(),
+                step: Some(*step),
+                attempt: *attempt,
+                reason: reason.to_string(),
+                output: String::new(),
+            }
         };
         let of_scope = |when, id: &ScopeId| {
             let subject = subject_of(&self.plan, *id).filter(|_| !self.state.scope(*id).left_out)?;
@@ -96,9 +105,13 @@ impl Scheduler {
                 hook.on == subject && hook.when == trigger.when && hook.scope.is_none_or(|of| of == scope)
             };
             for (hook, _) in (0..).zip(&plan.hooks).filter(|(_, hook)| is_meant(hook)) {
-                let step = trigger.step;
-                let attempt = trigger.attempt;
-                let fired = Fired { number: self.state.last_hook + 1, hook, scope, step, attempt };
+                let fired = Fired {
+                    number: self.state.last_hook + 1,
+                    hook,
+                    scope,
+                    step: trigger.step,
+                    attempt: trigger.attempt,
+                };
                 let reason = trigger.reason.clone();
                 let output = trigger.output.clone();
                 self.emit(Event::HookStarted { fired, reason: reason.clone(), output: output.clone() });
@@ -111,10 +124,11 @@ impl Scheduler {
     pub(super) fn repeat_hooks(&mut self, also_holding: bool) {
         for open in self.state.hooks.values() {
             if also_holding || !self.plan.hooks[open.fired.hook as usize].holds() {
-                let fired = open.fired;
-                let reason = open.reason.clone();
-                let output = open.output.clone();
-                self.operations.push_back(Operation::Hook { fired, reason, output });
+                self.operations.push_back(Operation::Hook {
+                    fired: open.fired,
+                    reason: open.reason.clone(),
+                    output: open.output.clone(),
+                });
             }
         }
     }

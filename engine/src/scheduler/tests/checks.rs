@@ -50,7 +50,8 @@ fn a_check_is_made_in_its_turn_whatever_the_plan_has_seen() {
         let plan = plan(OnFailure::Pause(String::new()), &[step("change"), check("look")]);
         let mut plan = Arc::unwrap_or_clone(plan);
         // Plans of older runs look like this.
-        (plan.steps[1].preflight, plan.steps[1].effect) = (false, effect);
+        plan.steps[1].preflight = false;
+        plan.steps[1].effect = effect;
         let mut driver = TestDriver::started(&Arc::new(plan));
         driver.ok("change");
         driver.asked()

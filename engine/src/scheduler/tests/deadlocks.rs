@@ -8,7 +8,8 @@ fn draining() -> TestDriver {
     let lanes = Element::Each(["w1", "w2", "w3"].map(lane).into(), vec![3], 0, 0);
     let mut plan = Arc::unwrap_or_clone(plan(OnFailure::Continue(1), &[lanes]));
     for step in plan.steps.iter_mut().filter(|step| step.key.ends_with("drain")) {
-        (step.ensures, step.timeout) = (vec![format!("drained({})", &step.key[..2]).into()], 900_000);
+        step.ensures = vec![format!("drained({})", &step.key[..2]).into()];
+        step.timeout = 900_000;
     }
     let mut driver = TestDriver::started(&Arc::new(plan));
     for key in ["w1/drain", "w2/drain", "w3/drain"] {

@@ -77,7 +77,9 @@ fn a_worker_that_does_not_answer_during_its_download_comes_last_also_after_a_cra
         )
     };
     let download = Element::Step("download", |s| {
-        (s.prepares, s.undo, s.node) = (true, Undo::Nothing, Some(s.key[..2].to_string()));
+        s.prepares = true;
+        s.undo = Undo::Nothing;
+        s.node = Some(s.key[..2].to_string());
     });
     let mut driver = TestDriver::new(&plan(OnFailure::Continue(1), &[each(download), each(step("work"))]));
     driver.scheduler.enforce_laws(&Default::default());

@@ -19,7 +19,8 @@ fn start(driver: &mut TestDriver) {
 
 /// Lets a step take a node out of service.
 fn takes_out(step: &mut Step, node: &str) {
-    (step.effect, step.node) = (Effect::DisruptsNode, Some(node.to_string()));
+    step.effect = Effect::DisruptsNode;
+    step.node = Some(node.to_string());
 }
 
 fn drain_cp1() -> Element {
@@ -341,10 +342,12 @@ fn upgrade_w1() -> [Element; 3] {
         step.args = Arc::new([("grace".to_string(), Value::Number(1))].into());
     });
     let install = Element::Step("install", |step| {
-        (step.node, step.needs) = (Some("w1".to_string()), vec!["drained(w1)".into()]);
+        step.node = Some("w1".to_string());
+        step.needs = vec!["drained(w1)".into()];
     });
     let uncordon = Element::Step("uncordon", |step| {
-        (step.undo, step.ends) = (Undo::Nothing, vec!["drained(w1)".into()]);
+        step.undo = Undo::Nothing;
+        step.ends = vec!["drained(w1)".into()];
     });
     [drain, install, uncordon]
 }
@@ -381,7 +384,8 @@ fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
     let [drain, _, uncordon] = upgrade_w1();
     let install = Element::Step("install", |step| {
         step.needs = vec!["drained(w1)".into()];
-        (step.timeout, step.retry.times) = (1_000, 3);
+        step.timeout = 1_000;
+        step.retry.times = 3;
     });
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("drain");
@@ -408,7 +412,8 @@ fn a_resumed_run_starts_no_step_on_a_node_that_it_cannot_drain_again() {
 fn the_second_interrupt_ends_a_repeated_drain() {
     let [drain, _, uncordon] = upgrade_w1();
     let install = Element::Step("install", |step| {
-        (step.needs, step.long) = (vec!["drained(w1)".into()], true);
+        step.needs = vec!["drained(w1)".into()];
+        step.long = true;
     });
     let mut driver = started(&[drain, install, uncordon]);
     driver.start("drain");

@@ -19,7 +19,8 @@ fn started(elements: &[Element]) -> TestDriver {
 }
 
 fn disrupts(step: &mut Step, node: &str) {
-    (step.effect, step.node) = (Effect::DisruptsNode, Some(node.to_string()));
+    step.effect = Effect::DisruptsNode;
+    step.node = Some(node.to_string());
 }
 
 fn reboot() -> Element {

@@ -11,8 +11,10 @@ impl Action for Crowd {
         {
             let (nodes, now, most, most_of_one) = &mut *self.0.lock().unwrap();
             let here = nodes.entry(node.clone()).or_default();
-            (*here, *now) = (*here + 1, *now + 1);
-            (*most, *most_of_one) = ((*most).max(*now), (*most_of_one).max(*here));
+            *here += 1;
+            *now += 1;
+            *most = (*most).max(*now);
+            *most_of_one = (*most_of_one).max(*here);
         }
         match cx.key.as_str() {
             "n1/1" => std::future::pending::<()>().await,
@@ -38,7 +40,8 @@ async fn the_world_is_asked_by_many_but_each_node_by_few() {
         step.node = step.key.split('/').next().map(String::from);
     }
     plan.steps[0].effect = Touches::Reads;
-    (plan.steps[1].effect, plan.steps[1].preflight) = (Touches::Reads, true);
+    plan.steps[1].effect = Touches::Reads;
+    plan.steps[1].preflight = true;
     let crowd = Arc::new(Crowd::default());
     let actions = Actions::new([("work", crowd.clone() as Arc<dyn Action>)]);
     let clock = Arc::new(Leaping(tokio::time::Instant::now()));

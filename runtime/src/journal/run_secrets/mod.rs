@@ -469,15 +469,15 @@ impl RunSecrets {
     }
 
     fn busy(&self, writer: String) -> SecretsError {
-        let key = self.key.clone();
-        let namespace = self.namespace.clone();
-        SecretsError::Busy { key, namespace, writer: named(writer) }
+        SecretsError::Busy { key: self.key.clone(), namespace: self.namespace.clone(), writer: named(writer) }
     }
 
     fn taken_over(&self, writer: String) -> SecretsError {
-        let key = self.key.clone();
-        let namespace = self.namespace.clone();
-        SecretsError::TakenOver { key, namespace, writer: named(writer) }
+        SecretsError::TakenOver {
+            key: self.key.clone(),
+            namespace: self.namespace.clone(),
+            writer: named(writer),
+        }
     }
 
     fn unavailable(&self, name: &str, reason: String) -> SecretsError {

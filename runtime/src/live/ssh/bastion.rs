@@ -122,9 +122,12 @@ impl Bastions {
         let jump = setting(&settings, "proxyjump");
         let proxy = jump.or_else(|| setting(&settings, "proxycommand"))?;
         let new = || {
-            let logins = Semaphore::new(MAX_LOGINS);
-            let jump = jump.map(str::to_string);
-            Arc::new(Bastion { gate: LoginGate::default(), logins, jump, shared: OnceCell::new() })
+            Arc::new(Bastion {
+                gate: LoginGate::default(),
+                logins: Semaphore::new(MAX_LOGINS),
+                jump: jump.map(str::to_string),
+                shared: OnceCell::new(),
+            })
         };
         let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
         Some(known.entry(proxy.to_string()).or_insert_with(new).clone())
