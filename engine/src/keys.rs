@@ -44,11 +44,6 @@ impl Keys {
         Keys(Arc::new(Tables { steps, scopes, hooks: plan.hooks.len() as u32 }))
     }
 
-    /// Finds a step by its key.
-    pub fn find_step(&self, key: &str) -> Option<StepId> {
-        self.0.steps.get(key).copied()
-    }
-
     /// Runs a function that reads or writes events of a journal. In this function, serde uses these keys.
     pub fn in_journal<T>(&self, run: impl FnOnce() -> T) -> T {
         /// Restores the previous keys, even after a panic.

@@ -33,8 +33,7 @@ pub(super) fn judge<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>) {
 
 /// Returns whether the undo of a step can do something else than restore the state before it.
 fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
-    let is_server =
-        |name: &String| inventory.nodes.get(name).is_some_and(|node| node.control_plane || node.etcd);
+    let is_server = |name: &String| inventory.nodes.get(name).is_some_and(super::is_server);
     let is_new = |claim: &Claim| !step.ends.contains(claim) && claim.name != Name::Changed;
     let differs = |claims: &UndoClaims| {
         !claims.needs.is_empty() || !claims.ends.is_empty() || claims.ensures.iter().any(is_new)

@@ -111,7 +111,7 @@ impl Scheduler {
     /// host of etcd stops the undos on the others.
     pub fn set_inventory(&mut self, inventory: &Arc<Inventory>) {
         self.inventory = Some(inventory.clone());
-        let servers = inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
+        let servers = inventory.nodes.values().filter(|node| law::is_server(node));
         self.servers = servers.map(|node| node.name.clone()).collect();
     }
 

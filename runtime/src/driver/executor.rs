@@ -18,7 +18,7 @@ use crate::applications::Applications;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
-use engine::law::LiveCluster;
+use engine::law::{LiveCluster, is_server};
 use engine::plan::{Plan, StepId, Undo, UndoStep};
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler, UnfinishedWork};
 
@@ -76,7 +76,7 @@ impl Executor {
         results: UnboundedSender<Input>,
     ) -> Executor {
         let nodes = session.inventory.nodes.iter().map(|(name, node)| (name.clone(), Arc::new(node.clone())));
-        let servers = session.inventory.nodes.values().filter(|node| node.control_plane || node.etcd);
+        let servers = session.inventory.nodes.values().filter(|node| is_server(node));
         let nodes = nodes.collect();
         let servers = servers.map(|node| node.name.clone()).collect();
         let session = Arc::new(session);

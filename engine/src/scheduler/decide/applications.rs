@@ -13,9 +13,6 @@ use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
 use crate::stop::StopCause;
 
-/// How many lanes the run offers for a choice.
-const CANDIDATES: usize = 64;
-
 /// The choices of the next lane, by their `each`. `None` while the answer is missing.
 pub(super) type Choices = BTreeMap<ScopeId, Option<ScopeId>>;
 
@@ -117,8 +114,7 @@ impl Scheduler {
         }
         let record = self.state.scope(each);
         let has_choice = record.lanes_opened > record.lanes_closed && record.missing_canaries(lanes) == 0;
-        let candidates =
-            if has_choice { self.equal_lanes(each, lanes, first, CANDIDATES) } else { Vec::new() };
+        let candidates = if has_choice { self.equal_lanes(each, lanes, first) } else { Vec::new() };
         match self.run.choices.get(&each).copied() {
             Some(None) => None,
             Some(Some(chosen)) => {

@@ -7,6 +7,9 @@ use crate::plan::{Lanes, ScopeId};
 use crate::scheduler::state::Queue;
 use crate::scheduler::{Operation, Scheduler};
 
+/// How many lanes the run offers for a choice.
+const CANDIDATES: usize = 64;
+
 /// The known state of the turn of a lane.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Turn {
@@ -82,22 +85,16 @@ impl Scheduler {
     }
 
     /// Returns the first lanes that could open instead of `first`, and this one. No `order by` puts them after it.
-    pub(super) fn equal_lanes(
-        &self,
-        id: ScopeId,
-        lanes: &Lanes,
-        first: ScopeId,
-        most: usize,
-    ) -> Vec<ScopeId> {
+    pub(super) fn equal_lanes(&self, id: ScopeId, lanes: &Lanes, first: ScopeId) -> Vec<ScopeId> {
         let barrier = lanes.pools.barriers.iter().find(|barrier| **barrier > first);
         let is_equal = |lane: &&ScopeId| barrier.is_none_or(|barrier| *lane < barrier);
         let queues = self.pools(id, lanes).filter(|(_, has_room)| *has_room);
         let waiting =
-            queues.flat_map(|(queue, _)| queue.waiting.range(first..).take_while(is_equal).take(most));
+            queues.flat_map(|(queue, _)| queue.waiting.range(first..).take_while(is_equal).take(CANDIDATES));
         let mut equal: Vec<ScopeId> =
             waiting.copied().filter(|lane| !self.state.is_postponed(&self.plan, *lane)).collect();
         equal.sort_unstable();
-        equal.truncate(most);
+        equal.truncate(CANDIDATES);
         equal
     }
 
