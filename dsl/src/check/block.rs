@@ -1,28 +1,14 @@
-//! Checks blocks: loops, conditions, policy and the failure handler.
+//! Checks blocks: their statements, conditions and the failure handler.
 
-use std::collections::HashMap;
-
-use super::settings::setting_of_slot;
 use crate::ast::{self, PolicyKind, Stmt as Written};
-use crate::law::Law;
-use crate::literal::quantity;
 use crate::messages::Problem;
-use crate::program::{
-    Block, Each, Effect, Expr, ExprKind, If, OnFailure, OrderKey, ParamRole, Policy, Retry, Step, Stmt,
-    Timeout, WindowPolicy,
-};
+use crate::program::{Block, Effect, ExprKind, If, OnFailure, ParamRole, Policy, Step, Stmt};
 use crate::span::Span;
-use crate::value::{Type, Value};
-use crate::vocabulary::options::{BATCH, CANARY, SOAK};
-use crate::vocabulary::{LAWS, fact, fact_names};
-use crate::window::{Window, WindowError};
+use crate::value::Value;
 
+use super::Checker;
 use super::expr::{Frame, Here};
 use super::step::one_line;
-use super::{Checker, Meaning};
-
-/// The default delays of `retry` without `backoff`, in milliseconds.
-const BACKOFF: (u64, u64) = (1000, 30_000);
 
 /// The steps of the `before` and `after` blocks of a scope or a step.
 #[derive(Default)]
@@ -62,7 +48,12 @@ impl<'a> Checker<'a> {
     }
 
     /// Does the same as [`Self::scope`]. `in_lane` is true if the block is inside the lane of a node.
-    fn scope_of(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block, in_lane: bool) -> (Policy, Block) {
+    pub(super) fn scope_of(
+        &mut self,
+        frame: &mut Frame<'a>,
+        block: &'a ast::Block,
+        in_lane: bool,
+    ) -> (Policy, Block) {
         let mut policies = Vec::new();
         let mut after = Vec::new();
         let mut has_step = false;
@@ -202,98 +193,6 @@ impl<'a> Checker<'a> {
         }
     }
 
-    fn each(&mut self, frame: &mut Frame<'a>, each: &'a ast::Each) -> Option<Each> {
-        let over = self.expr(frame, &each.over, None);
-        let over = self.keep(over);
-        self.must_be_in_time(frame, over.as_ref(), "the set of an `each`");
-        let element = over.as_ref().and_then(|over| self.element_type(each, &over.ty));
-        let variable = self.text(each.name);
-        let order = self.order_keys(frame, each, element.as_ref());
-        let mut options = self.each_options(frame, each);
-        let [batch, canary, soak] = [&BATCH, &CANARY, &SOAK].map(|option| options.remove(option.name));
-        let slot = frame.slots;
-        let outside = frame.locals.len();
-        frame.slots += 1;
-        let is_node = element.as_ref().is_none_or(|e| *e == Type::Node);
-        if let Some(element) = &element {
-            frame.locals.push(variable, (element.clone(), slot));
-            self.references.declare(slot, variable, element, each.name, each.block.span);
-        }
-        let unknown = element.is_none() && self.broken_names.insert(variable);
-        let outer = frame.here;
-        if is_node {
-            frame.here = Here::Local(slot);
-        }
-        let asks = each.asks.as_ref().and_then(|asked| self.asked(frame, asked));
-        let in_lane = frame.in_lane || element == Some(Type::Node);
-        let (policy, body) = self.scope_of(frame, &each.block, in_lane);
-        frame.here = outer;
-        if unknown {
-            self.broken_names.remove(variable);
-        }
-        element.as_ref()?;
-        frame.locals.truncate(outside);
-        let name = variable.to_string();
-        let over = over?;
-        Some(Each { name, slot, over, order, asks, batch, canary, soak, policy, body, span: each.span })
-    }
-
-    /// Returns the type of the loop variable. `over` is the type of the set or list.
-    fn element_type(&mut self, each: &ast::Each, over: &Type) -> Option<Type> {
-        match over {
-            Type::Nodes => Some(Type::Node),
-            Type::List(of) => Some((**of).clone()),
-            other => {
-                let mut problem = Problem::NotIterable(&other.describe()).at(each.over.span);
-                if matches!(other, Type::Record(fields) if fields.iter().any(|(name, _)| name == "nodes")) {
-                    problem.hints = vec![format!("write `{}.nodes`", self.text(each.over.span))];
-                }
-                self.found.push(problem);
-                None
-            }
-        }
-    }
-
-    /// Checks the facts after `order by`.
-    fn order_keys(&mut self, frame: &Frame<'a>, each: &ast::Each, element: Option<&Type>) -> Vec<OrderKey> {
-        let variable = self.text(each.name);
-        let mut order = Vec::with_capacity(each.order.len());
-        for (span, last) in &each.order {
-            let name = self.text(*span);
-            if fact(name).is_some() {
-                self.references.add(*span, Meaning::Fact);
-                if element.is_some_and(|e| *e != Type::Node) {
-                    self.report(Problem::NotASet("a list"), each.over.span);
-                }
-            } else {
-                let problem = Problem::UnknownFact(name).at(*span);
-                let problem = match self.scopes[frame.module].contains_key(name) {
-                    true => problem.did_you_mean(&format!("order by {name}({variable}) last")),
-                    false => problem.suggest(name, fact_names()),
-                };
-                self.found.push(problem);
-            }
-            order.push(OrderKey { fact: name.to_string(), last: *last });
-        }
-        order
-    }
-
-    /// Checks the options of an `each`, and returns their values by name.
-    fn each_options(&mut self, frame: &Frame<'a>, each: &'a ast::Each) -> HashMap<&'static str, Expr> {
-        let mut options = HashMap::new();
-        for (name, values) in &each.options {
-            let Some(option) = self.option("each", *name) else { continue };
-            if options.remove(option.name).is_some() {
-                self.duplicate("argument", *name);
-            }
-            let value = self.joined(frame, values, &option.ty);
-            let value = self.keep(value);
-            self.must_be_in_time(frame, value.as_ref(), &format!("`{}`", option.name));
-            options.extend(value.map(|value| (option.name, value)));
-        }
-        options
-    }
-
     /// Checks an `if`, or a `when`, which is evaluated during the run.
     fn choice(&mut self, frame: &mut Frame<'a>, choice: &'a ast::If, is_when: bool) -> Option<Stmt> {
         if choice.arms.len() > 64 {
@@ -317,204 +216,6 @@ impl<'a> Checker<'a> {
             other = Block(vec![if is_when { Stmt::When(choice) } else { Stmt::If(choice) }]);
         }
         other.0.pop()
-    }
-
-    /// Checks the policy lines of one scope or step.
-    pub(super) fn policies(&mut self, frame: &mut Frame<'a>, lines: &[&'a ast::Policy]) -> (Policy, Around) {
-        let mut policy = Policy::default();
-        let mut around = Around::default();
-        for line in lines {
-            let twice = match &line.kind {
-                PolicyKind::Timeout(span) => policy.timeout.replace(self.timeout(frame, *span)).is_some(),
-                PolicyKind::Retry(times, backoff) => {
-                    policy.retry.replace(self.retry(*times, *backoff)).is_some()
-                }
-                PolicyKind::Undo(block) => policy.undo.replace(self.undo(frame, block)).is_some(),
-                PolicyKind::Before(block) => around.before.replace(self.inner(frame, block)).is_some(),
-                PolicyKind::After(block) => around.after.replace(self.inner(frame, block)).is_some(),
-                PolicyKind::Name(text) => {
-                    let text = self.expr(frame, text, Some(&Type::Text));
-                    let text = self.keep(text);
-                    std::mem::replace(&mut policy.name, text.map(Box::new)).is_some()
-                }
-                PolicyKind::Approve(question) => {
-                    let question = self.approval_question(frame, question);
-                    std::mem::replace(&mut policy.approve, question.map(Box::new)).is_some()
-                }
-                PolicyKind::Window(text) => {
-                    if frame.in_lane {
-                        self.report(Problem::WindowInLane, line.span);
-                    }
-                    let window = self.window(frame, text);
-                    std::mem::replace(&mut policy.window, window).is_some()
-                }
-                PolicyKind::Long => std::mem::replace(&mut policy.long, true),
-                PolicyKind::Hosts(hosts) => {
-                    self.add_hosts(&mut policy, hosts, line.span);
-                    false
-                }
-                PolicyKind::Allow(law, reason) => {
-                    let name = self.law_name(*law);
-                    let reason = self.plain(reason, "the reason").unwrap_or_default();
-                    let twice = policy.allow.iter().any(|(law, _)| law == name);
-                    policy.allow.push((name.to_string(), reason));
-                    twice
-                }
-            };
-            if twice {
-                self.duplicate_line("policy", line.span);
-            }
-        }
-        (policy, around)
-    }
-
-    /// Checks the question of an `approve`. A name can have no value, and then kup does not ask.
-    fn approval_question(&mut self, frame: &Frame<'a>, question: &ast::Expr) -> Option<Expr> {
-        let is_name = matches!(question.kind, ast::ExprKind::Word);
-        let ty = if is_name { Type::Optional(Box::new(Type::Text)) } else { Type::Text };
-        let question = self.expr(frame, question, Some(&ty));
-        let question = self.keep(question);
-        self.must_be_in_time(frame, question.as_ref(), "the question of an `approve`");
-        question
-    }
-
-    fn add_hosts(&mut self, policy: &mut Policy, hosts: &[ast::Expr], line: Span) {
-        if !self.outermost {
-            self.report(Problem::MisplacedHosts, line);
-        }
-        for host in hosts {
-            let Some(name) = self.plain(host, "a host") else { continue };
-            match is_host(&name) {
-                true => policy.hosts.push(name),
-                false => self.report(Problem::InvalidHost(&name), host.span),
-            }
-        }
-    }
-
-    /// Returns the name of the law after an `allow`. Reports an unknown one.
-    fn law_name(&mut self, law: Span) -> &'a str {
-        let name = match self.name(law, Meaning::Law) {
-            // Plans and journals keep the name of the law.
-            "no-undo" => Law::UndoOrSaySo.name(),
-            name => name,
-        };
-        if !LAWS.contains(&name) {
-            let problem = Problem::UnknownLaw(name).at(law);
-            self.found.push(problem.suggest(name, LAWS.iter().copied()));
-        }
-        name
-    }
-
-    /// Reports a line that occurs a second time. Its name is its first word.
-    pub(super) fn duplicate_line(&mut self, what: &'static str, line: Span) {
-        let name = self.text(line).split_whitespace().next().unwrap_or_default();
-        self.report(Problem::Duplicate { what, name }, line);
-    }
-
-    /// Checks a maintenance window: a string literal, a parameter of the playbook, or `none`.
-    fn window(&mut self, frame: &Frame<'a>, text: &ast::Expr) -> Option<WindowPolicy> {
-        if matches!(text.kind, ast::ExprKind::Word) {
-            let named = self.expr(frame, text, Some(&Type::Optional(Box::new(Type::Text))));
-            match self.keep(named)?.kind {
-                ExprKind::Literal(Value::None) => return Some(WindowPolicy::Lifted),
-                ExprKind::Param(id) => {
-                    self.params[id as usize].role = Some(ParamRole::Window);
-                    return Some(WindowPolicy::Param(id));
-                }
-                _ => {}
-            }
-        }
-        let window = self.plain(text, "a window that is not a parameter of the playbook")?;
-        let Err(WindowError { at, why, hint, replacement }) = Window::parse(&window) else {
-            return Some(WindowPolicy::Text(window));
-        };
-        // The offsets in the string match the source only if the source has no escapes.
-        let is_exact = self.text(text.span).get(1..=window.len()) == Some(window.as_str());
-        let part = if is_exact { text.span.range(at.start + 1..at.end + 1) } else { text.span };
-        let problem = Problem::InvalidWindow { why: &why, hint: &hint }.at(part);
-        self.found.push(problem.replace(replacement.as_deref().filter(|_| is_exact)));
-        None
-    }
-
-    fn undo(&mut self, frame: &mut Frame<'a>, block: &'a ast::Block) -> Block {
-        if block.stmts.is_empty() {
-            self.report(Problem::EmptyUndo, block.span);
-        }
-        self.no_interruption(block);
-        self.only_planned_steps(block);
-        // `no_interruption` has already reported each window in this block, so do not report it again.
-        let in_lane = std::mem::replace(&mut frame.in_lane, false);
-        let block = self.inner(frame, block);
-        frame.in_lane = in_lane;
-        block
-    }
-
-    /// Reports `approve` and `window` in undo blocks, handlers and hooks, where they have no effect.
-    pub(super) fn no_interruption(&mut self, block: &'a ast::Block) {
-        for stmt in &block.stmts {
-            match stmt.policy().map(|policy| &policy.kind) {
-                Some(PolicyKind::Approve(_)) => self.report(Problem::ApproveNotAllowed, stmt.span()),
-                Some(PolicyKind::Window(_)) => self.report(Problem::WindowNotAllowed, stmt.span()),
-                _ => {}
-            }
-            let step_block = stmt.step().and_then(|step| step.block.as_ref());
-            for block in stmt.blocks().into_iter().chain(step_block) {
-                self.no_interruption(block);
-            }
-        }
-    }
-
-    /// Parses a duration literal. After an error, it returns an arbitrary value.
-    /// Checks a timeout: a duration, or the name of a parameter or a setting.
-    fn timeout(&mut self, frame: &Frame<'a>, span: Span) -> Timeout {
-        let name = self.text(span);
-        let is_duration = |id: &u32| *self.params[*id as usize].ty.bare() == Type::Duration;
-        let is_setting = |slot| setting_of_slot(&self.tasks, frame, slot).is_some();
-        let is_hidden = frame.locals.get(name).is_some_and(|(_, slot)| !is_setting(*slot));
-        match self.param_id(frame, name).filter(is_duration).filter(|_| !is_hidden) {
-            Some(id) => {
-                self.references.add(span, Meaning::Param(id));
-                self.note_use(id, span);
-                self.params[id as usize].role.get_or_insert(ParamRole::Timeout);
-                Timeout::Param(id)
-            }
-            None if name.starts_with(char::is_alphabetic) => {
-                self.report(
-                    Problem::invalid(name, "must be a duration such as `30m`, or a parameter of this type"),
-                    span,
-                );
-                Timeout::Fixed(1)
-            }
-            None => Timeout::Fixed(self.duration(span)),
-        }
-    }
-
-    fn duration(&mut self, span: Span) -> u64 {
-        let text = self.text(span);
-        let problem = match quantity(text) {
-            Ok(Value::Duration(0)) => Problem::OutOfRange("the duration must be longer than 0"),
-            Ok(Value::Duration(ms)) => return ms,
-            Ok(Value::Number(n)) => Problem::invalid(text, format!("has no unit; write `{n}s` or `{n}m`")),
-            Ok(_) => Problem::invalid(text, "is not a duration"),
-            Err(why) => Problem::invalid(text, why),
-        };
-        self.report(problem, span);
-        1
-    }
-
-    fn retry(&mut self, times: Span, backoff: Option<(Span, Span)>) -> Retry {
-        let text = self.text(times);
-        let count = match quantity(text) {
-            Ok(Value::Number(n)) if n <= 1000 => Ok(n as u32),
-            Ok(Value::Number(_)) => Err(Problem::OutOfRange("a step can be retried at most 1000 times")),
-            _ => Err(Problem::invalid(text, "is not a count; write `retry 3`")),
-        };
-        let times = self.keep(count.map_err(|problem| problem.at(times))).unwrap_or(0);
-        let (min, max) = backoff.map_or(BACKOFF, |(min, max)| (self.duration(min), self.duration(max)));
-        if let Some((first, last)) = backoff.filter(|_| min > max) {
-            self.report(Problem::OutOfRange("the first delay is longer than the last one"), first.to(last));
-        }
-        Retry { times, min, max: max.max(min) }
     }
 
     /// Checks `on failure { }`, which must contain exactly one step that decides how the run continues.
@@ -563,15 +264,4 @@ fn lenient<'a>(frame: &Frame<'a>, block: &ast::Block) -> Frame<'a> {
 
 fn has_only_policy(block: &ast::Block) -> bool {
     block.stmts.iter().all(|stmt| matches!(stmt, Written::Policy(_)))
-}
-
-/// Returns whether a text is a host name or an IP address, with or without a port.
-fn is_host(text: &str) -> bool {
-    let (name, port) = match text.rsplit_once(':') {
-        Some((name, port)) if !name.contains(':') || name.ends_with(']') => (name, Some(port)),
-        _ => (text, None),
-    };
-    let fits = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_' | ':' | '[' | ']');
-    let port = port.is_none_or(|p| p.parse::<u16>().is_ok_and(|p| p > 0));
-    !name.is_empty() && name.chars().all(fits) && port
 }

@@ -2,9 +2,10 @@
 
 use crate::ast;
 use crate::diagnostic::Diagnostic;
-use crate::literal::{parse_value, quantity};
+use crate::given_value::parse_value;
 use crate::messages::{Problem, name_list};
 use crate::program::{Expr, ExprKind, Func, Op, Set};
+use crate::quantity::quantity;
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Type, Value};

@@ -6,12 +6,12 @@ use std::sync::Arc;
 
 use crate::ast::{self, Arg, Expect, TestCluster};
 use crate::diagnostic::{Diagnostic, Severity};
-use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::playbook_test::{
     Answer, Condition, Expectation, ExpectedMessage, Join, Leave, SHAPE, SelectedArgument, StepSelector, Test,
 };
 use crate::program::{Expr, ExprKind, Func, Program, Stage, Task, TaskBody, TaskParam};
+use crate::quantity::quantity;
 use crate::source::Loader;
 use crate::span::Span;
 use crate::value::{Type, Value};

@@ -3,9 +3,9 @@
 
 use crate::ast;
 use crate::lexer::plain_line_ends;
-use crate::literal::quantity;
 use crate::messages::Problem;
 use crate::program::{Claim, Effect, Expr, ExprKind, Header, Task, TaskBody, TaskParam, UndoClass};
+use crate::quantity::quantity;
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Type, Value};

@@ -1,0 +1,214 @@
+//! Checks the items of a playbook, and the order of its stages.
+
+use rustc_hash::FxHashMap;
+
+use super::block::Around;
+use super::cycle::cycles;
+use super::expr::Frame;
+use super::{Checker, Meaning};
+use crate::ast;
+use crate::diagnostic::Diagnostic;
+use crate::messages::{Problem, name_list};
+use crate::program::{Block, Hook, Policy, Program, Stage, StageId};
+use crate::span::Span;
+
+/// The word after `after` for the start of the run, unless a stage has this name.
+const START: &str = "start";
+
+impl<'a> Checker<'a> {
+    /// Checks the playbook with the hooks and attachments of all files. The tasks and parameters stay with the checker.
+    pub(super) fn playbook(&mut self) -> Program {
+        let loaded = self.loaded;
+        let mut title: Option<String> = None;
+        let mut policy = Policy::default();
+        let mut stages: Vec<Stage> = Vec::with_capacity(loaded.modules[loaded.playbook].ast.items.len());
+        let mut earlier: Vec<Option<&'a [Span]>> = Vec::with_capacity(stages.capacity());
+        let mut on_failure = None;
+        let mut hooks = Vec::new();
+        let mut attachments = Vec::new();
+        let mut hosts = Vec::new();
+        let mut around = Around::default();
+        let mut outer_slots = 0;
+        for (module, item) in loaded.items() {
+            match item {
+                ast::Item::At(written) => attachments.push(self.attachment(module, written)),
+                ast::Item::Hosts(line) => {
+                    self.outermost = true;
+                    hosts.extend(self.policies(&mut Frame::of(module), &[line]).0.hosts);
+                    self.outermost = false;
+                }
+                ast::Item::On { event, block } if self.text(*event) != "failure" => {
+                    hooks.extend(self.hook(module, *event, block));
+                }
+                // `declare` has reported the other items that a module cannot have.
+                _ if module != loaded.playbook => {}
+                ast::Item::Playbook { title: text, block, span } => {
+                    if title.is_some() {
+                        self.found.push(Problem::TwoPlaybooks.at(Span { end: span.start + 8, ..*span }));
+                        continue;
+                    }
+                    title = Some(self.plain(text, "the title").unwrap_or_default());
+                    if let Some(block) = block {
+                        self.outermost = true;
+                        let mut frame = Frame::of(module);
+                        (policy, around) = self.only_policy(&mut frame, block);
+                        outer_slots = frame.slots;
+                        self.outermost = false;
+                    }
+                }
+                ast::Item::Stage { name, after, block } => {
+                    stages.push(self.stage(module, self.text(*name), *name, block));
+                    earlier.push(after.as_deref());
+                }
+                ast::Item::On { event, block } => {
+                    let handler = self.handler(module, *event, block);
+                    if on_failure.is_some() {
+                        self.duplicate("handler of", *event);
+                    }
+                    on_failure = on_failure.or(handler);
+                }
+                ast::Item::Use(_)
+                | ast::Item::Base(_)
+                | ast::Item::Set(_)
+                | ast::Item::Param(_)
+                | ast::Item::Task(_)
+                | ast::Item::Broken { .. }
+                | ast::Item::Test(_) => {}
+            }
+        }
+        self.require_title_and_stage(title.as_deref(), &stages);
+        self.order(&mut stages, &earlier);
+        let mut hooks = self.hooks_with_stages(hooks, &stages);
+        let stages = stages_around(stages, &mut hooks, around, outer_slots);
+        let title = title.unwrap_or_default();
+        let on_failure = on_failure.unwrap_or_default();
+        policy.hosts.extend(hosts);
+        Program { title, hooks, stages, on_failure, policy, attachments, ..Program::default() }
+    }
+
+    /// Reports a playbook without a title or without a stage.
+    fn require_title_and_stage(&mut self, title: Option<&str>, stages: &[Stage]) {
+        let loaded = self.loaded;
+        // If a part of the file could not be parsed, it may contain the title or a stage.
+        let is_in_playbook = |span: Span| span.file.0 as usize == loaded.playbook;
+        let is_broken =
+            self.found.iter().any(|d| d.span.is_some_and(is_in_playbook) && d.code.starts_with("K01"));
+        let lacks_base = loaded.modules[loaded.playbook].ast.bases().next().is_some();
+        match title {
+            _ if is_broken || lacks_base => {}
+            None if loaded.playbook > 0 => self.not_a_playbook(),
+            None => self.found.push(Problem::NoPlaybook.of_file()),
+            Some(_) if stages.is_empty() => self.found.push(Problem::NoStages.of_file()),
+            Some(_) => {}
+        }
+    }
+
+    /// Resolves the name of the stage of each hook that has one.
+    fn hooks_with_stages(&mut self, hooks: Vec<(Hook, Option<Span>)>, stages: &[Stage]) -> Vec<Hook> {
+        let resolve = |(hook, name): (Hook, Option<Span>)| Hook {
+            stage: name.and_then(|name| self.stage_of_hook(name, stages)),
+            ..hook
+        };
+        hooks.into_iter().map(resolve).collect()
+    }
+
+    /// Reports that a file is based on a module.
+    fn not_a_playbook(&mut self) {
+        let loaded = self.loaded;
+        let problem =
+            Problem::UnknownPlaybook { path: &loaded.modules[loaded.playbook].path, why: "it is a module" };
+        let span = loaded.chain.iter().rev().find_map(|module| loaded.modules[*module].ast.bases().next());
+        self.found.push(Diagnostic { span, ..problem.of_file() });
+    }
+
+    /// Resolves the dependencies of the stages and reports cycles. `earlier` contains the names after the `after` of
+    /// each stage.
+    fn order(&mut self, stages: &mut [Stage], earlier: &[Option<&'a [Span]>]) {
+        let mut ids: FxHashMap<&str, StageId> = FxHashMap::default();
+        ids.reserve(stages.len());
+        let mut known: Vec<&str> = Vec::with_capacity(stages.len());
+        for (i, stage) in stages.iter().enumerate() {
+            self.references.add(stage.span, Meaning::Stage(i as u32));
+            let name = self.text(stage.span);
+            if ids.contains_key(name) {
+                self.duplicate("stage", stage.span);
+            } else {
+                ids.insert(name, StageId(i as u32));
+                known.push(name);
+            }
+        }
+        for (i, (stage, names)) in stages.iter_mut().zip(earlier).enumerate() {
+            if names.is_none() && i > 0 {
+                stage.after.push(StageId(i as u32 - 1));
+            }
+            for span in names.unwrap_or_default() {
+                match ids.get(self.text(*span)) {
+                    Some(id) => {
+                        self.references.add(*span, Meaning::Stage(id.0));
+                        if !stage.after.contains(id) {
+                            stage.after.push(*id);
+                        }
+                    }
+                    None if self.text(*span) == START => {}
+                    None => self.unknown_stage(*span, &known),
+                }
+            }
+        }
+        self.stage_cycle(stages);
+    }
+
+    /// Reports an unknown stage, unless its declaration has an error.
+    pub(super) fn unknown_stage(&mut self, span: Span, known: &[&str]) {
+        let name = self.text(span);
+        if !self.broken_names.contains(name) {
+            let problem = Problem::UnknownStage { name, known: &name_list(known.iter().copied()) };
+            self.found.push(problem.at(span).suggest(name, self.compared(known).iter().copied()));
+        }
+    }
+
+    fn stage_cycle(&mut self, stages: &[Stage]) {
+        let earlier = |stage: usize| {
+            let Stage { after, span, .. } = &stages[stage];
+            after.iter().map(move |before| (before.0 as usize, *span))
+        };
+        if let Some((cycle, _)) = cycles(stages.len(), earlier).first() {
+            let names: Vec<&str> = cycle.iter().rev().map(|stage| stages[*stage].name.as_str()).collect();
+            self.found.push(Problem::StageCycle(&names.join(" -> ")).at(stages[cycle[0]].span));
+        }
+    }
+
+    pub(super) fn stage(&mut self, module: usize, name: &str, span: Span, block: &'a ast::Block) -> Stage {
+        let mut frame = Frame::of(module);
+        let (policy, body) = self.scope(&mut frame, block);
+        Stage { name: name.to_string(), after: Vec::new(), policy, body, slots: frame.slots, span }
+    }
+}
+
+/// Turns the `before` and `after` blocks of the playbook into separate stages.
+fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slots: u32) -> Vec<Stage> {
+    let Some(span) = stages.first().map(|stage| stage.span) else { return stages };
+    let stage = |name: &str, body: Block, after: Vec<StageId>| Stage {
+        name: name.to_string(),
+        after,
+        policy: Policy::default(),
+        body,
+        slots,
+        span,
+    };
+    if let Some(before) = around.before {
+        for one in &mut stages {
+            one.after.iter_mut().for_each(|id| id.0 += 1);
+            if one.after.is_empty() {
+                one.after.push(StageId(0));
+            }
+        }
+        hooks.iter_mut().filter_map(|hook| hook.stage.as_mut()).for_each(|id| id.0 += 1);
+        stages.insert(0, stage("before", before, Vec::new()));
+    }
+    if let Some(after) = around.after {
+        let is_last = |id: &StageId| stages.iter().all(|stage| !stage.after.contains(id));
+        let last: Vec<StageId> = (0..stages.len() as u32).map(StageId).filter(is_last).collect();
+        stages.push(stage("after", after, last));
+    }
+    stages
+}

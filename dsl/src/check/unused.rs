@@ -1,0 +1,43 @@
+//! Warns about parameters, tasks and modules that a playbook never uses.
+
+use super::Checker;
+use crate::lint::{Subject, deletion};
+use crate::messages::Problem;
+
+impl Checker<'_> {
+    /// Warns about declarations that are never used. It runs only if there are no errors, because the use
+    /// could be in a part that was not parsed.
+    pub(super) fn unused(&mut self) {
+        for param in self.params.iter().filter(|param| param.span.file == Subject::ROOT) {
+            if !self.used_params.contains(&param.id) {
+                self.found.push(Problem::UnusedParam(&param.name).at(param.span));
+            }
+        }
+        let mut next: Vec<usize> = (0..self.tasks.len()).filter(|t| self.used_tasks[*t]).collect();
+        while let Some(task) = next.pop() {
+            for (called, _) in &self.calls[task] {
+                if !std::mem::replace(&mut self.used_tasks[*called as usize], true) {
+                    next.push(*called as usize);
+                }
+            }
+        }
+        let mut used_modules: Vec<bool> =
+            self.loaded.modules.iter().map(|m| m.ast.changes_its_user()).collect();
+        for id in &self.used_params {
+            used_modules[self.params[*id as usize].span.file.0 as usize] = true;
+        }
+        for (i, (module, declaration)) in self.declarations.iter().enumerate() {
+            if self.used_tasks[i] {
+                used_modules[*module] = true;
+            } else if *module == 0 {
+                self.found.push(Problem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
+            }
+        }
+        for (module, span) in self.root().used() {
+            if !used_modules[module] && module != 0 {
+                let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
+                self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
+            }
+        }
+    }
+}
