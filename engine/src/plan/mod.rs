@@ -22,10 +22,12 @@ mod policies;
 mod pools;
 mod question;
 mod recovery;
+mod scope;
 mod serialize;
 pub mod service;
 mod show;
 mod stale_facts;
+mod step;
 mod undo;
 mod way_back;
 
@@ -34,18 +36,16 @@ pub(crate) mod tests;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::ops::Range;
-use std::sync::Arc;
 
-use dsl::law::Law;
-use dsl::program::{Effect, Expr, HookEvent, HookSubject, Kind, OnFailure, Retry};
+use dsl::program::{HookEvent, HookSubject, OnFailure};
 use dsl::span::Span;
-use dsl::value::{Type, Value};
+use dsl::value::Value;
 use indexmap::IndexMap;
-use petgraph::stable_graph::{NodeIndex, StableDiGraph};
+use petgraph::stable_graph::StableDiGraph;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::Settings;
-use crate::claim::{Claim, Name};
+use crate::claim::Claim;
 use crate::finding::Accepted;
 
 pub use self::attachments::{AttachedBlock, Attachment, unmatched_attachments};
@@ -59,7 +59,9 @@ pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::pools::{Pool, Pools};
 pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
+pub use self::scope::{Lanes, Scope, ScopeKind};
 pub use self::show::{legend, names, one_way_reasons, params, show};
+pub use self::step::{Step, Undo, UndoStep, Work};
 pub use self::undo::UndoClaims;
 
 /// The id of a step: its index in [`Plan::steps`].
@@ -226,325 +228,6 @@ pub enum Vertex {
     Open(ScopeId),
     /// The end of a scope.
     Close(ScopeId),
-}
-
-/// One verb on one node, with all its values.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Step {
-    /// A permanent name that is unique in the plan, for example `control_plane/cp1/drain`. Journals and
-    /// commands use it.
-    pub key: String,
-    /// The name of the action, for example `kubeadm upgrade apply`.
-    pub action: String,
-    /// The special role of the verb, if it has one. The hash of the plan does not contain it.
-    #[serde(default, skip_serializing_if = "serialize::is_ordinary")]
-    pub kind: Kind,
-    /// The step for display, for example `kubeadm upgrade apply to=v1.34.2`, or the text of its `name`.
-    pub text: String,
-    /// The node that the step works on, if any.
-    pub node: Option<String>,
-    /// The arguments by parameter. Arguments that depend on earlier results are `none`. The map is shared by
-    /// everything that uses the step.
-    pub args: Arc<IndexMap<String, Value>>,
-    /// The arguments that depend on results of earlier steps.
-    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
-    pub later: IndexMap<String, Expr>,
-    /// The type of the result, if other steps can use it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub gives: Option<Type>,
-    /// The kind of access: whether the step reads or changes something, and where.
-    pub effect: Effect,
-    /// Whether the step runs detached on its node.
-    pub long: bool,
-    /// The timeout of one attempt, in milliseconds.
-    pub timeout: u64,
-    /// The retry policy.
-    pub retry: Retry,
-    /// Whether the playbook sets the retry policy, and not the header of the verb.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub own_retry: bool,
-    /// How to undo the step.
-    pub undo: Undo,
-    /// The facts that must hold before the step, for example `drained(w1)`.
-    pub needs: Vec<Claim>,
-    /// The facts that hold after the step.
-    pub ensures: Vec<Claim>,
-    /// The step has work if an earlier step with work ensures one of these facts. A step that only reads runs
-    /// only in that case.
-    pub follows: Vec<Claim>,
-    /// The facts that no longer hold after the step. If a later step needs them, it is useless to prepare
-    /// them before this step.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub ends: Vec<Claim>,
-    /// Whether the step only prepares for others, so that its probe alone does not decide whether it runs.
-    pub prepares: bool,
-    /// Whether the result of the check already counts when the plan is made.
-    pub preflight: bool,
-    /// Whether the step has work, as far as the plan knows.
-    pub work: Work,
-    /// Whether this depends on facts that are known only during the run.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub maybe: bool,
-    /// The scope that contains the step.
-    pub scope: ScopeId,
-    /// The vertex of the step in the graph.
-    pub vertex: NodeIndex,
-    /// The laws that `allow` lifts for the step, each with its reason.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub allow: Vec<(String, String)>,
-    /// The line of the playbook that contains the step. For a step of a standard module, this is the call in the
-    /// playbook.
-    pub span: Span,
-}
-
-impl Step {
-    /// Returns whether the step will run and changes something.
-    pub fn changes(&self) -> bool {
-        self.can_change() && self.work.is_wanted()
-    }
-
-    /// Returns whether the step changes something if it has work.
-    pub fn can_change(&self) -> bool {
-        self.touches_cluster() || self.effect == Effect::ChangesHere
-    }
-
-    /// Returns whether the step is a change whose work was done when the plan was made.
-    pub fn was_done(&self) -> bool {
-        self.can_change() && matches!(self.work, Work::Done(_))
-    }
-
-    /// Returns whether the step changes a node or the cluster, and not only the local host.
-    pub fn touches_cluster(&self) -> bool {
-        match self.effect {
-            Effect::ChangesNode | Effect::DisruptsNode | Effect::ChangesCluster => true,
-            Effect::Reads | Effect::ChangesHere | Effect::Decides => false,
-        }
-    }
-
-    /// Returns whether the step only puts something on its node for later steps, and changes nothing that runs.
-    pub(crate) fn only_downloads(&self) -> bool {
-        self.prepares && self.effect == Effect::ChangesNode && self.undo == Undo::Nothing
-    }
-
-    /// Returns whether the playbook lifts a law for the step.
-    pub fn allows(&self, law: Law) -> bool {
-        self.allow.iter().any(|(name, _)| name == law.name())
-    }
-
-    /// Returns whether the step drains a node if it has work.
-    pub fn drains(&self) -> bool {
-        Name::Drained.is_in(&self.ensures)
-    }
-
-    /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
-    pub fn short_text(&self) -> String {
-        // The playbook can give the step a name, which has no arguments.
-        if !self.text.starts_with(&self.action) {
-            return self.text.clone();
-        }
-        let mut is_quoted = false;
-        let is_unnamed = |word: &&str| {
-            let is_named = !is_quoted && word.contains('=');
-            is_quoted ^= word.matches('"').count() % 2 == 1;
-            !is_named
-        };
-        self.text.split(' ').take_while(is_unnamed).collect::<Vec<&str>>().join(" ")
-    }
-
-    /// Returns whether only the user knows the purpose of the step: it runs a command or a script, or writes a file.
-    pub fn is_custom(&self) -> bool {
-        matches!(self.kind, Kind::Command | Kind::File)
-    }
-
-    /// Returns the path of the file that the step writes, if it is known before the run.
-    pub(crate) fn written_file(&self) -> Option<&str> {
-        match self.args.get("path") {
-            Some(Value::Text(path)) if self.kind == Kind::File => Some(path),
-            _ => None,
-        }
-    }
-}
-
-/// The result of probing a step before the run.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Work {
-    /// The step runs, because it only reads or could not be probed.
-    Runs,
-    /// The step has work.
-    Change {
-        /// The current state of the node or cluster; may be empty.
-        #[serde(rename = "now")]
-        current: String,
-        /// The state after the step; may be empty.
-        #[serde(rename = "then")]
-        desired: String,
-    },
-    /// The work is already done, for this reason. The run probes the step again when its turn comes.
-    Done(crate::reason::Note),
-    /// The step would only prepare or follow another step, and no such step has work. This can change during the run.
-    Unused(String),
-    /// The step never runs, for example because the cluster has a newer version already.
-    NotNeeded(String),
-}
-
-impl Work {
-    /// Returns the warnings of a check that found no work.
-    pub fn warnings(&self) -> &[String] {
-        if let Work::Done(note) = self { note.warnings() } else { &[] }
-    }
-
-    /// Returns whether the step will run.
-    pub fn is_wanted(&self) -> bool {
-        matches!(self, Work::Runs | Work::Change { .. })
-    }
-}
-
-/// How to undo a step.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Undo {
-    /// The change does no harm, so it stays.
-    Nothing,
-    /// The action undoes its own change.
-    Itself,
-    /// Other actions undo the change, in this order.
-    Steps(Vec<UndoStep>),
-    /// The change cannot be undone, for this reason.
-    OneWay(String),
-}
-
-impl Undo {
-    /// Returns the other actions that undo the change.
-    pub fn steps(&self) -> &[UndoStep] {
-        if let Undo::Steps(steps) = self { steps } else { &[] }
-    }
-}
-
-/// A verb with its values that is not part of the graph: a step of an `undo` block or of a hook.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct UndoStep {
-    /// The name of the action.
-    pub action: String,
-    /// The step for display.
-    pub text: String,
-    /// The arguments by parameter. Arguments that depend on earlier results are `none`.
-    pub args: Arc<IndexMap<String, Value>>,
-    /// The arguments that depend on results of earlier steps.
-    #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
-    pub later: IndexMap<String, Expr>,
-    /// The node that the step works on, if any.
-    pub node: Option<String>,
-    /// Whether the step runs detached on its node.
-    pub long: bool,
-    /// The timeout of one attempt, in milliseconds.
-    pub timeout: u64,
-    /// The retry policy.
-    pub retry: Retry,
-    /// The claims of the step, for the laws. Older plans do not have them.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub claims: Option<UndoClaims>,
-}
-
-/// A block of the playbook.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Scope {
-    /// A permanent name, for example `workers/w1`.
-    pub key: String,
-    /// The kind of the block.
-    pub kind: ScopeKind,
-    /// The scope that contains this one.
-    pub parent: Option<ScopeId>,
-    /// The vertex of the beginning.
-    pub open: NodeIndex,
-    /// The vertex of the end.
-    pub close: NodeIndex,
-}
-
-/// The kind of a scope.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ScopeKind {
-    /// The whole playbook.
-    Playbook,
-    /// A stage, with its name.
-    Stage(String),
-    /// All lanes of an `each`. The scheduler opens them in order, and never more at once than the batch size allows.
-    Each(Lanes),
-    /// One lane of an `each`.
-    Lane {
-        /// The element of the lane: the name of a node, or another value as text.
-        of: String,
-        /// Whether the element is a node.
-        is_node: bool,
-    },
-    /// A call of a task that is written in kup.
-    Task(String),
-    /// `when cond { }` or its `else` branch. The condition is decided during the run.
-    When(Box<Branch>),
-    /// The block `parallel { }`.
-    Parallel,
-}
-
-impl ScopeKind {
-    /// Returns whether the children of the scope run one after the other, in the order of the plan.
-    pub(crate) fn keeps_order(&self) -> bool {
-        match self {
-            ScopeKind::Stage(_) | ScopeKind::Lane { .. } | ScopeKind::Task(_) | ScopeKind::When(_) => true,
-            ScopeKind::Each(lanes) => lanes.keep_order(),
-            ScopeKind::Parallel | ScopeKind::Playbook => false,
-        }
-    }
-
-    /// Returns the lanes that are canaries in any case. They run before all other children.
-    pub(crate) fn canaries(&self) -> &[ScopeId] {
-        if let ScopeKind::Each(lanes) = self { lanes.canaries() } else { &[] }
-    }
-}
-
-/// The lanes of an `each`, and how many may run at once.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub struct Lanes {
-    /// The lanes, in order.
-    pub lanes: Vec<ScopeId>,
-    /// The batch sizes: how many lanes may be open at once. When as many lanes as the current batch size have
-    /// succeeded, the next size applies. The list is never empty, and no size is 0.
-    #[serde(rename = "windows")]
-    pub batches: Vec<usize>,
-    /// The number of canaries: lanes that must succeed before any other lane opens.
-    pub canary: usize,
-    /// How long to wait after the canaries, in milliseconds.
-    pub soak: u64,
-    /// The questions of the run about each lane, in the same order. Lanes with the answer yes come last. Empty if the plan
-    /// decides the order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub questions: Vec<Question>,
-    /// The limits for the pools of the nodes. Empty in plans of kup 0.1.0 and 0.2.0.
-    #[serde(default, skip_serializing_if = "Pools::is_empty")]
-    pub pools: Pools,
-}
-
-impl Lanes {
-    /// Returns whether the lanes run one after the other.
-    pub(crate) fn is_sequence(&self) -> bool {
-        self.batches.iter().all(|size| *size == 1)
-    }
-
-    /// Returns whether the lanes run one after the other, in the order of the plan.
-    pub(crate) fn keep_order(&self) -> bool {
-        self.is_sequence() && self.questions.is_empty()
-    }
-
-    /// Returns the largest batch size, which is at least 1.
-    pub(crate) fn largest_batch(&self) -> usize {
-        self.batches.iter().copied().fold(1, usize::max)
-    }
-
-    /// Returns the lanes that are canaries in any case.
-    pub(crate) fn canaries(&self) -> &[ScopeId] {
-        let count = if self.questions.is_empty() { self.canary.min(self.lanes.len()) } else { 0 };
-        &self.lanes[..count]
-    }
 }
 
 impl Plan {
