@@ -1,0 +1,152 @@
+//! Undoes a step, and repeats the drain that a step or its undo needs.
+
+use std::time::Duration;
+
+use dsl::value::Value;
+use engine::reason::{Awaited, Reason};
+
+use crate::action::Check;
+use engine::event::Failure;
+use engine::plan::{StepId, Undo};
+use engine::scheduler::{Call, Input, UnfinishedWork};
+
+use super::{Calls, Executor, Job, guarded};
+use crate::driver::script_context::ScriptContext;
+
+impl Executor {
+    /// Waits until the work of an interrupted step has ended on its node. Otherwise the undo would find nothing to do, and the
+    /// change would come after it.
+    pub(in crate::driver) async fn await_unfinished(
+        &self,
+        step: StepId,
+        undo: u32,
+        unfinished: Option<UnfinishedWork>,
+    ) -> Result<(), Failure> {
+        let Some(UnfinishedWork { key, attempt }) = unfinished else { return Ok(()) };
+        let Some(work) = &self.actions.background_work else { return Ok(()) };
+        let cx = self.context(
+            Call { key, ..Call::default() },
+            attempt,
+            self.plan.step(step).node.as_deref(),
+            true,
+        );
+        if !guarded(work.is_running(&cx)).await? {
+            return Ok(());
+        }
+        self.send(Input::Waiting(step, undo, "the step still runs on its node".into()));
+        while guarded(work.is_running(&cx)).await? {
+            cx.ports.clock.sleep(Duration::from_secs(1)).await;
+        }
+        self.send(Input::Waiting(step, undo, Reason::default()));
+        Ok(())
+    }
+
+    /// Undoes a step. `drain` is the drain that it needed, and `is_drained` says whether the run still keeps the node
+    /// drained.
+    pub(in crate::driver) async fn undo(
+        &self,
+        step: StepId,
+        attempt: u32,
+        calls: Calls,
+        before: &Value,
+        drain: Option<StepId>,
+        is_drained: bool,
+    ) -> Result<(), Failure> {
+        let mut calls = calls?;
+        let what = self.plan.step(step);
+        // An empty reason means that the undo continues.
+        let continues = || self.send(Input::Waiting(step, attempt, Reason::default()));
+        if let Some(drain) = drain {
+            self.drain_again(step, attempt, drain, calls.remove(0), is_drained).await?;
+            continues();
+        }
+        match &what.undo {
+            Undo::Nothing => Ok(()),
+            Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
+            Undo::Itself => {
+                let Job { action, cx } = self.step(step, attempt, calls)?;
+                let before = self.session.secrets.restore_state(before.clone())?;
+                guarded(action.undo(&cx, &before)).await
+            }
+            Undo::Steps(steps) => {
+                for (undo, call) in steps.iter().zip(calls) {
+                    continues();
+                    let node = undo.node.as_deref();
+                    let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
+                    let waiting = |reason, _| self.send(Input::Waiting(step, attempt, reason));
+                    let job = self.single(undo, call, attempt, context)?;
+                    let mut check = job.check().await?;
+                    if let Some(node) = undo.drained_node() {
+                        check = self
+                            .await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO))
+                            .await?;
+                    }
+                    if let Check::Needs { undo_state, .. } = check {
+                        self.work_to_end(&job, &undo_state, &waiting).await?;
+                    }
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Returns the input for a failed undo, after it has checked whether the node still exists.
+    pub(super) async fn undo_failed(&self, step: StepId, attempt: u32, failure: Failure) -> Input {
+        let node = self.plan.step(step).node.as_deref();
+        if !self.is_missing(node).await {
+            return Input::Undone(step, attempt, Err(failure));
+        }
+        if self.is_worker(node) {
+            return Input::UndoNodeGone(step, attempt);
+        }
+        // Its machine may still run an API server or an etcd member, so only a user can decide.
+        let hint = format!(
+            "{} has left the cluster: if it does not return, `kup skip` lets a rollback continue without it",
+            node.unwrap_or_default()
+        );
+        Input::Undone(step, attempt, Err(failure.with_hint(hint)))
+    }
+
+    /// Repeats the drain that a step or its undo needs, unless the node is still drained. The run, a person or another tool
+    /// may have uncordoned it since. `call` is that of the drain, which `Scheduler::calls` returns first. With
+    /// `is_drained`, an API that does not answer proves nothing.
+    pub(super) async fn drain_again(
+        &self,
+        step: StepId,
+        attempt: u32,
+        drain: StepId,
+        call: Call,
+        is_drained: bool,
+    ) -> Result<(), Failure> {
+        let what = self.plan.step(drain);
+        let node = what.node.as_deref().unwrap_or_default();
+        let action = self.action(&what.action, &call, ScriptContext::default())?;
+        let job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
+        let drained = match job.check().await {
+            Ok(Check::Done(_)) => return Ok(()),
+            // The undo may repair the API, so it cannot wait for it.
+            Err(failure) if is_drained && failure.is_busy() => return Ok(()),
+            Ok(check @ Check::Needs { .. }) => {
+                let why = format!("another drain, because {node} is not drained any more");
+                let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
+                self.send(Input::Waiting(step, attempt, why.clone()));
+                let waiting = |cause: Reason| {
+                    let awaited = cause.awaited.unwrap_or(Awaited::AnotherDrain);
+                    self.send(Input::Waiting(step, attempt, why.clone().because(cause).awaiting(awaited)));
+                };
+                match self.await_turn(&job, check, (drain, node), &waiting).await {
+                    Ok(Check::Needs { undo_state, .. }) => {
+                        self.announce(drain).await;
+                        self.work_to_end(&job, &undo_state, &|cause, _| waiting(cause)).await
+                    }
+                    other => other.map(|_| Value::None),
+                }
+            }
+            Err(failure) => Err(failure),
+        };
+        drained.map(drop).map_err(|failure| Failure {
+            message: format!("{node} must be drained first: {}", failure.message),
+            ..failure
+        })
+    }
+}
