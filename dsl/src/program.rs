@@ -405,7 +405,7 @@ pub struct Policy {
     /// The laws that do not apply here, each with a reason.
     pub allow: Vec<(String, String)>,
     /// The question that a person must approve before the step or scope starts. For an `each` with canary
-    /// lanes, the approval is needed before the remaining lanes start. Without a value, nobody is asked.
+    /// lanes, the approval is needed before the remaining lanes start. Without a value, kup does not ask.
     pub approve: Option<Box<Expr>>,
     /// The maintenance window in which nodes can start, and also stages and steps outside of nodes.
     pub window: Option<WindowPolicy>,

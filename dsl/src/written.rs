@@ -1,5 +1,5 @@
 //! Reads versions and durations as people write them: in playbooks, in options and in all other files. It accepts each
-//! spelling that has only one meaning. What a program reports about itself is read exactly, with `str::parse`.
+//! spelling that has only one meaning. The version that a program reports is read exactly, with `str::parse`.
 
 use std::time::Duration;
 

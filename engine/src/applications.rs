@@ -1,4 +1,4 @@
-//! What a run knows about the applications of its cluster: its settings for them, and how healthy they were before each
+//! The applications of a cluster during a run: the settings for them, and how healthy they were before each
 //! drain. The notes follow from the journal, so a resumed run compares with the same numbers.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -118,7 +118,7 @@ pub struct Notes {
     pub objects: BTreeMap<String, Problems>,
     /// The nodes from the start of their drain until their applications have recovered.
     pub nodes: BTreeMap<String, NodeNote>,
-    /// What a person has accepted as it is. A workload or an object leaves this set when it is counted again.
+    /// The workloads and objects whose state a person has accepted. Each leaves this set when it is counted again.
     pub accepted: BTreeSet<String>,
 }
 

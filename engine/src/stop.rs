@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::event::{Event, HookEnd, Outcome};
 use crate::plan::Step;
 
-/// What a run does after its running steps have finished.
+/// The action of a run after its running steps have finished.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum StopAction {
@@ -91,7 +91,7 @@ impl Stops {
                 let replaced = self.rollback.take_if(is_automatic).or(self.abort.take_if(is_automatic));
                 replaced.into_iter().for_each(|stop| self.add_pause(stop));
             }
-            // Nobody has asked for this pause, so the rollback was refused: a step without an undo has ended since.
+            // No user has asked for this pause, so the rollback was refused: a step without an undo has ended since.
             Event::RunPaused { .. } if self.pause.is_none() => self.pause = self.rollback.take(),
             Event::RunResumed { .. } => *self = Stops { rollback: self.rollback.take(), ..Stops::default() },
             Event::RunFinished { outcome: Outcome::Done | Outcome::Compensated | Outcome::Failed }

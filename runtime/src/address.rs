@@ -7,7 +7,7 @@ use std::ops::Range;
 
 use crate::secret::MASK;
 
-/// What follows the scheme.
+/// The text after the scheme.
 const SEPARATOR: &str = "://";
 
 /// An address. It prints `***` instead of its login.
@@ -117,7 +117,7 @@ fn length(text: &str) -> usize {
     text.char_indices().find(is_end).map_or(text.len(), |(at, _)| at)
 }
 
-/// Returns whether a login gets its password from a variable or a command. Who reviews a plan must see these.
+/// Returns whether a login gets its password from a variable or a command. The reviewer of a plan must see these.
 fn is_placeholder(login: &str) -> bool {
     let password = login.split_once(':').map_or(login, |(_, password)| password);
     let is_name = |name: &str| name.chars().all(|c| c.is_ascii_uppercase() || c == '_');

@@ -54,7 +54,7 @@ pub struct WatchedRun {
     pub send: Box<dyn Fn(Observation) + Send + Sync>,
 }
 
-/// What the watch tells its run.
+/// A report of the watch to its run.
 pub enum Observation {
     /// A note or a measurement for the journal.
     Event(Box<Event>),

@@ -194,7 +194,7 @@ pub enum ShellError {
         reason: String,
         /// A command with which the user can try the same connection; may be empty.
         by_hand: String,
-        /// What has prevented the connection.
+        /// The cause of the failed connection.
         obstacle: Obstacle,
     },
     /// The connection was lost while the command ran, so its result is unknown.

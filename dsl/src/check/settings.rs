@@ -89,7 +89,8 @@ impl<'a> Checker<'a> {
         self.param_scopes[frame.module].get(name).or_else(|| of_playbook().filter(|_| sees_playbook)).copied()
     }
 
-    /// Records that an expression reads a parameter or a setting. What other modules read of each other does not make them used.
+    /// Records that an expression reads a parameter or a setting. It does not count as a use if one
+    /// module reads a setting of another.
     pub(super) fn note_use(&mut self, id: u32, place: Span) {
         if place.file.0 == 0 || file_of(&self.params[id as usize]) == 0 {
             self.used_params.insert(id);
@@ -235,7 +236,7 @@ fn add_reads<'e>(exprs: impl IntoIterator<Item = &'e Expr>, read: &mut Ids) {
 /// Finds the parameters and settings that steps read, also inside the tasks that they call.
 pub(super) struct Reader<'p> {
     tasks: &'p [Task],
-    /// What the body of each task reads from its caller.
+    /// The values that the body of each task reads from its caller.
     of_tasks: FxHashMap<u32, Ids>,
 }
 

@@ -31,7 +31,7 @@ pub struct LiveCluster {
     pub is_api_silent: bool,
     /// Whether the cluster is so small that each worker can have a new state before it goes out of service.
     pub is_small: bool,
-    /// What kup needs to notice a worker that has just failed, if it lacks something.
+    /// The access that kup lacks to notice a worker that has just failed.
     pub missing_access: Option<String>,
     /// The workers. Those that have left the cluster are not among them.
     pub workers: BTreeSet<String>,

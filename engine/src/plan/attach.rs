@@ -232,7 +232,7 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// Adds a block in a scope of its own. Returns its index in [`Plan::attached`], unless it is empty.
+    /// Adds a block in a new scope. Returns its index in [`Plan::attached`], unless it is empty.
     fn attach(
         &mut self,
         found: &mut Match<'p>,

@@ -50,7 +50,7 @@ async fn nodes_are_reached_through_a_bastion_that_turns_away_whom_it_has_no_room
     assert!(log.contains("MaxStartups"), "nobody was turned away:\n{log}");
 }
 
-/// Starts a bastion with the default limits, and returns it with a configuration for the nodes behind it. `way` is the
+/// Starts a bastion with the default limits, and returns it with a configuration for its nodes. `way` is the
 /// option that leads to it.
 fn behind_bastion(nodes: &Sshd, way: &str) -> Sshd {
     let bastion = Sshd::start().unwrap();

@@ -1,7 +1,7 @@
 //! Decides which preparations have work. A probe cannot decide this, because a node with pods always has work for a drain.
 //!
 //! The scope of a drain, a cordon, a snapshot or `leave service` is all that comes after it, up to a step that ends it, such as
-//! `uncordon`. It runs if anything in its scope changes. A download only runs for a change of its own node.
+//! `uncordon`. It runs if anything in its scope changes. A download only runs for a change on the same node.
 //!
 //! A preparation can also be the purpose of the playbook. Then it runs although nothing after it changes:
 //!

@@ -1,4 +1,4 @@
-//! What only the run knows about attached steps: whether a lane is a canary, and which pairs of `before` and `after` are unfinished.
+//! Decides about attached steps during the run: whether a lane is a canary, and which pairs of `before` and `after` are unfinished.
 
 use std::ops::Range;
 

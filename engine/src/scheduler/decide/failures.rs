@@ -12,7 +12,7 @@ use crate::stop::{Stop, StopCause};
 /// A run that only finishes some nodes, and then pauses.
 #[derive(Clone, Debug)]
 pub(super) struct Finishing {
-    /// What stops the run.
+    /// The cause that stops the run.
     stop: Stop,
     /// The lanes that drain their node, and were open at the time of the failure.
     lanes: BTreeSet<ScopeId>,

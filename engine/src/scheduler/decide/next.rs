@@ -86,7 +86,7 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether the run has been told to skip all steps of a scope that could run.
+    /// Returns whether there is a request to skip all steps of a scope that could run.
     fn are_all_steps_skipped(&self, scope: ScopeId) -> bool {
         let can_run = |id: &StepId| !matches!(self.plan.step(*id).work, Work::Unused(_) | Work::NotNeeded(_));
         let steps = self.plan.ids().filter(|id| self.plan.is_in(self.plan.step(*id).scope, scope));
@@ -134,7 +134,7 @@ impl Scheduler {
                     reason: "nothing before it has changed anything".to_string(),
                 });
             }
-            // What the plan has found says nothing about the current state, so the step is probed again.
+            // The state may have changed since the plan was made, so the step is probed again.
             Work::Runs | Work::Change { .. } | Work::Done(_) => self.start_attempt(id),
         }
     }

@@ -106,7 +106,7 @@ async fn a_step_has_one_sync_on_its_critical_path() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn what_must_be_asked_for_is_asked_while_the_disk_writes() {
+async fn a_probe_runs_while_the_disk_writes() {
     let bench = Bench::new(&["a", "asks"], true, pause());
     assert_eq!(on_a_disk(&bench, None).await.0.unwrap(), Outcome::Done);
     expect_test::expect![[r#"
@@ -159,7 +159,7 @@ async fn nothing_that_changes_begins_before_its_intent_is_on_disk() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_disk_that_fails_ends_the_run_before_the_effect_and_the_run_goes_on_once_it_is_mended() {
+async fn a_failed_write_ends_the_run_before_the_change_and_a_resume_repeats_nothing() {
     let keys = ["once/a", "asks", "long", "once/b", "once/c"];
     for fault in [Fault::Full, Fault::ReadOnly, Fault::Sync] {
         for from in 1.. {
