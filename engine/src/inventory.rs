@@ -346,6 +346,25 @@ mod tests {
         assert_eq!(both("cgroup"), ["v2", "unknown"]);
     }
 
+    /// Stored plans name the facts, so the compiler cannot compare the two lists.
+    #[test]
+    fn each_fact_of_the_language_has_a_value() {
+        let node = Node {
+            control_plane: true,
+            kubelet: "v1.34.2".parse().ok(),
+            apiserver: "v1.34.2".parse().ok(),
+            runtime: "containerd://1.7.27".to_string(),
+            cgroup: "v2".to_string(),
+            packages: Some(PackageManager::Apt),
+            ..Node::default()
+        };
+        let inventory =
+            Inventory { nodes: IndexMap::from([("cp1".to_string(), node)]), ..Inventory::default() };
+        for fact in dsl::vocabulary::fact_names() {
+            assert!(inventory.fact("cp1", fact).is_some(), "`{fact}` has no value");
+        }
+    }
+
     #[test]
     fn the_version_of_an_api_server_is_also_known_if_it_is_not_a_static_pod() {
         let version = |text: &str| text.parse::<Version>().ok();
