@@ -15,7 +15,6 @@ use crate::program::{Expr, ExprKind, Func, Op, Set};
 use crate::value::{Batch, Secret, Type, Value, Version};
 
 pub use crate::given_value::{Data, parse_value, read_data};
-pub use crate::vocabulary::fact_names;
 
 /// The information about the cluster that expressions can use.
 pub trait Facts {

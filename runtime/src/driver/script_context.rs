@@ -1,8 +1,9 @@
 //! The variables of a script: the run, and the stage, node, step and attempt that the script belongs to. They
 //! never contain a secret.
 
-use dsl::eval::{Facts, fact_names};
+use dsl::eval::Facts;
 use dsl::value::Value;
+use dsl::vocabulary::fact_names;
 use indexmap::IndexMap;
 
 use crate::session::Session;
