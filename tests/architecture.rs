@@ -26,14 +26,14 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("dsl/src/parse/", &["crate::program", "crate::check"]),
     ("dsl/src/format/", &["crate::program", "crate::check", "crate::lint"]),
     // The driver and the journal work with any ports, and the real ports work without a run.
-    ("runtime/src/driver/", &["crate::live"]),
-    ("runtime/src/journal/", &["crate::live", "crate::driver"]),
-    ("runtime/src/live/", &["crate::driver"]),
+    ("runtime/src/driver/", &["crate::real"]),
+    ("runtime/src/journal/", &["crate::real", "crate::driver"]),
+    ("runtime/src/real/", &["crate::driver"]),
     // Verbs access clusters and nodes only through ports.
-    ("stdlib/src/", &["engine::scheduler", "runtime::driver", "runtime::live"]),
-    ("stdlib/providers/", &["engine::scheduler", "runtime::driver", "runtime::live"]),
+    ("stdlib/src/", &["engine::scheduler", "runtime::driver", "runtime::real"]),
+    ("stdlib/providers/", &["engine::scheduler", "runtime::driver", "runtime::real"]),
     // The simulator does not depend on the code that uses it.
-    ("sim/src/", &["runtime::driver", "runtime::live"]),
+    ("sim/src/", &["runtime::driver", "runtime::real"]),
     // Operations leave the terminal to their caller.
     ("operations/src/", &["IsTerminal", "termios", "rustix::termios", "Stdio::inherit", "\\x1b["]),
 ];

@@ -19,8 +19,8 @@ use engine::scheduler::{self, Input, Scheduler};
 use kup_runtime::action::{Action, Actions, Check, Context, Progress};
 use kup_runtime::driver::{self, Run};
 use kup_runtime::journal::{self, Store};
-use kup_runtime::live;
 use kup_runtime::port::{Ports, Shell, Shells};
+use kup_runtime::real;
 use kup_runtime::secret::Secrets;
 use kup_runtime::session::Session;
 
@@ -178,7 +178,7 @@ impl Shells for Nowhere {
     }
 
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(live::Local)
+        Arc::new(real::Local)
     }
 }
 
@@ -213,7 +213,7 @@ async fn with_a_journal(plan: &Arc<Plan>, waits: bool, sync: bool) {
                 kube: None,
                 server: String::new(),
                 shells: Arc::new(Nowhere),
-                clock: Arc::new(live::SystemClock::default()),
+                clock: Arc::new(real::SystemClock::default()),
                 http: None,
             },
             inventory: Arc::default(),

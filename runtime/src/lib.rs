@@ -11,13 +11,13 @@ pub mod hinted;
 #[path = "../../tests/support/hostile.rs"]
 mod hostile;
 pub mod journal;
-pub mod live;
 pub mod local_files;
 pub mod lock;
 pub mod merge_patch;
 pub mod pod;
 pub mod port;
 pub mod readonly;
+pub mod real;
 pub mod script;
 pub mod secret;
 pub mod session;

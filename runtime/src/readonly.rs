@@ -120,7 +120,7 @@ mod tests {
     use kube::api::{Api, DeleteParams, EvictParams, ListParams, Patch, PatchParams, PostParams};
 
     use super::*;
-    use crate::live::{Local, SystemClock};
+    use crate::real::{Local, SystemClock};
 
     struct Here;
     impl Shells for Here {

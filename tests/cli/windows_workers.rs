@@ -1,8 +1,8 @@
 //! Windows workers. These tests complement `tests/rehearsal` and the tests of std/windows: other playbooks
 //! with Windows workers, the rollback, and the commands that a shell without POSIX receives.
 
-use runtime::live::{Ssh, SshOptions};
 use runtime::port::{Command, Shells};
+use runtime::real::{Ssh, SshOptions};
 
 use super::{changes, nodes_of, position, undone};
 use crate::support::sshd::Hosts;

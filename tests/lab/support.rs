@@ -146,10 +146,10 @@ impl Lab {
         );
         let path = self.folder.path().join("kubeconfig");
         std::fs::write(&path, config).expect("a kubeconfig");
-        let options = runtime::live::Connect { kubeconfig: Some(path), ..Default::default() };
-        let cluster = runtime::live::connect(&options).await.expect("the lab's API");
-        let ssh = runtime::live::SshOptions { config: Some(self.ssh_config()), ..Default::default() };
-        runtime::live::ports(Some(cluster), ssh)
+        let options = runtime::real::Connect { kubeconfig: Some(path), ..Default::default() };
+        let cluster = runtime::real::connect(&options).await.expect("the lab's API");
+        let ssh = runtime::real::SshOptions { config: Some(self.ssh_config()), ..Default::default() };
+        runtime::real::ports(Some(cluster), ssh)
     }
 }
 

@@ -15,8 +15,8 @@ use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
 use k8s_openapi::api::core::v1::{Namespace, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, DeleteParams, ListParams, Patch, PatchParams, PostParams};
-use runtime::live::{Connect, SshOptions};
 use runtime::port::Ports;
+use runtime::real::{Connect, SshOptions};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value as Json, json};
@@ -232,8 +232,8 @@ fn no_real_drain_is_blocked_that_is_forecast_to_be_ok() {
     let mut failed = Vec::new();
     threads.block_on(async {
         let options = Connect { kubeconfig: Some(kubeconfig.into()), context: None };
-        let cluster = runtime::live::connect(&options).await.expect("the API server of run.sh");
-        let ports = runtime::live::ports(Some(cluster), SshOptions::default());
+        let cluster = runtime::real::connect(&options).await.expect("the API server of run.sh");
+        let ports = runtime::real::ports(Some(cluster), SshOptions::default());
         let seeds = seeds(CLUSTERS);
         let ports = &ports;
         let total = seeds.end - seeds.start;

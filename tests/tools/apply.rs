@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use dsl::value::Value;
 use engine::event::Failure;
 use runtime::action::{Check, Context, Progress};
-use runtime::live::{Cluster, Connect, SshOptions};
+use runtime::real::{Cluster, Connect, SshOptions};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
@@ -249,7 +249,7 @@ impl Server {
     /// Connects to the API server as kup does.
     pub(super) async fn connect(&self) -> Cluster {
         let options = Connect { kubeconfig: Some(self.path("kubeconfig")), context: None };
-        runtime::live::connect(&options).await.expect("a client")
+        runtime::real::connect(&options).await.expect("a client")
     }
 
     pub(super) fn path(&self, name: &str) -> PathBuf {
@@ -313,7 +313,7 @@ impl Server {
             ("namespace", Value::Text(namespace.into())),
             ("conflicts", Value::Word("refuse".into())),
         ];
-        let ports = runtime::live::ports(Some(self.connect().await), SshOptions::default());
+        let ports = runtime::real::ports(Some(self.connect().await), SshOptions::default());
         context(ports, self.folder.path(), "apply", &args)
     }
 

@@ -601,8 +601,8 @@ impl Login {
     async fn new(user: &str) -> Option<Login> {
         let (kup, servers) = place()?;
         fs::write(kup.path("config"), Login::file(&servers, "c", user)).unwrap();
-        let options = runtime::live::Connect { kubeconfig: Some(kup.path("config")), context: None };
-        let cluster = runtime::live::connect(&options).await.unwrap();
+        let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+        let cluster = runtime::real::connect(&options).await.unwrap();
         Some(Login { client: cluster.client, kup, servers })
     }
 
@@ -643,8 +643,8 @@ async fn an_expired_token_is_replaced_during_a_run() {
     let kup = kup.with("counts", script);
     assert!(Command::new("chmod").arg("+x").arg(kup.path("counts")).status().unwrap().success());
     fs::write(kup.path("config"), Login::file(&servers, "c", COUNTS)).unwrap();
-    let options = runtime::live::Connect { kubeconfig: Some(kup.path("config")), context: None };
-    let client = runtime::live::connect(&options).await.unwrap().client;
+    let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+    let client = runtime::real::connect(&options).await.unwrap().client;
     let login = Login { kup, servers, client };
     login.only("t1");
     login.asks().await.unwrap();
@@ -673,8 +673,8 @@ async fn an_expired_client_certificate_is_replaced_during_a_run() {
         written(&CertificateDer::from_pem_slice(&pem).unwrap())
     };
     let first = give("user.crt");
-    let options = runtime::live::Connect { kubeconfig: Some(kup.path("config")), context: None };
-    let client = runtime::live::connect(&options).await.unwrap().client;
+    let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+    let client = runtime::real::connect(&options).await.unwrap().client;
     *servers.token.lock().unwrap() = first;
     client.apiserver_version().await.unwrap();
     *servers.token.lock().unwrap() = give("old.crt");

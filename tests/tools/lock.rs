@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::FutureExt;
-use runtime::live::Local;
 use runtime::lock::{Lock, LockOwner};
 use runtime::port::{Clock, Ports, Shell, Shells};
+use runtime::real::Local;
 use rustls::{ServerConnection, StreamOwned};
 use serde_json::{Value, json};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -148,8 +148,8 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
              users: [{{ name: u, user: {{ exec: {{ apiVersion: client.authentication.k8s.io/v1, command: ./plugin, interactiveMode: Never }} }} }}]\n"
         );
         let kup = kup.with("config", config);
-        let options = runtime::live::Connect { kubeconfig: Some(kup.path("config")), context: None };
-        let client = runtime::live::connect(&options).await.unwrap().client;
+        let options = runtime::real::Connect { kubeconfig: Some(kup.path("config")), context: None };
+        let client = runtime::real::connect(&options).await.unwrap().client;
         let ports = Ports {
             kube: Some(client),
             server: String::new(),

@@ -4,8 +4,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
-use runtime::live::{Ssh, SshOptions};
 use runtime::port::{Command, Shells};
+use runtime::real::{Ssh, SshOptions};
 
 use super::kept;
 use crate::support::Kup;

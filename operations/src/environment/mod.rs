@@ -13,8 +13,8 @@ use std::sync::Arc;
 use dsl::value::Secret;
 use engine::scheduler::Input;
 use runtime::journal::RunDir;
-use runtime::live::{self, ConnectError, SshOptions};
 use runtime::port::Ports;
+use runtime::real::{self, ConnectError, SshOptions};
 use runtime::secret::Secrets;
 use stdlib::hosts::{self, Host};
 use tokio::runtime::Runtime;
@@ -174,10 +174,10 @@ impl Environment {
         let warn = Arc::new(move |text: &str| listener.notice(Notice::SshWarning { text }));
         let ssh = SshOptions { config: cx.global.ssh_config.clone(), sockets, passwords, warn: Some(warn) };
         if api == Api::Unused {
-            return Ok((live::ports(None, ssh), None));
+            return Ok((real::ports(None, ssh), None));
         }
         let is_chosen = cx.global.kubeconfig.is_some() || cx.global.context.is_some();
-        let cluster = match live::connect(&cx.global.connection()).await {
+        let cluster = match real::connect(&cx.global.connection()).await {
             Ok(cluster) => {
                 match cluster.reach().await {
                     Err(ConnectError::Unreachable { .. }) if api == Api::MayBeDown => {}
@@ -188,7 +188,7 @@ impl Environment {
             Err(ConnectError::Missing(_)) if api == Api::IfConfigured && !is_chosen => None,
             Err(e) => return Err(unusable(e)),
         };
-        let ports = live::ports(cluster.clone(), ssh);
+        let ports = real::ports(cluster.clone(), ssh);
         let Some(cluster) = cluster else { return Ok((ports, None)) };
         let name = Some(ClusterName::of(&cluster));
         let folder = cx.store().ok().map(|store| store.root().join("contexts"));
@@ -232,7 +232,7 @@ impl Environment {
 
 /// Returns the secrets of a playbook. They are read from the local machine, even for a simulated cluster.
 pub(crate) fn secrets(playbook_dir: &Path) -> Arc<Secrets> {
-    Arc::new(Secrets::new(Arc::new(live::LocalSecrets { playbook_dir: playbook_dir.to_path_buf() })))
+    Arc::new(Secrets::new(Arc::new(real::LocalSecrets { playbook_dir: playbook_dir.to_path_buf() })))
 }
 
 fn read_hosts(path: &Path) -> Result<Vec<Host>> {

@@ -1,7 +1,7 @@
 //! Checks that a saved run still reaches the cluster and the machines on which it began.
 
-use runtime::live::{self, SshOptions};
 use runtime::port::Ports;
+use runtime::real::{self, SshOptions};
 use stdlib::inventory::ChangedNode;
 
 use crate::environment::{Environment, unusable};
@@ -14,8 +14,8 @@ pub fn check_cluster(cx: &Context, saved: &RunRecord) -> Result<()> {
         return Ok(());
     }
     Environment::of(saved)?.block_on(async {
-        let cluster = live::connect(&cx.global.connection()).await.map_err(unusable)?;
-        must_be_same_cluster(cx, &live::ports(Some(cluster), SshOptions::default()), saved).await
+        let cluster = real::connect(&cx.global.connection()).await.map_err(unusable)?;
+        must_be_same_cluster(cx, &real::ports(Some(cluster), SshOptions::default()), saved).await
     })
 }
 

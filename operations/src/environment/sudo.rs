@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use dsl::value::Secret;
 use indexmap::IndexMap;
-use runtime::live::{LocalSecrets, Passwords};
+use runtime::real::{LocalSecrets, Passwords};
 use runtime::secret::SecretSource;
 use stdlib::sudo::NodeWithoutRoot;
 

@@ -15,8 +15,8 @@ use std::path::{Path, PathBuf, absolute};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use async_trait::async_trait;
-use runtime::live::{Cluster, ToolAccess};
 use runtime::port::{Command, Encryption, Output, Shell, ShellError, Shells};
+use runtime::real::{Cluster, ToolAccess};
 use serde_json::json;
 
 use crate::digest::digest;
@@ -130,7 +130,7 @@ impl Shell for ToolEnv {
 
 #[cfg(test)]
 mod tests {
-    use runtime::live::{Connect, Local, connect};
+    use runtime::real::{Connect, Local, connect};
 
     use super::*;
 

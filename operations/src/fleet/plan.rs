@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use dsl::value::{Value, Version};
 use indexmap::IndexMap;
 use runtime::driver;
-use runtime::live::ConnectError;
+use runtime::real::ConnectError;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 

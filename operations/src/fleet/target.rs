@@ -148,7 +148,7 @@ impl Target {
 /// Reads the newest patch of a minor from an address.
 fn stable(url: &str, minor: Minor) -> Result<Version, String> {
     let runtime = super::runtime().map_err(|error| error.message)?;
-    let get = |url: &str| runtime.block_on(runtime::live::http_client().send("GET", url, &[], ""));
+    let get = |url: &str| runtime.block_on(runtime::real::http_client().send("GET", url, &[], ""));
     let mut answer = get(url);
     // A release page can lead to its CDN.
     if (300..400).contains(&answer.status) && answer.location.starts_with("https://") {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use engine::event::{Event, Failure};
 use runtime::journal::RunDir;
-use runtime::live::Connect;
+use runtime::real::Connect;
 use serde::{Deserialize, Serialize};
 
 use crate::files::paths::{absolute, short};

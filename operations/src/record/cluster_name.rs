@@ -4,7 +4,7 @@ use std::fmt;
 
 use engine::inventory::Inventory;
 use runtime::address::Address;
-use runtime::live;
+use runtime::real;
 use serde::{Deserialize, Serialize};
 
 use crate::one_line;
@@ -24,7 +24,7 @@ pub struct ClusterName {
 
 impl ClusterName {
     /// Returns the name of a real cluster. A pod has no context, so there the address is the name.
-    pub(crate) fn of(cluster: &live::Cluster) -> ClusterName {
+    pub(crate) fn of(cluster: &real::Cluster) -> ClusterName {
         let server = Address(&cluster.server).without_login();
         ClusterName { name: cluster.context().unwrap_or(&server).to_string(), server, simulated: false }
     }
@@ -37,8 +37,8 @@ impl ClusterName {
     }
 
     /// Returns whether these options select the address of this cluster.
-    pub(crate) fn is_selected_by(&self, options: &live::Connect) -> bool {
-        live::server_of(options).is_some_and(|server| Address(&server).without_login() == self.server)
+    pub(crate) fn is_selected_by(&self, options: &real::Connect) -> bool {
+        real::server_of(options).is_some_and(|server| Address(&server).without_login() == self.server)
     }
 
     /// Returns the name without the address.

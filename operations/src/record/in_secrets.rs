@@ -12,7 +12,7 @@ use engine::scheduler::Input;
 use runtime::journal::{
     Journal, JournalError, Report, RunCopy, RunSecrets, SecretStorage, SecretsError, Store, Writer, run_on,
 };
-use runtime::live::{self, Connect, ConnectError};
+use runtime::real::{self, Connect, ConnectError};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc::Sender;
 
@@ -61,10 +61,10 @@ impl SecretStore {
         let own = cx.global.connection();
         let connected = run_on(&runtime, async move {
             if chosen.is_some() {
-                return live::connect(&Connect { kubeconfig: chosen, context: None }).await;
+                return real::connect(&Connect { kubeconfig: chosen, context: None }).await;
             }
-            match live::connect_inside().await {
-                Err(ConnectError::Missing(_)) => live::connect(&own).await,
+            match real::connect_inside().await {
+                Err(ConnectError::Missing(_)) => real::connect(&own).await,
                 connected => connected,
             }
         });

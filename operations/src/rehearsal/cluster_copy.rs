@@ -3,8 +3,8 @@
 use std::fs::DirBuilder;
 use std::os::unix::fs::DirBuilderExt;
 
-use runtime::live::{self, ConnectError, SshOptions};
 use runtime::readonly::read_only;
+use runtime::real::{self, ConnectError, SshOptions};
 use sim::Shape;
 
 use crate::digest::digest;
@@ -23,7 +23,7 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
     environment.block_on(async {
         let (name, ports) = match sim {
             Some(sim) => (format!("the simulated cluster {sim}"), environment.connect(cx).await?),
-            None => match live::connect(&cx.global.connection()).await {
+            None => match real::connect(&cx.global.connection()).await {
                 Err(ConnectError::Missing(why)) => return Ok(Err(why)),
                 connected => {
                     let cluster = connected.map_err(unusable)?;
@@ -31,7 +31,7 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
                     let context = cluster.for_tools().map_err(unusable)?.map(|access| access.context);
                     let name = context.as_deref().unwrap_or("the cluster of this pod");
                     let name = format!("{name} ({})", cluster.server);
-                    (name, live::ports(Some(cluster), SshOptions::default()))
+                    (name, real::ports(Some(cluster), SshOptions::default()))
                 }
             },
         };

@@ -3,7 +3,7 @@
 //! A path is only valid on the machine that has stored it. Elsewhere it could name another user's keys, or an ssh configuration
 //! that starts programs.
 
-use runtime::live::Connect;
+use runtime::real::Connect;
 
 use crate::identity::who;
 use crate::options::GlobalOptions;

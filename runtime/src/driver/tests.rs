@@ -40,10 +40,10 @@ impl Clock for Leaping {
 struct NoShells;
 impl Shells for NoShells {
     fn on(&self, _: &str) -> Arc<dyn Shell> {
-        Arc::new(crate::live::Local)
+        Arc::new(crate::real::Local)
     }
     fn here(&self) -> Arc<dyn Shell> {
-        Arc::new(crate::live::Local)
+        Arc::new(crate::real::Local)
     }
 }
 

@@ -6,8 +6,8 @@ use std::process::Command as Process;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kup_runtime::live::{Ssh, SshOptions};
 use kup_runtime::port::{Command, Output, ShellError, Shells};
+use kup_runtime::real::{Ssh, SshOptions};
 
 use crate::sshd::{Sshd, at_in};
 

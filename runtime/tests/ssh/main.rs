@@ -11,8 +11,8 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kup_runtime::live::{Ssh, SshOptions};
 use kup_runtime::port::{Command, OnceOutput, Output, ShellError, Shells};
+use kup_runtime::real::{Ssh, SshOptions};
 
 use crate::sshd::Sshd;
 

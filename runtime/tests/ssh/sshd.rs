@@ -6,8 +6,8 @@ use std::process::{Child, Command as Process, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kup_runtime::live::{Passwords, Ssh, SshOptions};
 use kup_runtime::port::{Shell, Shells};
+use kup_runtime::real::{Passwords, Ssh, SshOptions};
 
 use crate::tool;
 

@@ -4,8 +4,8 @@ use std::fs;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kup_runtime::live::Passwords;
 use kup_runtime::port::{Command, OnceOutput, Output, Shell, ShellError, Shells};
+use kup_runtime::real::Passwords;
 
 use crate::sshd::Sshd;
 

@@ -134,7 +134,7 @@ mod tests {
     use std::fs;
     use std::sync::Arc;
 
-    use runtime::live::LocalSecrets;
+    use runtime::real::LocalSecrets;
 
     use super::*;
 

@@ -186,7 +186,7 @@ mod tests {
 
     use async_trait::async_trait;
     use dsl::value::Secret;
-    use runtime::live::LocalSecrets;
+    use runtime::real::LocalSecrets;
     use runtime::script::Answer;
     use runtime::secret::Secrets;
 

@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimeParser;
-use runtime::live::http_client;
 use runtime::port::HttpClient;
+use runtime::real::http_client;
 use serde_json::{Value as Json, json};
 use tokio::runtime::{Builder, Runtime};
 

@@ -12,9 +12,9 @@ use super::control_master::ControlMaster;
 use super::persistent_shell::{PersistentShell, RawOutput};
 use super::quote::Invocation;
 use super::sudo::{Sudo, SudoMarks, SudoStart};
-use crate::live::local::Part;
-use crate::live::with_causes;
 use crate::port::{Command, ShellError, join_lines};
+use crate::real::local::Part;
+use crate::real::with_causes;
 
 /// The maximum size of a command's output.
 const MAX_OUTPUT: u64 = 64 << 20;

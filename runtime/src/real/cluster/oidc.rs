@@ -19,10 +19,10 @@ use super::authorities;
 use super::credential::{ExpiringToken, basic, pem};
 use super::kubeconfig::text;
 use crate::hinted::Hinted;
-use crate::live::http_client::connector::Connector;
-use crate::live::http_client::{self, proxy};
-use crate::live::local::Local;
 use crate::port::Shell;
+use crate::real::http_client::connector::Connector;
+use crate::real::http_client::{self, proxy};
+use crate::real::local::Local;
 use crate::script::{Answer, url_encoded};
 
 /// How long before its expiry a token is replaced, because clocks differ.

@@ -13,7 +13,7 @@ const HAS_NUL: &str = "an argument contains a NUL byte";
 
 /// Returns the words that run a command, with sudo and environment variables. The first word is the name of a
 /// program.
-pub(in crate::live) fn words(command: &Command, is_root: bool) -> Result<Vec<String>, ShellError> {
+pub(in crate::real) fn words(command: &Command, is_root: bool) -> Result<Vec<String>, ShellError> {
     let program = program_of(command)?;
     // `env` and `sudo` treat a first word with `=` as a variable, and one that starts with `-` as an option.
     if program.is_empty() || program.contains('=') || program.starts_with('-') {
