@@ -89,6 +89,18 @@ fn the_drawing_has_all_folders_and_the_real_dependencies_of_the_crates() {
 }
 
 #[test]
+fn each_invariant_names_a_test_that_exists() {
+    let text = fs::read_to_string(repository().join("ARCHITECTURE.md")).unwrap();
+    let section = text.split("\n## ").find_map(|part| part.strip_prefix("Invariants")).unwrap();
+    for invariant in section.trim().split("\n\n") {
+        let (_, test) = invariant.split_once("\nTest: `").expect(invariant);
+        let (name, file) = test.trim_end_matches("`.").split_once("` in `").expect(invariant);
+        let code = fs::read_to_string(repository().join(file)).unwrap();
+        assert!(code.contains(&format!("fn {name}(")), "{file} has no test `{name}`");
+    }
+}
+
+#[test]
 fn no_module_uses_a_forbidden_name() {
     let mut broken = Vec::new();
     for (place, forbidden) in FORBIDDEN {
