@@ -204,7 +204,7 @@ fn no_input_causes_a_panic_a_hang_or_a_contradiction() {
                     "input {number} fails; run only this input with KUP_FUZZ_FROM={number} KUP_FUZZ=1:\n{text}"
                 );
             }
-            if count > INPUTS && (number - from + 1) % 100_000 == 0 {
+            if count > INPUTS && (number - from + 1).is_multiple_of(100_000) {
                 println!("{} inputs in {:.0?}", number - from + 1, start.elapsed());
             }
         }
