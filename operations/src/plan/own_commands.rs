@@ -6,7 +6,7 @@ use std::path::Path;
 use dsl::value::Value;
 use engine::local_path;
 use engine::plan::Step;
-use sim::node::commands_in;
+use sim::commands_in;
 
 /// The programs that only read, or change files or the state of the shell.
 const HARMLESS: &[&str] = &[
