@@ -1,5 +1,5 @@
 //! The interfaces through which actions reach the outside world: the cluster through `kube::Client`, nodes
-//! through [`Shell`], and time through [`Clock`]. Each has a real implementation (`live`) and a simulated one
+//! through [`Shell`], and time through [`Clock`]. Each has a real implementation (`real`) and a simulated one
 //! (the crate `sim`).
 
 use std::io::{self, Write};
