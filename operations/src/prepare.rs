@@ -1,8 +1,7 @@
-//! The way from a request to a plan that a person can approve: connects, plans, rehearses, and forecasts the drains.
+//! The way from a request to a rehearsed plan: connects, plans and rehearses.
 
 use crate::environment::simulation::Simulation;
 use crate::environment::{Environment, sudo};
-use crate::plan::drains::forecast_drains;
 use crate::plan::params::Given;
 use crate::plan::planning::{Planned, Refusal};
 use crate::plan::request::RunRequest;
@@ -11,7 +10,9 @@ use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
 use crate::{Context, Result};
 
-/// Makes the plan, rehearses it, and forecasts its drains. This must be called inside the runtime of the environment.
+/// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
+///
+/// The verdict also needs [`crate::plan::drains::forecast_drains`]. That can take long, so a caller can name the cluster first.
 pub async fn prepare(cx: &Context, request: &RunRequest, given: &Given) -> Result<Planned> {
     let (planned, cluster) = loop {
         let (ports, cluster) = request.environment.connect_named(cx).await?;
@@ -25,12 +26,12 @@ pub async fn prepare(cx: &Context, request: &RunRequest, given: &Given) -> Resul
     if let Some(simulation) = request.environment.simulation() {
         simulation.warn_of_unused_answers(cx, &planned.plan);
     }
-    examine(request, &request.environment, &mut planned).await;
+    rehearse(request, &request.environment, &mut planned);
     Ok(planned)
 }
 
-/// Rehearses a plan, and forecasts its drains.
-pub(crate) async fn examine(request: &RunRequest, environment: &Environment, planned: &mut Planned) {
+/// Rehearses a plan, and adds the broken laws to it.
+pub(crate) fn rehearse(request: &RunRequest, environment: &Environment, planned: &mut Planned) {
     let before = planned.violations.len();
     judge(planned, &request.program, environment.simulation().map(Simulation::shape));
     let is_shipped = laws::is_shipped(&request.sources);
@@ -41,5 +42,4 @@ pub(crate) async fn examine(request: &RunRequest, environment: &Environment, pla
         planned.rehearsed.warnings.extend(warnings);
     }
     accept::require_for_unjudged(planned, is_shipped);
-    forecast_drains(planned).await;
 }

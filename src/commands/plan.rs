@@ -1,6 +1,7 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
 use operations::options::RunOptions;
+use operations::plan::drains::forecast_drains;
 use operations::plan::request::RunRequest;
 use operations::plan::timetable::Timetable;
 use operations::plan::untrusted::refuse_own_commands;
@@ -24,7 +25,8 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, as_markdown: bool, is_untrusted
     }
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
-        let planned = prepare(&cli.context, &request, &given).await?;
+        let mut planned = prepare(&cli.context, &request, &given).await?;
+        forecast_drains(&mut planned).await;
         let is_json = console.style == Style::Json;
         // At a terminal, the findings follow the steps, because the end of a long text stays visible.
         if !is_json && !as_markdown {

@@ -9,6 +9,7 @@ use operations::identity::whoami;
 use operations::options::RunOptions;
 use operations::options::stored::save_run_options;
 use operations::plan::accept;
+use operations::plan::drains::forecast_drains;
 use operations::plan::request::RunRequest;
 use operations::prepare::prepare;
 use operations::record::run_record::RunRecord;
@@ -114,6 +115,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         let given = questions::parameters(console, request)?;
         let mut planned = prepare(&cli.context, request, &given).await?;
         console.say(&planned.cluster_line());
+        forecast_drains(&mut planned).await;
         // The run has not begun, so the proposed commands can use its key.
         let entered =
             Entered { name: "run", key: key.map_or(String::new(), RunKey::words), yes: command.yes };

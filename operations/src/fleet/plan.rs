@@ -17,12 +17,13 @@ use super::record::Record;
 use super::side_by_side;
 use crate::environment::Environment;
 use crate::options::RunOptions;
+use crate::plan::drains::forecast_drains;
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::request::RunRequest;
 use crate::plan::timetable::Timetable;
 use crate::plan::verdict::Verdict;
 use crate::plan::{accept, params};
-use crate::prepare::examine;
+use crate::prepare::rehearse;
 use crate::rehearsal::of_refusal;
 use crate::{Context, Error, Exit, Result};
 
@@ -152,7 +153,8 @@ impl Planner<'_> {
             let planned = planning::plan(&ports, request).await;
             let mut planned =
                 planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
-            examine(shared, &environment, &mut planned).await;
+            rehearse(shared, &environment, &mut planned);
+            forecast_drains(&mut planned).await;
             let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
             let verdict = Verdict::of_plan(&planned, &unsendable);
             let verdict = verdict.with_windows(&cx, &args, &shared.program, &planned);
