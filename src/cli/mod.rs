@@ -15,8 +15,6 @@ use self::args::{Color, GlobalArgs};
 use crate::style::Style;
 use crate::terminal::Console;
 
-// Almost every command needs these names.
-
 /// What each command gets: the context for its operations, and the console for their results.
 #[derive(Clone)]
 pub(crate) struct Cli {

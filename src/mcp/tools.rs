@@ -1,5 +1,10 @@
-//! The tools of `kup mcp`. Each is a command of kup that only reads. It runs in a process of its own, so its answer is the
-//! output of the command, and a failure cannot end the server.
+//! The tools of `kup mcp`. Each is a command of kup that only reads.
+//!
+//! A tool reaches the operations through a process of its own, for three reasons:
+//!
+//! - The server must be able to end a tool at any moment, and a thread cannot be ended from outside.
+//! - The dated tables and the secrets to mask belong to the whole process, so one call would affect the next.
+//! - The answer is exactly the output of the command, and a failure cannot end the server.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;

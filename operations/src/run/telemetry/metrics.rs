@@ -1,4 +1,4 @@
-//! The metrics of a run, which `metrics.toml` describes. All values result from the events of the run, so they continue if
+//! The metrics of a run, which `catalog.rs` describes. All values result from the events of the run, so they continue if
 //! another process continues the run.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
