@@ -97,11 +97,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     }
     // The example is only simulated, as all tests are.
     let args = if template != Template::Example && hosts.exists() { &with_hosts } else { &word };
-    // A line break in a name would end the comment that contains the name.
-    let [word, args] = [&word, args].map(|words| printable(words).replace('\n', "\\n"));
-    let line =
-        |line: &str| line.replace("FILE", if line.contains("kup test") { &word } else { &args }) + "\n";
-    let created = create(console, file, &template.text().lines().map(line).collect::<String>());
+    let created = create(console, file, &playbook_text(template, &word, args));
     if created.is_err() && hosts_text.is_some() && std::fs::remove_file(&hosts).is_ok() {
         // The same command must work after the repair.
         console.result(&format!("{}: removed", printable(&hosts.display().to_string())));
@@ -109,6 +105,15 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     created?;
     console.say(&format!("next: {}", printable(&next)));
     Ok(Exit::Done)
+}
+
+/// Fills in the commands in the comments of a template. `kup test` gets only the `file`, and the others get `args`.
+fn playbook_text(template: Template, file: &str, args: &str) -> String {
+    // A line break in a name would end the comment that contains the name.
+    let [file, args] = [file, args].map(|words| printable(words).replace('\n', "\\n"));
+    let line =
+        |line: &str| line.replace("FILE", if line.contains("kup test") { &file } else { &args }) + "\n";
+    template.text().lines().map(line).collect()
 }
 
 /// Writes a new file.

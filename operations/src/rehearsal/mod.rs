@@ -321,23 +321,12 @@ impl Build {
             let crash = crash.clone();
             cluster.on_crash(move || crash.notify_one());
         }
-        let approvals = approvals.into_iter().map(|gate| {
-            let by = SIMULATED.to_string();
-            (0, Event::ApprovalGiven { gate, by, when: String::new(), why: String::new() })
-        });
-        let mut records: Records = approvals.collect();
+        let mut records = given_in_advance(approvals);
         let mut journal = Journal::forgotten(Keys::new(&plan));
         let may_continue = can_crash || self.rolls_back;
         let mut is_rollback = false;
         loop {
-            let (people, inputs) = mpsc::channel(1);
-            let by = SIMULATED.to_string();
-            let why = String::new();
-            let first = if is_rollback { Input::Rollback { by, why } } else { Input::StartRun { by, why } };
-            // This cannot fail, because the new channel has enough capacity.
-            let _ = people.try_send(first);
-            // Without people, the driver reports a run that waits for nothing.
-            drop(people);
+            let inputs = only_input(is_rollback);
             let run = Run {
                 scheduler: &mut Scheduler::replay(plan.clone(), seed, records.clone()),
                 journal: &mut journal,
@@ -366,6 +355,28 @@ impl Build {
             tokio::time::sleep(CRASH_NOTICED_AFTER).await;
         }
     }
+}
+
+/// Returns a journal in which these approvals are already given.
+fn given_in_advance(approvals: Vec<Gate>) -> Records {
+    let approvals = approvals.into_iter().map(|gate| {
+        let by = SIMULATED.to_string();
+        (0, Event::ApprovalGiven { gate, by, when: String::new(), why: String::new() })
+    });
+    approvals.collect()
+}
+
+/// Returns a closed channel with the input that starts a run or rolls it back.
+fn only_input(is_rollback: bool) -> mpsc::Receiver<Input> {
+    let (people, inputs) = mpsc::channel(1);
+    let by = SIMULATED.to_string();
+    let why = String::new();
+    let first = if is_rollback { Input::Rollback { by, why } } else { Input::StartRun { by, why } };
+    // This cannot fail, because the new channel has enough capacity.
+    let _ = people.try_send(first);
+    // Without people, the driver reports a run that waits for nothing.
+    drop(people);
+    inputs
 }
 
 /// Returns the messages that say why there is no plan.

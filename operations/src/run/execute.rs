@@ -197,6 +197,27 @@ pub enum Claim {
     },
 }
 
+impl Claim {
+    /// Returns what a run in this place does if another process has the lock.
+    fn on_conflict(&self, place: &Place) -> OnConflict {
+        match self {
+            Claim::Own => OnConflict::Fail,
+            // Its earlier processes can no longer write the journal, so they cannot start anything new.
+            Claim::Key { .. } if matches!(place, Place::Owned(_)) => OnConflict::TakeOwn,
+            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
+            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
+        }
+    }
+
+    /// Returns the reason that the journal gives for a lock that was taken from another process.
+    fn reason_for_takeover(&self) -> &str {
+        match self {
+            Claim::TakeOver { force: Some(why) } => why,
+            Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
+        }
+    }
+}
+
 /// Continues a saved run with these inputs for its scheduler.
 pub fn resume(
     cx: &Context,
@@ -227,24 +248,15 @@ pub fn resume_if_reachable(
         let notify = read_notify(&saved.options, &environment, &secrets).await?;
         let ports = environment.reconnect(&access.cx, &saved, &inputs, required).await;
         let ports = ports.map_err(|error| access.explain(error))?;
-        let on_conflict = match &claim {
-            Claim::Own => OnConflict::Fail,
-            // Its earlier processes can no longer write the journal, so they cannot start anything new.
-            Claim::Key { .. } if matches!(saved.place, Place::Owned(_)) => OnConflict::TakeOwn,
-            Claim::Key { .. } | Claim::TakeOver { force: None } => OnConflict::Wait,
-            Claim::TakeOver { force: Some(_) } => OnConflict::TakeOver,
-        };
+        let on_conflict = claim.on_conflict(&saved.place);
         let store = cx.store()?;
         let inventory = Arc::new(saved.stored.inventory.clone());
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
         let lock = take_lock(cx, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
         if let Some(from) = lock.taken_from() {
-            let why = match &claim {
-                Claim::TakeOver { force: Some(why) } => why,
-                Claim::Own | Claim::Key { .. } | Claim::TakeOver { force: None } => "its lease had expired",
-            };
-            inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why: why.to_string() });
+            let why = claim.reason_for_takeover().to_string();
+            inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why });
         }
         let journal = saved.open_journal()?;
         if environment.is_real() {

@@ -4,7 +4,7 @@ use dsl::program::Effect;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
-use engine::plan::Step;
+use engine::plan::{Plan, Step};
 use indexmap::IndexSet;
 use operations::plan::drains::nodes_without_pods;
 use operations::plan::planning::Planned;
@@ -15,37 +15,25 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
     let plan = &planned.plan;
     let inventory = &planned.session.inventory;
     let empty = nodes_without_pods(&planned.drains);
-    let nodes = |is_meant: &dyn Fn(&Step, &str) -> bool| {
-        let steps = plan.steps.iter().filter(|step| step.work.is_wanted());
-        let nodes = steps.filter_map(|step| Some((step, step.node.as_deref()?)));
-        let meant: IndexSet<&str> =
-            nodes.filter(|(step, node)| is_meant(step, node)).map(|(_, node)| node).collect();
-        meant.into_iter().collect::<Vec<&str>>()
-    };
     let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
-    let drained = nodes(&|step, node| {
+    let drained = nodes_with_step(plan, |step, node| {
         !empty.contains(node) && step.ensures.iter().any(|claim| claim.is(Name::Drained, node))
     });
     // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
     // restarts the API server.
-    let servers = nodes(&|step, node| {
+    let servers = nodes_with_step(plan, |step, node| {
         let ensures = |name| step.ensures.iter().any(|claim| claim.is(name, node));
         step.effect == Effect::DisruptsNode
             && is_control_plane(node)
             && !step.prepares
             && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
     });
-    let undrained = nodes(&|step, _| step.changes() && step.allows(Law::DrainFirst));
+    let undrained = nodes_with_step(plan, |step, _| step.changes() && step.allows(Law::DrainFirst));
     let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();
     let mut found = Vec::new();
     if !drained.is_empty() {
-        // A node that the user has left out still takes pods.
-        let members = inventory.nodes.values().filter(|node| !node.outside_cluster).count();
-        let again = match members + inventory.excluded.len() {
-            1 => "when it is uncordoned, because there is no other node",
-            _ => "on other nodes",
-        };
+        let again = where_pods_start(inventory);
         found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));
     }
     if all_workers_leave(plan, inventory) {
@@ -66,6 +54,25 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         found.push(format!("steps for the whole cluster: {}", verbs.join(", ")));
     }
     found
+}
+
+/// Returns the nodes on which such a step has work, in the order of the plan.
+fn nodes_with_step(plan: &Plan, is_meant: impl Fn(&Step, &str) -> bool) -> Vec<&str> {
+    let steps = plan.steps.iter().filter(|step| step.work.is_wanted());
+    let nodes = steps.filter_map(|step| Some((step, step.node.as_deref()?)));
+    let meant: IndexSet<&str> =
+        nodes.filter(|(step, node)| is_meant(step, node)).map(|(_, node)| node).collect();
+    meant.into_iter().collect()
+}
+
+/// Returns the end of a sentence that says where the pods of a drained node start again.
+fn where_pods_start(inventory: &Inventory) -> &'static str {
+    // A node that the user has left out still takes pods.
+    let members = inventory.nodes.values().filter(|node| !node.outside_cluster).count();
+    match members + inventory.excluded.len() {
+        1 => "when it is uncordoned, because there is no other node",
+        _ => "on other nodes",
+    }
 }
 
 /// Returns the end of a sentence that says why the API is down while one server restarts. It is empty if the API stays up.

@@ -175,38 +175,16 @@ fn names(nodes: &[&Node], prefix: &str) -> Vec<String> {
 }
 
 fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Differences) -> Vec<Pool> {
-    let mut kinds: BTreeMap<Kind, Vec<&Node>> = BTreeMap::new();
-    let offer = |node: &Node, resource: &str| {
-        let status = objects.get(&node.name).and_then(|object| object.status.as_ref());
-        let amount = status.and_then(|status| status.allocatable.as_ref()?.get(resource));
-        amount.and_then(|amount| thousandths(&amount.0)).unwrap_or_default()
-    };
-    for node in workers.iter().copied() {
-        let kubelet = node.kubelet.as_ref().map(text);
-        // Kubernetes sets and removes these taints by itself.
-        let taints = node.taints.iter().filter(|taint| !taint.starts_with("node.kubernetes.io/"));
-        let kind = Kind {
-            name: pool_name(node),
-            version: kubelet.filter(|kubelet| kubelet != version),
-            taints: taints.map(|taint| taint.replace("=:", ":")).collect(),
-            gpu: node.gpu,
-            is_windows: node.windows,
-            has_dnf: package_manager(&node.os) == Some(PackageManager::Dnf),
-            cpu: offer(node, "cpu"),
-            memory: offer(node, "memory") / MIB / 1024,
-            pods: offer(node, "pods") / 1000,
-        };
-        kinds.entry(kind).or_default().push(node);
-    }
     let mut pools: Vec<Pool> = Vec::new();
-    for (kind, nodes) in kinds {
+    for (kind, nodes) in by_kind(version, workers, objects) {
         // Nodes of one pool can be different, for example in the middle of an upgrade.
         let same = pools.iter().filter(|pool| pool.name.starts_with(&kind.name)).count();
         if same > 0 {
             differences.add("the nodes of these pools are not alike, so the copy has more pools", &kind.name);
         }
         let name = if same == 0 { kind.name } else { format!("{}-{}-", kind.name, same + 1) };
-        let memory = nodes.iter().map(|node| offer(node, "memory") / MIB).min().unwrap_or_default();
+        let memory =
+            nodes.iter().map(|node| allocatable(objects, node, "memory") / MIB).min().unwrap_or_default();
         let (cpu, usual_memory, pods) = USUAL_RESOURCES;
         let pool = Pool {
             count: nodes.len(),
@@ -232,6 +210,36 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
         pools.push(pool);
     }
     pools
+}
+
+/// Groups the workers that are alike.
+fn by_kind<'a>(version: &str, workers: &[&'a Node], objects: &Nodes) -> BTreeMap<Kind, Vec<&'a Node>> {
+    let mut kinds: BTreeMap<Kind, Vec<&Node>> = BTreeMap::new();
+    for node in workers.iter().copied() {
+        let kubelet = node.kubelet.as_ref().map(text);
+        // Kubernetes sets and removes these taints by itself.
+        let taints = node.taints.iter().filter(|taint| !taint.starts_with("node.kubernetes.io/"));
+        let kind = Kind {
+            name: pool_name(node),
+            version: kubelet.filter(|kubelet| kubelet != version),
+            taints: taints.map(|taint| taint.replace("=:", ":")).collect(),
+            gpu: node.gpu,
+            is_windows: node.windows,
+            has_dnf: package_manager(&node.os) == Some(PackageManager::Dnf),
+            cpu: allocatable(objects, node, "cpu"),
+            memory: allocatable(objects, node, "memory") / MIB / 1024,
+            pods: allocatable(objects, node, "pods") / 1000,
+        };
+        kinds.entry(kind).or_default().push(node);
+    }
+    kinds
+}
+
+/// Returns how much of a resource a node offers to pods, in thousandths.
+fn allocatable(objects: &Nodes, node: &Node, resource: &str) -> u64 {
+    let status = objects.get(&node.name).and_then(|object| object.status.as_ref());
+    let amount = status.and_then(|status| status.allocatable.as_ref()?.get(resource));
+    amount.and_then(|amount| thousandths(&amount.0)).unwrap_or_default()
 }
 
 /// Returns the name of a node's pool: that of its label, or else the name of the node without its number.
