@@ -121,7 +121,10 @@ impl Summary {
             let reason = shortened(first_part(&one.reason.short));
             stopped
                 .entry((end, general.clone()))
-                .and_modify(|group| (group.reason, group.count) = (general, group.count + 1))
+                .and_modify(|group| {
+                    group.reason = general;
+                    group.count += 1;
+                })
                 .or_insert(Stopped { end, reason, count: 1, seed: one.seed, faults: fault_names(one) });
         }
         let mut stopped: Vec<Stopped> = stopped.into_values().collect();

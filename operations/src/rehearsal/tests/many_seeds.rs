@@ -57,7 +57,8 @@ fn every_run_ends_or_stops_because_of_its_faults() {
             (number("KUP_FIRST_SEED").unwrap_or(1), rehearsals.div_ceil(JOBS.len() as u64))
         }
     };
-    let (start, end) = (Instant::now(), first + count);
+    let start = Instant::now();
+    let end = first + count;
     let mut ends = BTreeMap::<End, usize>::new();
     // The mistakes of each kind.
     let mut wrong = BTreeMap::<String, Vec<String>>::new();

@@ -292,7 +292,8 @@ mod tests {
         let secrets = Secrets::new(Arc::new(LocalSecrets { playbook_dir: "/".into() }));
         let login = secrets.reveal(&Secret::Command("echo Bearer silences-7".into())).await.unwrap();
         let mut server = Arc::new(Fake::default()).server(tokio::time::Instant::now());
-        (server.alertmanager.authorization, server.http) = (Some(login), Arc::new(Refusing));
+        server.alertmanager.authorization = Some(login);
+        server.http = Arc::new(Refusing);
         assert_eq!(server.find("w1").await, Err("the status is 401: unknown: ***".to_string()));
     }
 
