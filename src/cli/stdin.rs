@@ -6,7 +6,7 @@ use operations::Result;
 use operations::files::loader;
 
 /// The path that means stdin.
-pub(crate) const STDIN: &str = "-";
+const STDIN: &str = "-";
 
 /// Returns whether a path means stdin.
 pub(crate) fn is_stdin(path: &Path) -> bool {

@@ -130,7 +130,7 @@ struct Waits {
 
 /// A failed check that blocks the run, or that can do so later.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Blocker {
+struct Blocker {
     step: String,
     text: String,
     message: String,

@@ -244,7 +244,7 @@ impl TestRun {
     }
 
     /// Returns the plan as text.
-    pub(crate) fn plan_text(&self) -> Option<String> {
+    fn plan_text(&self) -> Option<String> {
         self.plan.as_ref().map(|(plan, inventory)| plan::show(plan, inventory))
     }
 
