@@ -8,7 +8,7 @@ use operations::identity::whoami;
 use operations::plan::accept;
 use operations::record::control_socket::{Request, send};
 use operations::record::run_record::RunRecord;
-use operations::run::decision::{can_exclude, find_node, must_be_idle, must_keep_work, reason};
+use operations::run::decision::{find_node, must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::execute::{self, Claim};
 use operations::{Error, Exit, Result, one_line};
 
@@ -38,7 +38,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     console.must_be_able_to_ask(*yes, "kup status")?;
     print_what_follows(console, &saved);
-    without.iter().try_for_each(|node| can_exclude(&saved, node))?;
+    without.iter().try_for_each(|node| must_be_excludable(&saved, node))?;
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
     report_changed_playbook(cli, &saved);

@@ -37,7 +37,7 @@ impl Console {
     /// Creates the console of this process.
     pub(crate) fn new(style: Style, quiet: bool, global: &GlobalOptions) -> Console {
         LazyLock::force(&IS_TERMINAL);
-        // A process has only one console.
+        // A console lives until the process ends.
         let options = Box::leak(Box::new(global.clone()));
         Console { style, quiet, options, view: Box::leak(Box::default()) }
     }

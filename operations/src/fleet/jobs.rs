@@ -115,13 +115,13 @@ fn delete(fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> String {
 }
 
 /// Returns the command that creates the Jobs. It does not change those that exist.
-pub fn apply(cx: &Context, fleet: &Fleet) -> String {
+pub fn apply_command(cx: &Context, fleet: &Fleet) -> String {
     format!("{} | kubectl apply --server-side -f -", command(cx, fleet, "manifests"))
 }
 
 /// Returns the commands that create a failed Job again. Its clusters then continue their runs.
 pub(super) fn again(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave) -> Vec<String> {
-    vec![delete(fleet, jobs, wave), apply(cx, fleet)]
+    vec![delete(fleet, jobs, wave), apply_command(cx, fleet)]
 }
 
 /// Reads how far the waves are.
@@ -132,8 +132,8 @@ pub(super) fn read(cx: &Context, fleet: &Fleet, jobs: &Jobs) -> Result<Vec<Found
     let of_runs = cx.with_options(global);
     let of_wave = |(wave, job): (&Wave, Option<Job>)| {
         let missing = format!("there is no Job `{}` in namespace `{}`", name(fleet, wave), jobs.namespace);
-        let job =
-            job.ok_or_else(|| Error::usage(missing).hint(format!("create it: {}", apply(cx, fleet))))?;
+        let job = job
+            .ok_or_else(|| Error::usage(missing).hint(format!("create it: {}", apply_command(cx, fleet))))?;
         of_job(&of_runs, fleet, jobs, wave, &job)
     };
     fleet.waves.iter().zip(found).map(of_wave).collect()

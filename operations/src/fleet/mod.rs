@@ -25,7 +25,7 @@ use std::sync::{Mutex, PoisonError};
 
 pub use self::file::Fleet;
 pub use self::gate::open;
-pub use self::jobs::{apply, create};
+pub use self::jobs::{apply_command, create};
 pub use self::manifests::manifests;
 pub use self::plan::{PlanLine, command_after_plan, plan};
 pub use self::progress::{Progress, command};

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tokio::runtime::Runtime;
 
 use super::file::{Cluster, Fleet};
-use super::jobs::apply;
+use super::jobs::apply_command;
 use super::progress::{ClusterState, command};
 use super::record::Record;
 use super::side_by_side;
@@ -106,7 +106,7 @@ pub fn command_after_plan(cx: &Context, fleet: &Fleet, rows: &[PlanLine]) -> Res
         (Some((cluster, _)), _) if cluster.settled().is_some() => command(cx, fleet, "status"),
         // The plan of one cluster has all details.
         (Some((cluster, _)), _) => fleet.plan_command(cluster, &cx.global),
-        (None, Some(_)) => apply(cx, fleet),
+        (None, Some(_)) => apply_command(cx, fleet),
         (None, None) => {
             // Fails if the fleet has begun another upgrade.
             Record::read(cx, fleet)?;

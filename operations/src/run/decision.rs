@@ -98,7 +98,7 @@ pub fn find_node<'r>(saved: &'r RunRecord, name: &str) -> Result<Option<&'r Node
 }
 
 /// Fails if the run cannot continue without a node.
-pub fn can_exclude(saved: &RunRecord, node: &str) -> Result<()> {
+pub fn must_be_excludable(saved: &RunRecord, node: &str) -> Result<()> {
     if find_node(saved, node)?.is_none_or(|known| known.role() == "worker") {
         return Ok(());
     }

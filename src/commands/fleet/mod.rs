@@ -94,7 +94,7 @@ fn check_options_of_jobs(cli: &Cli) -> Result<()> {
 fn run(cli: &Cli, mut fleet: Fleet, again: &[String], yes: bool) -> Result<Exit> {
     if fleet.jobs.is_some() {
         return Err(Error::usage("this fleet runs on Jobs, because its file has `jobs`")
-            .hint(format!("create them: {}", fleet::apply(&cli.context, &fleet))));
+            .hint(format!("create them: {}", fleet::apply_command(&cli.context, &fleet))));
     }
     check_options(cli)?;
     cli.console.must_be_able_to_ask(yes, "kup fleet plan")?;

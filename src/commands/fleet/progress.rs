@@ -19,11 +19,10 @@ const CANCELLING: &str = "cancelling the running steps where that is safe";
 
 /// Prints the progress, what waits, and the next commands.
 pub(super) fn print_progress(console: Console, progress: &Progress) {
-    let say = |text: &str| console.result(text);
     if console.style == Style::Json {
         for wave in &progress.waves {
-            say(&typed_line("fleet_wave", wave));
-            wave.clusters.iter().for_each(|cluster| say(&json(cluster)));
+            console.result(&typed_line("fleet_wave", wave));
+            wave.clusters.iter().for_each(|cluster| console.result(&json(cluster)));
         }
         return;
     }
@@ -31,29 +30,29 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
     for wave in &progress.waves {
         rows.push([wave.wave.clone(), wave.text(), counts(&wave.clusters)]);
     }
-    say(&table(&rows));
+    console.result(&table(&rows));
     let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
     rows.extend(progress.clusters().filter_map(drift_row));
     if rows.len() > 1 {
-        say(&format!("\n{}", table(&rows)));
+        console.result(&format!("\n{}", table(&rows)));
     }
     for cluster in progress.clusters().filter(|one| needs_a_look(one)) {
-        say(&cluster.text());
+        console.result(&cluster.text());
         // The other commands are alternatives.
         for (i, command) in cluster.next.iter().enumerate() {
-            say(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
+            console.result(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
         }
         if let Some(hint) = &progress.other_upgrade
             && cluster.state == ClusterState::Failed
             && cluster.next.is_empty()
         {
             // Its run belongs to another request, and a key has only one run.
-            say(&format!("hint: {hint}"));
+            console.result(&format!("hint: {hint}"));
         }
     }
     // One command can continue several waves.
     let commands: IndexSet<&String> = progress.waves.iter().flat_map(|wave| &wave.next).collect();
-    commands.into_iter().for_each(|command| say(&format!("next: {command}")));
+    commands.into_iter().for_each(|command| console.result(&format!("next: {command}")));
 }
 
 /// Returns the row of a cluster in the table of versions.
