@@ -106,12 +106,8 @@ fn select(
     }
     let is_member = |meanings: &[Meaning]| meanings.iter().any(|meaning| *meaning != Meaning::Bastion);
     let takes_all = all || !found.iter().any(|(.., meanings)| is_member(meanings));
-    let has_host_with = |wanted: &[Meaning]| {
-        found.iter().any(|(.., meanings)| wanted.iter().all(|meaning| meanings.contains(meaning)))
-    };
-    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(Role::ControlPlane)])
-        && has_host_with(&[Meaning::Role(Role::Worker)]);
-    let nodes_are_workers = has_host_with(&[Meaning::Role(Role::ControlPlane)]) && !nodes_are_all;
+    let of_hosts: Vec<&[Meaning]> = found.iter().map(|(.., meanings)| meanings.as_slice()).collect();
+    let nodes_are_workers = nodes_are_workers(&of_hosts);
     let mut hosts = Vec::new();
     let mut bastions = Vec::new();
     let mut outside = Vec::new();
@@ -149,6 +145,16 @@ fn select(
     }
     notes.extend(without_ssh);
     Ok((hosts, bastions))
+}
+
+/// Returns whether the group of nodes means only the workers, from the meanings of each host's groups.
+fn nodes_are_workers(of_hosts: &[&[Meaning]]) -> bool {
+    let has_host_with = |wanted: &[Meaning]| {
+        of_hosts.iter().any(|meanings| wanted.iter().all(|meaning| meanings.contains(meaning)))
+    };
+    let nodes_are_all = has_host_with(&[Meaning::Nodes, Meaning::Role(Role::ControlPlane)])
+        && has_host_with(&[Meaning::Role(Role::Worker)]);
+    has_host_with(&[Meaning::Role(Role::ControlPlane)]) && !nodes_are_all
 }
 
 /// Gives a host in a group such as `nodes` the role of a worker, or notes that its role is unknown.

@@ -54,6 +54,17 @@ struct Histogram {
     sum: u64,
 }
 
+impl Histogram {
+    /// Adds the counts and the sum to a data point.
+    fn fill(&self, mut point: Json) -> Json {
+        point["count"] = self.counts.iter().sum::<u64>().to_string().into();
+        point["sum"] = (self.sum as f64 / 1000.0).into();
+        point["bucketCounts"] = self.counts.iter().map(u64::to_string).collect();
+        point["explicitBounds"] = BUCKETS.to_vec().into();
+        point
+    }
+}
+
 impl Metrics {
     /// Creates the metrics of a run from its events so far.
     pub(super) fn new(plan: &Plan, earlier: &[(u64, Event)], begin: u64, is_simulated: bool) -> Metrics {
@@ -183,14 +194,10 @@ impl Metrics {
             point["asDouble"] = (ms as f64 / 1000.0).into();
             point
         };
-        let durations = self.durations.iter().map(|(verb, histogram)| {
-            let mut point = point(&[attribute("kup.verb", verb.as_str())]);
-            point["count"] = histogram.counts.iter().sum::<u64>().to_string().into();
-            point["sum"] = (histogram.sum as f64 / 1000.0).into();
-            point["bucketCounts"] = histogram.counts.iter().map(u64::to_string).collect();
-            point["explicitBounds"] = BUCKETS.to_vec().into();
-            point
-        });
+        let durations = self
+            .durations
+            .iter()
+            .map(|(verb, histogram)| histogram.fill(point(&[attribute("kup.verb", verb.as_str())])));
         let out = self.out_of_service.times(at);
         let out = out.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
         let addresses =
