@@ -8,7 +8,7 @@ use operations::record::control_socket::Request;
 use operations::record::run_record::RunRecord;
 use operations::run::approval::{Codes, answer};
 use operations::run::decision::reason;
-use operations::run::execute::{self, Claim};
+use operations::run::launch::{self, Claim};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -36,7 +36,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     }
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
-    execute::resume(&cli.context, cli, saved, inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved, inputs, Claim::Own)
 }
 
 /// Returns the open approvals that the user may give: with a code, with the name of the run, or after a question.

@@ -13,7 +13,7 @@ use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
-use operations::run::execute::{self, Claim};
+use operations::run::launch::{self, Claim};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -126,7 +126,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     if saved.has_other_process() {
         return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
     }
-    execute::resume(
+    launch::resume(
         &cli.context,
         cli,
         saved.with_repaired_files(),

@@ -9,7 +9,7 @@ use operations::plan::accept;
 use operations::record::control_socket::{Request, send};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, must_be_excludable, must_be_idle, must_keep_work, reason};
-use operations::run::execute::{self, Claim};
+use operations::run::launch::{self, Claim};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -60,7 +60,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::StartRun { by: whoami(), why });
-    execute::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
 }
 
 /// Continues a run whose lock is held by another process. It waits until the lease has expired, or takes the lock
@@ -87,7 +87,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     };
     cli.console.confirm(yes, &question)?;
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
-    execute::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
+    launch::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
 }
 
 /// Prints the rollback that the run starts when it continues, or else the approvals that it waits for.
@@ -158,12 +158,5 @@ pub(crate) fn rollback(
     }
     let inputs = vec![Input::Rollback { by: whoami(), why }];
     let required = Required::AllNodes { except: unreachable };
-    execute::resume_if_reachable(
-        &cli.context,
-        cli,
-        saved.with_repaired_files(),
-        inputs,
-        Claim::Own,
-        &required,
-    )
+    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
 }

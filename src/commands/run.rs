@@ -15,7 +15,7 @@ use operations::prepare::prepare;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::key::RunKey;
-use operations::run::{execute, stay};
+use operations::run::{launch, stay};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -104,7 +104,7 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
     accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::Continue { by: whoami() });
-    execute::resume(&cli.context, cli, saved, inputs, key.claim())
+    launch::resume(&cli.context, cli, saved, inputs, key.claim())
 }
 
 /// Makes a plan, and executes it.
@@ -146,7 +146,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         if command.yes {
             print_parameters(console, &planned.plan);
         }
-        execute::start(&cli.context, cli, request, args, planned, key).await
+        launch::start(&cli.context, cli, request, args, planned, key).await
     })
 }
 

@@ -21,7 +21,7 @@ use crate::record::in_secrets::{Owner, SecretStore};
 use crate::record::key::{FILE, KeyFile, KeyedRequest, asked, busy, last, path};
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
-use crate::run::execute::Claim;
+use crate::run::launch::Claim;
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// A key that only this process can use.

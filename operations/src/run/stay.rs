@@ -12,8 +12,8 @@ use crate::record::control_socket;
 use crate::record::place::Place;
 use crate::record::run_record::RunRecord;
 use crate::record::state::{final_exit, waits_for_a_person};
-use crate::run::execute;
 use crate::run::key::RunKey;
+use crate::run::launch;
 use crate::run::operator::Operator;
 use crate::{Context, Error, Exit, Notice, Result};
 
@@ -125,7 +125,7 @@ pub fn carry_out(
     let rest = with_continuation(rest, &saved);
     if !rest.is_empty() {
         report(
-            execute::resume(cx, operator, key.saved(cx)?.with_repaired_files(), rest, key.claim()).map(drop),
+            launch::resume(cx, operator, key.saved(cx)?.with_repaired_files(), rest, key.claim()).map(drop),
         )?;
     }
     Ok(final_exit(&key.saved(cx)?).unwrap_or(Exit::Paused))
