@@ -1,4 +1,4 @@
-//! What every operation gets from its caller: the global options, a listener for notices, and a source of passwords.
+//! The context of an operation: the global options, a listener for notices, and a source of passwords.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub trait PasswordSource: Send + Sync {
     fn sudo_password(&self) -> Result<String>;
 }
 
-/// What every operation gets from its caller.
+/// The options and callbacks that the caller gives to each operation.
 #[derive(Clone)]
 pub struct Context {
     /// The options that lead to the cluster, the nodes and the runs.

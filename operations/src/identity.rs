@@ -1,4 +1,4 @@
-//! Who acts and when, for journals and locks.
+//! The current user and time, for journals and locks.
 
 use runtime::lock::LockOwner;
 use runtime::pod;

@@ -1,4 +1,4 @@
-//! Runs `kup run --key` for one cluster of a fleet, in a process of its own.
+//! Runs `kup run --key` for one cluster of a fleet, in a child process.
 //!
 //! A fleet plans its clusters in its own process. But a run uses what a process has only once: the dated tables with which the
 //! run has started, the signals, the output, and the variables of OpenTelemetry. A crash also stops only one cluster, and a
