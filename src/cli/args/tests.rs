@@ -1,6 +1,7 @@
 //! Tests of the command line.
 
 use clap::CommandFactory;
+use operations::options::sim::DEFAULT_SHAPE;
 
 use super::*;
 

@@ -1,0 +1,109 @@
+//! The arguments that all commands with a plan share: the playbook, its parameters and its cluster.
+
+use std::path::PathBuf;
+
+use operations::options::RunOptions;
+use operations::options::sim::DEFAULT_SHAPE;
+
+use super::whole_number;
+
+/// A playbook with its parameters and its cluster.
+#[derive(Clone, Debug, Default, clap::Args)]
+pub(crate) struct RunArgs {
+    /// The playbook: a file, or one that kup ships, e.g. `std/kubeadm-minor`.
+    #[arg(value_name = "FILE", required_unless_present = "sim")]
+    pub(crate) file: Option<PathBuf>,
+    /// Adds an extension to the playbook: a file, or one that kup ships, e.g. `std/ceph`. Can be repeated.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) with: Vec<PathBuf>,
+    /// Sets a parameter of the playbook. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) set: Vec<String>,
+    /// Sets a parameter to the text of a file. Can be repeated.
+    #[arg(long, value_name = "NAME=FILE")]
+    pub(crate) set_file: Vec<String>,
+    /// A TOML file with parameters; `--set` and $KUP_PARAM_name override it.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) values: Option<PathBuf>,
+    /// A folder with libraries: `use lib/x` reads its `lib/x.kup`. Can be repeated.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) path: Vec<PathBuf>,
+    /// Leaves a worker out, for example a broken one. Can be repeated.
+    #[arg(long, value_name = "NODE", value_delimiter = ',')]
+    pub(crate) without: Vec<String>,
+    /// Runs an `each` only for these nodes, for example new ones: w6,w7.
+    #[arg(long, value_name = "NODES", value_delimiter = ',')]
+    pub(crate) only: Vec<String>,
+    /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID for the cluster of a simulated run.
+    #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
+    pub(crate) sim: Option<String>,
+    /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.
+    #[arg(long, value_name = "FAULT@NODE", requires = "sim")]
+    pub(crate) fault: Vec<String>,
+    /// Gives the output of a command line on the simulated nodes, e.g. 'cat /etc/app/version=2.3'. Can be repeated.
+    #[arg(long, value_name = "LINE=TEXT", requires = "sim")]
+    pub(crate) answer: Vec<String>,
+    /// The seed for random choices of the simulation [default: 0].
+    #[arg(long, value_name = "NUMBER", requires = "sim")]
+    #[arg(value_parser = whole_number::<u64>, allow_negative_numbers = true)]
+    pub(crate) seed: Option<u64>,
+    /// Accepts a finding of a check for this run by its name, such as `disk-space@w3`. Can be repeated.
+    #[arg(long, value_name = "FINDING")]
+    pub(crate) accept: Vec<String>,
+    /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
+    #[arg(long, value_name = "TEXT", requires = "accept")]
+    pub(crate) why: Vec<String>,
+    /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
+    #[arg(long, value_name = "FILE", conflicts_with = "sim")]
+    pub(crate) hosts: Option<PathBuf>,
+    /// Uses only the hosts file and no kubeconfig, for example if no apiserver answers.
+    #[arg(long, requires = "hosts")]
+    pub(crate) no_cluster: bool,
+    /// Prints a code for each approval; `kup approve` then needs a terminal or the code.
+    #[arg(long)]
+    pub(crate) approval_codes: bool,
+}
+
+impl RunArgs {
+    /// Returns the options for the operations.
+    pub(crate) fn options(&self) -> RunOptions {
+        let RunArgs {
+            file,
+            with,
+            set,
+            set_file,
+            values,
+            path,
+            without,
+            only,
+            sim,
+            fault,
+            answer,
+            seed,
+            accept,
+            why,
+            hosts,
+            no_cluster,
+            approval_codes,
+        } = self.clone();
+        RunOptions {
+            file,
+            with,
+            set,
+            set_file,
+            values,
+            path,
+            without,
+            only,
+            sim,
+            fault,
+            answer,
+            seed,
+            accept,
+            why,
+            hosts,
+            no_cluster,
+            approval_codes,
+        }
+    }
+}
