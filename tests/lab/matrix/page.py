@@ -89,7 +89,7 @@ def faults(results: list[dict]) -> list[str]:
         "Web requests count only on clusters with several workers. A request also counts as failed if it takes more than two seconds. "
         "An object is lost if the API has confirmed it during the upgrade, and does not have it afterwards.",
         "",
-        f"{failed} of {len(runs)} upgrades failed. With 95% certainty, this means only that less than {upper_bound(failed, len(runs))}% of such upgrades fail.",
+        f"{failed} of {len(runs)} upgrades failed. These are too few runs for an exact rate. They show with 95% confidence that less than {upper_bound(failed, len(runs))}% of such upgrades fail. The next table has the cause of each failure.",
         "",
     ]
 
@@ -149,14 +149,14 @@ def control_plane(passed: list[dict]) -> list[str]:
         "",
         f"Three control plane nodes were upgraded from {old} to {new}, while clients read and wrote through the API without retries:",
         "",
-        "| upgrade | seconds for the control plane, in each run | median, as a share of by hand | failed requests | longest request |",
-        "| --- | --- | --- | --- | --- |",
+        "| upgrade | seconds for the control plane, in each run | median time, if by hand is 1 | failed requests, in each run | longest request | command in `tests/lab` |",
+        "| --- | --- | --- | --- | --- | --- |",
     ]
     for name, own in ways.items():
         seconds = ", ".join(str(run["control_plane_seconds"]) for run in own)
         failed = ", ".join(str(run["failed_api_requests"]) for run in own)
         requests, longest = sum(run["api_requests"] for run in own), max(run["longest_api_request"] for run in own)
-        lines.append(f"| {name} | {seconds} | {median(own) / by_hand:.2f} | {failed}, of {requests:,} in all | {longest} s |")
+        lines.append(f"| {name} | {seconds} | {median(own) / by_hand:.2f} | {failed}, of {requests:,} in all | {longest} s | `{own[-1]['command']}` |")
     return [*lines, "", *profile(runs)]
 
 
@@ -169,7 +169,7 @@ def profile(runs: list[dict]) -> list[str]:
     for verb, total in runs[-1]["verb_seconds"].items():
         seconds[re.sub("-(plan|apply|node)$", "", verb).replace("-", " ")] += total / 3
     parts = ", ".join(f"`{verb}` {each:.0f} s" for verb, each in seconds.most_common(5))
-    return [f"With the flags in place, these steps took the longest on an average node: {parts}.", ""]
+    return [f"On a cluster that has the flags of `smooth`, these steps took the longest on an average node: {parts}.", ""]
 
 
 def way(run: dict) -> str:
@@ -184,7 +184,7 @@ def way(run: dict) -> str:
 def measured(results: list[dict]) -> str:
     passed = [result for result in results if result["passed"]]
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
-    lines = [f"These upgrades have passed on nodes with {systems_of(passed, False)}:", "", *upgrades(passed), ""]
+    lines = [f"The nodes had these systems: {systems_of(passed, False)}. These upgrades have passed:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", ""]
     lines += control_plane(passed) + applications(passed) + faults(results) + failures(results)
     return "\n".join(lines)
