@@ -96,11 +96,24 @@ fn the_list_names_what_is_in_the_way() {
     let budget =
         "[[workload]]\nname = \"db\"\nreplicas = 1\n[[budget]]\nname = \"db\"\nmax_unavailable = 0\n";
     let kup = Kup::new().with("s.toml", shape("components = \"systemd\"", "v1.33.4") + budget);
-    kup.run("upgrade --sim s.toml").exits(0).prints(" to do first\n").prints("default/db");
+    kup.run("upgrade --sim s.toml").exits(0).prints(" to do first; support ended").prints("default/db");
     kup.run("upgrade --sim 0+1@v1.33.4-eks").exits(0).prints("not checked").prints("--set cluster=");
     kup.run("upgrade --sim 0+1@v1.33.4-gke").exits(0).prints("gcloud container get-server-config");
     // The versions are also listed if there is no plan.
     kup.run(&format!("upgrade {SIM} --without w9")).exits(8).prints("v1.34.13   1 minor   not checked");
+}
+
+#[test]
+fn the_end_of_support_is_named_for_the_cluster_and_for_each_target() {
+    let kup = Kup::new();
+    let list = "upgrade --sim 0+1@v1.33.4-eks";
+    let ran = kup.run(list).exits(0).prints("(eks); support ended on 2026-06-28\n");
+    ran.prints("not checked; support ended on 2026-10-27\n").says("your provider can support");
+    assert_eq!(kup.run(&format!("{list} --json")).exits(0).json()[0]["support_ended"], "2026-10-27");
+    for (version, warnings) in [("v1.34", 1), ("v1.34.2", 1), ("v1.99.0", 0)] {
+        let said = kup.run(&format!("upgrade {version} {SIM}")).exits(2).stderr;
+        assert_eq!(said.matches("its support ended on").count(), warnings, "{said}");
+    }
 }
 
 #[test]

@@ -2,9 +2,11 @@
 
 use dsl::value::{Minor, Version};
 use dsl::written::Release;
+use jiff::civil::Date;
 use operations::environment::Environment;
 use operations::options::RunOptions;
 use operations::plan::drains::forecast_drains;
+use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{Reason, Verdict};
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
@@ -13,11 +15,12 @@ use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use runtime::port::Ports;
 use serde::Serialize;
+use stdlib::release::support_ended;
 
 use super::{Options, dry_run_line, with_target};
 use crate::cli::Cli;
 use crate::report::typed_line;
-use crate::style::{BOLD, RESET, Style};
+use crate::style::{BOLD, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// The verdict of a version for which kup has no plan.
@@ -34,6 +37,8 @@ struct Row {
     verdict: &'static str,
     /// What blocks the upgrade, its warnings, or why it was not checked.
     reasons: Vec<String>,
+    /// The last day of its support by the Kubernetes project, if this day is over.
+    support_ended: Option<Date>,
     #[serde(skip)]
     args: Option<RunOptions>,
 }
@@ -45,7 +50,8 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
     let environment = Environment::new(&cli.context, args)?;
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
     console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
-    console.result_for_people(&format!("version: {} ({})", cluster.version, cluster.kind.name()));
+    let support = support_text(support_ended(cluster.version.minor(), today()));
+    console.result_for_people(&format!("version: {} ({}){support}", cluster.version, cluster.kind.name()));
     if rows.is_empty() {
         console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
         return Ok(Exit::Done);
@@ -61,12 +67,22 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         Ok(())
     });
     rows[printed..].iter().for_each(|row| row.print(console));
+    if !support.is_empty() && [ClusterKind::Eks, ClusterKind::Gke, ClusterKind::Aks].contains(&cluster.kind) {
+        console.note(
+            "the dates are those of the Kubernetes project; your provider can support a version for longer",
+        );
+    }
     checked?;
     for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
         let args = row.args.map(|args| RunOptions { file: Some(row.version.into()), ..args });
         args.into_iter().for_each(|args| console.next(&dry_run_line(cli, args)));
     }
     Ok(Exit::Done)
+}
+
+/// Returns the end of the line of a version. It is empty while the version has support.
+fn support_text(ended: Option<Date>) -> String {
+    ended.map_or(String::new(), |day| format!("; {YELLOW}support ended on {day}{RESET}"))
 }
 
 /// Returns the minor versions with a newer release than some part of the cluster has. Only kubeadm has a playbook for several.
@@ -86,8 +102,15 @@ impl Row {
     fn new(cluster: &KnownCluster, minor: Minor, args: &RunOptions, options: &Options) -> Row {
         let version = minor.to_string();
         let minors = minor.minor - cluster.version.minor;
-        let mut row =
-            Row { version, minors, playbook: None, verdict: NOT_CHECKED, reasons: Vec::new(), args: None };
+        let mut row = Row {
+            version,
+            minors,
+            playbook: None,
+            verdict: NOT_CHECKED,
+            reasons: Vec::new(),
+            support_ended: support_ended(minor, today()),
+            args: None,
+        };
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
@@ -137,7 +160,8 @@ impl Row {
             "ready_with_warnings" => format!("ready with {}", count(self.reasons.len(), "warning")),
             word => word.replace('_', " "),
         };
-        console.result(&format!("  {BOLD}{:<9}{RESET}  {distance:<8}  {verdict}", self.version));
+        let support = support_text(self.support_ended);
+        console.result(&format!("  {BOLD}{:<9}{RESET}  {distance:<8}  {verdict}{support}", self.version));
         // Warnings are long, and most of them are the same for all versions.
         let is_ready = matches!(self.verdict, "ready" | "ready_with_warnings");
         for reason in self.reasons.iter().take(SHOWN).filter(|_| !is_ready) {

@@ -7,10 +7,12 @@ use std::path::Path;
 
 use operations::library::shipped::Shipped;
 use operations::options::RunOptions;
+use operations::plan::params::today;
 use operations::playbook::compile;
 use operations::upgrade::cluster_kind::read_cluster;
 use operations::upgrade::target::{self, Target};
 use operations::{Error, Exit, Result, one_line, shell_word};
+use stdlib::release::support_ended;
 
 use super::plan;
 use super::run::{self, NewRun};
@@ -47,7 +49,11 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     };
     command.args = with_target(&command.args, &target, &options)?;
     target.reasons.iter().for_each(|reason| cli.console.note(&one_line(reason)));
-    target.warning.iter().for_each(|warning| cli.console.warn(warning));
+    let minor = wanted.minor();
+    let ended = support_ended(minor, today()).map(|day| {
+        format!("{minor} gets no more patches from the Kubernetes project: its support ended on {day}")
+    });
+    ended.or(target.warning).iter().for_each(|warning| cli.console.warn(warning));
     let same_as = |line: &str| cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
     let plan_line = command.args.command("plan", &cli.context.global);
     if dry_run || markdown {

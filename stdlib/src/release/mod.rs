@@ -68,6 +68,12 @@ pub(crate) struct Table {
 /// The table of minor releases.
 pub(crate) static RELEASES: DatedTable<Table> = table!("versions.toml");
 
+/// Returns the last day on which the Kubernetes project supported a minor release, if this day is over.
+pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
+    // A day before the date of the table can only come from a wrong clock.
+    RELEASES.of(minor)?.eol.filter(|eol| *eol < today.max(RELEASES.known_until))
+}
+
 impl Table {
     /// Returns the versions at which a cluster can stop during an upgrade.
     pub(crate) fn upgrade_releases(&self) -> ReleaseTable {
