@@ -50,9 +50,14 @@ pub fn start() -> ExitCode {
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
-    let Args { global, command } = args;
-    let cli = Cli::new(&global, global.options(&command));
     report_panics();
+    let Args { global, mut command } = args;
+    let context = Cli::new(&global, global.options(&command)).context;
+    if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
+        return Exit::Bug.into();
+    }
+    // The options for proposed commands now have the chosen shape.
+    let cli = Cli::new(&global, global.options(&command));
     allow_many_files();
     let executes = executes_a_run(&command);
     let exit = match catch_unwind(AssertUnwindSafe(|| commands::perform(&cli, command))) {

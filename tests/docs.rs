@@ -8,6 +8,8 @@
 //! - A command that fails needs `$ echo $?` after it.
 //! - A `kup` or `toml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
 
+mod versions;
+
 use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};

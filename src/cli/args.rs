@@ -8,8 +8,8 @@ use std::str::FromStr;
 use clap::builder::Resettable::Reset;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
-use operations::Exit;
 use operations::options::{GlobalOptions, RunOptions};
+use operations::{Context, Exit};
 
 pub(crate) use self::run::RunArgs;
 use crate::cli::usage;
@@ -119,7 +119,7 @@ pub(crate) enum Command {
         /// Files or folders with YAML or JSON; `-` is stdin.
         #[arg(required = true, value_name = "PATH")]
         paths: Vec<PathBuf>,
-        /// The release that must serve the APIs, e.g. v1.36 [default: the newest one that kup knows].
+        /// The release that must serve the APIs, e.g. v1.37 [default: the newest one that kup knows].
         #[arg(long, visible_alias = "target", value_name = "VERSION")]
         to: Option<String>,
     },
@@ -379,6 +379,20 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Chooses the cluster of a `--sim` without a shape, so that all messages and proposed commands name it.
+    pub(crate) fn choose_shape(&mut self, cx: &Context) {
+        match self {
+            Command::Plan { args, .. } | Command::Rehearse(RehearseArgs { run: args, .. }) => {
+                args.choose_shape(cx, RunOptions::corrected, None);
+            }
+            Command::Run(run) => run.args.choose_shape(cx, RunOptions::corrected, run.key.as_deref()),
+            Command::Upgrade(UpgradeArgs { run, .. }) => {
+                run.args.choose_shape(cx, RunOptions::with_version, run.key.as_deref());
+            }
+            _ => {}
+        }
+    }
+
     /// Returns the options that choose the cluster of a new run, if the command has them.
     fn cluster(&self) -> String {
         match self {
@@ -420,7 +434,7 @@ pub(crate) struct UpgradeArgs {
 
 /// Adapts an option of `kup run` to `kup upgrade`, which chooses the playbook by the cluster.
 fn for_upgrade(arg: Arg) -> Arg {
-    let version = "The version to reach: v1.34.2, or v1.34 for its newest good patch";
+    let version = "The version to reach: v1.37.3, or v1.37 for its newest good patch";
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
         "path" | "no_cluster" => arg.hide(true),

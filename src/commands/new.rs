@@ -8,6 +8,7 @@ use std::path::Path;
 
 use operations::environment::{Api, Environment};
 use operations::files::atomic_write;
+use operations::options::sim::EXAMPLE_TARGET;
 use operations::{Error, Exit, Result, printable, shell_word};
 use stdlib::hosts::Role;
 use stdlib::inventory::{ClusterListing, list};
@@ -18,9 +19,6 @@ use crate::terminal::Console;
 
 /// The name of the hosts file. It is in the folder of the playbook.
 const HOSTS: &str = "hosts.toml";
-
-/// A target for the simulated cluster, which has v1.33.4.
-const SIMULATED_TARGET: &str = "v1.34.2";
 
 /// A template of a playbook.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,7 +73,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
             (Some(text), cli.context.global.complete(&format!("kup plan {with_hosts} --no-cluster")))
         }
         (Template::Extension | Template::Upgrade, None) => {
-            (None, format!("kup plan {word} --sim --set target={SIMULATED_TARGET}"))
+            (None, format!("kup plan {word} --sim --set target={EXAMPLE_TARGET}"))
         }
         (Template::Patch | Template::Example, None) => (None, format!("kup plan {word} --sim")),
         (Template::Extension | Template::Upgrade | Template::Patch | Template::Example, Some(cluster)) => {

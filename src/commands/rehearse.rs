@@ -3,8 +3,9 @@
 use std::sync::Mutex;
 
 use clap::ValueEnum;
-use operations::options::sim::{DEFAULT_SHAPE, is_of_run};
+use operations::options::sim::is_of_run;
 use operations::options::{GlobalOptions, RunOptions};
+use operations::plan::default_cluster;
 use operations::plan::drains::drains_for_estimate;
 use operations::plan::request::RunRequest;
 use operations::plan::timetable::Timetable;
@@ -35,7 +36,7 @@ struct Job<'j> {
 
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
 pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
-    let (sim, cluster) = choose_cluster(cli, args.run.sim.as_deref())?;
+    let (sim, cluster) = choose_cluster(cli, &args.run.options())?;
     let run = RunOptions { seed: None, sim: Some(sim), ..args.run.options() };
     let global = GlobalOptions { cluster: run.cluster(), ..cli.context.global.clone() };
     let cli = Cli::with_style(cli.console.style, cli.console.quiet, global);
@@ -43,7 +44,8 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
 }
 
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
-fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
+fn choose_cluster(cli: &Cli, args: &RunOptions) -> Result<(String, String)> {
+    let sim = args.sim.as_deref();
     let chosen = |sim: &str, name: String| {
         let line = format!("cluster: {}", one_line(&name));
         match cli.console.style {
@@ -61,8 +63,9 @@ fn choose_cluster(cli: &Cli, sim: Option<&str>) -> Result<(String, String)> {
             return Err(no_kubeconfig(&why).hint("or rehearse the example cluster: add `--sim`"));
         }
         Err(why) => {
-            let name = format!("the example cluster {DEFAULT_SHAPE}, because there is no kubeconfig: {why}");
-            return Ok(chosen(DEFAULT_SHAPE, name));
+            let shape = default_cluster::shape(&cli.context, args, None);
+            let name = format!("the example cluster {shape}, because there is no kubeconfig: {why}");
+            return Ok(chosen(&shape, name));
         }
     };
     let shape = &copied.shape;

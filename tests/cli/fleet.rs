@@ -295,7 +295,8 @@ fn a_simulated_fleet_skips_the_soak() {
 #[test]
 fn the_fleet_of_the_examples_waits_for_a_person_before_production() {
     let text = fs::read_to_string(repository().join("playbooks/examples/fleet.toml")).unwrap();
-    let clusters = ["staging", "prod-eu", "prod-us"].map(|name| format!("{name}.sim = \"1+1@v1.33.4\"\n"));
+    let version = operations::options::sim::EXAMPLE_VERSION;
+    let clusters = ["staging", "prod-eu", "prod-us"].map(|name| format!("{name}.sim = \"1+1@{version}\"\n"));
     let kup = Kup::new().with("fleet.toml", format!("{text}\n[cluster]\n{}", clusters.concat()));
     let ran = kup.run("fleet run --yes").exits(3).prints("staging  done    1 done");
     ran.prints("prod     closed  2 waiting").prints("next: kup fleet open prod");

@@ -11,6 +11,7 @@ mod capture;
 mod check;
 mod check_apis;
 mod cluster_name;
+mod default_cluster;
 mod disk_errors;
 mod doc;
 mod doc_pages;

@@ -82,7 +82,8 @@ fn wrong_types_and_unknown_names_in_a_values_file_are_refused() {
     refused("wo = \"me\"", &["values.toml: there is no parameter `wo`", "did you mean `who`?"]);
     refused("times = \"3\"", &["`times` (values.toml): expected a number, found the string \"3\""]);
     refused("who = 3", &["`who` (values.toml): expected a string, found the number `3`"]);
-    refused("times = 1.34", &["`values.toml`: `times` is a fraction", "in quotes: `\"v1.34\"`"]);
+    let (minor, _) = operations::options::sim::EXAMPLE_TARGET.rsplit_once('.').unwrap();
+    refused("times = 1.34", &["`values.toml`: `times` is a fraction", &format!("in quotes: `\"{minor}\"`")]);
     refused("times = ", &["`values.toml`", "line 1", "a values file is TOML"]);
     refused("", &["`values.toml` is empty"]);
     let kup = Kup::new().with("book.kup", BOOK).env("KUP_PARAM_times", "many");

@@ -1,6 +1,7 @@
 //! `kup rehearse`: many runs on a simulated cluster, and the report about them.
 
 use engine::event::Outcome;
+use operations::options::sim::EXAMPLE_VERSION;
 use runtime::journal::Store;
 
 use crate::support::Kup;
@@ -51,7 +52,8 @@ fn a_seed_repeats_its_run() {
 #[test]
 fn with_sim_but_without_a_shape_the_default_cluster_is_rehearsed() {
     let line = "rehearse std/os-patch --faults none --seeds 1";
-    let [implied, named] = ["--sim", "--sim 3+5@v1.33.4"].map(|sim| Kup::new().run(&format!("{line} {sim}")));
+    let [implied, named] = ["--sim", &format!("--sim 3+5@{EXAMPLE_VERSION}")]
+        .map(|sim| Kup::new().run(&format!("{line} {sim}")));
     assert_eq!(implied.exits(0).stdout, named.exits(0).stdout);
 }
 
@@ -175,8 +177,8 @@ fn a_cluster_that_cannot_be_copied_is_not_rehearsed() {
 #[test]
 fn without_any_kubeconfig_the_example_cluster_is_named() {
     let ran = Kup::new().run("rehearse std/etcd-backup --seeds 0").exits(0);
-    let first = "cluster: the example cluster 3+5@v1.33.4, because there is no kubeconfig";
-    assert!(ran.stdout.starts_with(first), "{}", ran.stdout);
+    let first = format!("cluster: the example cluster 3+5@{EXAMPLE_VERSION}, because there is no kubeconfig");
+    assert!(ran.stdout.starts_with(&first), "{}", ran.stdout);
 }
 
 #[test]

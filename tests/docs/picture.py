@@ -22,7 +22,7 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KUP = Path(os.environ.get("KUP", REPOSITORY / "target/release/kup")).resolve()
-ARGUMENTS = "run std/kubeadm-minor --set target=v1.34.2 --set batch=2 --sim --yes"
+ARGUMENTS = "run std/kubeadm-minor --set target=v1.37.3 --set batch=2 --sim --yes"
 COLUMNS, ROWS = 100, 17
 END = "✓w5drain"  # the picture shows the screen before this step is done
 

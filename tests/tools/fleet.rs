@@ -4,6 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use operations::options::sim::{EXAMPLE_TARGET, EXAMPLE_VERSION};
 use serde_json::Value as Json;
 
 use super::apply::Server;
@@ -48,7 +49,8 @@ impl Runner {
         let job = || self.shell(&format!("rm -rf job; {}", lines.join("\n")), state.as_str().unwrap());
         assert!(job().contains("canary/dev-1 done"));
         let again = job();
-        assert!(!again.contains("running") && again.contains("dev-1    v1.34.13"), "{again}");
+        let (minor, _) = EXAMPLE_TARGET.rsplit_once('.').unwrap();
+        assert!(!again.contains("running") && again.contains(&format!("dev-1    {minor}.")), "{again}");
     }
 }
 
@@ -93,7 +95,10 @@ fn the_cronjob_applies_the_fleet() {
 
 #[test]
 fn promtool_accepts_the_metrics_of_a_fleet() {
-    let kup = Kup::new().with("fleet.toml", file("fleet.toml"));
+    // The date below belongs to these versions.
+    let (minor, _) = EXAMPLE_TARGET.rsplit_once('.').unwrap();
+    let fleet = file("fleet.toml").replace(EXAMPLE_VERSION, "v1.34.4").replace(minor, "v1.34");
+    let kup = Kup::new().with("fleet.toml", fleet);
     let labels = "{fleet=\"shop\",wave=\"prod\",cluster=\"prod-1\"";
     let ran = kup.run("fleet status --metrics").exits(0);
     let ran = ran.prints(&format!("kup_fleet_cluster_behind{labels}}} 1\n"));

@@ -6,8 +6,18 @@ use runtime::journal::RunDir;
 
 use crate::options::run::RunOptions;
 
-/// The cluster that `--sim` simulates when it is given without a shape.
-pub const DEFAULT_SHAPE: &str = "3+5@v1.33.4";
+/// The version of the cluster in all examples, and of the default simulated cluster. After a change of this version or of
+/// [`EXAMPLE_TARGET`], `tests/docs/versions.rs` moves the examples.
+pub const EXAMPLE_VERSION: &str = "v1.36.8";
+
+/// The version to which the examples upgrade.
+pub const EXAMPLE_TARGET: &str = "v1.37.3";
+
+/// The numbers of control plane nodes and workers in the default simulated cluster.
+pub(crate) const DEFAULT_NODES: &str = "3+5";
+
+/// The value of a `--sim` without a shape, until the command line has chosen the cluster.
+pub const DEFAULT_SHAPE: &str = "default";
 
 /// The start of a value of `--sim` that names the cluster of a run.
 pub(crate) const OF_RUN: &str = "run:";

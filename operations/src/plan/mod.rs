@@ -2,6 +2,7 @@
 
 pub mod accept;
 mod applications;
+pub mod default_cluster;
 pub mod drain_problems;
 pub mod drains;
 pub mod estimate;

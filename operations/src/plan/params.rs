@@ -98,7 +98,7 @@ fn values_file(path: &Path) -> Result<Given> {
     let name = path.display().to_string();
     let text = loader::read(path, "values file")?;
     let table: toml::Table = loader::toml(path, &text).map_err(|error| {
-        error.hint("a values file is TOML: `target = \"v1.34.2\"`, `batch = \"10%\"`, `limit = 3`")
+        error.hint("a values file is TOML: `target = \"v1.37.3\"`, `batch = \"10%\"`, `limit = 3`")
     })?;
     let folder = folder_of(path)?;
     let given = |(key, value): (String, toml::Value)| {
@@ -121,7 +121,7 @@ pub(crate) fn data(value: toml::Value) -> Result<Data, &'static str> {
             Data::Record(read.collect::<Result<_, _>>()?)
         }
         toml::Value::Float(_) => {
-            return Err("is a fraction; write a version or a share in quotes: `\"v1.34\"`, `\"2.5%\"`");
+            return Err("is a fraction; write a version or a share in quotes: `\"v1.37\"`, `\"2.5%\"`");
         }
         toml::Value::Datetime(_) => return Err("is a date, and no parameter takes one"),
     })

@@ -2,8 +2,10 @@
 
 use std::path::PathBuf;
 
+use operations::Context;
 use operations::options::RunOptions;
 use operations::options::sim::DEFAULT_SHAPE;
+use operations::plan::default_cluster;
 
 use super::whole_number;
 
@@ -65,6 +67,20 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
+    /// Gives `--sim` its shape, if it has none. `correct` moves a word after `--sim` that is not a shape.
+    pub(super) fn choose_shape(
+        &mut self,
+        cx: &Context,
+        correct: fn(RunOptions) -> RunOptions,
+        key: Option<&str>,
+    ) {
+        let options = correct(self.options());
+        if options.sim.as_deref() == Some(DEFAULT_SHAPE) {
+            self.sim = Some(default_cluster::shape(cx, &options, key));
+            self.file = options.file;
+        }
+    }
+
     /// Returns the options for the operations.
     pub(crate) fn options(&self) -> RunOptions {
         let RunArgs {

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::files::loader;
-use crate::options::sim::{DEFAULT_SHAPE, is_shape_file};
+use crate::options::sim::{DEFAULT_NODES, EXAMPLE_VERSION, is_shape_file};
 use crate::{Error, Result};
 
 /// The maximum cluster size that Kubernetes supports. <https://kubernetes.io/docs/setup/best-practices/cluster-large/>
@@ -25,7 +25,7 @@ pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
             .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
         false => sim::Shape::parse(text).map_err(|e| {
             Error::usage(format!("`--sim {text}`: {e}"))
-                .hint(format!("a shape looks like `{DEFAULT_SHAPE}`, or is a .toml file"))
+                .hint(format!("a shape looks like `{DEFAULT_NODES}@{EXAMPLE_VERSION}`, or is a .toml file"))
                 .hint("for the simulated cluster of an earlier run, write `--sim run:ID`")
         })?,
     };
