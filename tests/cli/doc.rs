@@ -88,7 +88,7 @@ fn the_list_has_the_playbooks_that_fit_the_cluster_and_experimental_ones_last() 
 
 #[test]
 fn a_copied_playbook_gets_a_test_that_passes() {
-    for name in ["kubeadm-minor", "eks"] {
+    for name in ["kubeadm-minor", "eks", "encryption-key"] {
         let text = Kup::new().run(&format!("doc std/{name}.kup")).exits(0).stdout;
         let kup = Kup::new().with("my.kup", &text);
         let error = kup.run("test").exits(2).stderr;

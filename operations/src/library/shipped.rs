@@ -49,8 +49,10 @@ const EXTENSIONS: &[(&str, &str)] = &[
 ];
 
 /// The tests of the playbooks. They show on which cluster and with which values a copy of a playbook can run.
+/// Those of `cilium` need other files, and `way-back` has no further playbook.
 const TESTS: &str = concat!(
     include_str!("../../playbooks/tests/containerd.kup"),
+    include_str!("../../playbooks/tests/encryption-key.kup"),
     include_str!("../../playbooks/tests/k3s-and-rke2.kup"),
     include_str!("../../playbooks/tests/kubeadm-and-os.kup"),
     include_str!("../../playbooks/tests/kubeadm-hops.kup"),
@@ -82,13 +84,19 @@ impl Shipped {
         title.into_iter().chain(self.text.lines().next()).any(|line| text.contains(line))
     }
 
-    /// Returns the lines with the cluster and the parameters of a test that succeeds and needs no other file.
+    /// Returns the lines with the cluster, the answers and the parameters of a test that succeeds and needs no other file.
     pub(crate) fn test_setup(&self) -> Option<String> {
-        let header = format!("  playbook {STD}{}\n", self.name);
-        let fits =
-            |test: &&str| test.contains(&header) && test.contains("expect done") && !test.contains("sim(\"");
+        let name = self.name;
+        let headers = [format!("  playbook {STD}{name}\n"), format!("  playbook ../{name}.kup\n")];
+        let fits = |test: &&str| {
+            headers.iter().any(|header| test.contains(header))
+                && test.contains("expect done")
+                && !test.contains("sim(\"")
+        };
         let lines = TESTS.split("\n}\n").find(fits)?.lines();
-        let setup = lines.filter(|line| line.starts_with("  on ") || line.starts_with("  set "));
+        let setup = lines.filter(|line| {
+            ["  on ", "  answer ", "  approve ", "  set "].iter().any(|start| line.starts_with(start))
+        });
         Some(setup.collect::<Vec<_>>().join("\n"))
     }
 }
