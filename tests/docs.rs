@@ -8,6 +8,7 @@
 //! - A command that fails needs `$ echo $?` after it.
 //! - A `kup` or `toml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
 
+mod commands;
 mod versions;
 
 use std::fs;

@@ -49,7 +49,10 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
     let other = pages::find_by_other_name(&topic);
     // Programs still get the verbs with this name.
     if let Some(page) = other.filter(|_| console.style != Style::Json) {
-        console.result(&page_text(page, source));
+        match pages::definition(&topic).filter(|section| section.name == page.name && !source) {
+            Some(section) => print_section(console, &section, source),
+            None => console.result(&page_text(page, source)),
+        }
         name_modules(console, &reference, &topic);
         return Ok(Exit::Done);
     }
@@ -60,7 +63,7 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
         }
         (Some(page), false) => print(console, &PageLine::from(page), || page_text(page, source)),
         (None, true) => {}
-        (None, false) => print_words(console, &reference, &topic)?,
+        (None, false) => print_words(console, &reference, &topic, source)?,
     }
     Ok(Exit::Done)
 }
@@ -140,16 +143,27 @@ fn page_text(page: &Page, source: bool) -> String {
     text.trim_end().to_string()
 }
 
-/// Prints the words of the language with a name. Fails if there are none.
-fn print_words(console: Console, reference: &Reference, topic: &str) -> Result<()> {
+fn print_section(console: Console, section: &Page, source: bool) {
+    print(console, &PageLine::from(section), || page_text(section, source));
+    console.say(&format!("the whole page: kup doc {}", section.clear_topic()));
+}
+
+/// Prints the words of the language with a name, or else the concept or the command. Fails if there is none.
+fn print_words(console: Console, reference: &Reference, topic: &str, source: bool) -> Result<()> {
     let words = dsl::vocabulary::words();
     let found: Vec<&dsl::vocabulary::Word> = words.iter().filter(|word| word.name == topic).collect();
+    let section = pages::definition(topic).or_else(|| pages::command(topic));
     if found.is_empty() {
-        return Err(unknown(reference, topic));
+        print_section(console, &section.ok_or_else(|| unknown(reference, topic))?, source);
+        return Ok(());
     }
     for word in found {
         let text = || format!("{BOLD}{}{RESET}  {DIM}{}{RESET}  {}", word.name, word.kind, word.doc);
         print(console, &Word::from(word), text);
+    }
+    if let Some(section) = section.filter(|_| console.style != Style::Json) {
+        console.result("");
+        print_section(console, &section, source);
     }
     console.say("next: kup doc language");
     Ok(())

@@ -35,9 +35,10 @@ macro_rules! docs {
 
 /// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "access" "compatibility" "concepts" "findings" "guides/applications" "guides/control-plane" "guides/customise"
-    "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job"
-    "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json" "security" "troubleshooting" "tutorial"
+    "access" "commands" "compatibility" "concepts" "findings" "guides/applications" "guides/control-plane"
+    "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
+    "guides/run-in-a-job" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json"
+    "security" "troubleshooting" "tutorial"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.
@@ -108,7 +109,27 @@ pub(crate) fn with_heading(text: &str) -> Vec<&'static Page> {
     all().filter(|page| page.text.lines().any(has_it)).collect()
 }
 
+/// Returns the section of the concepts that defines a word. Such a word is bold there.
+pub(crate) fn definition(word: &str) -> Option<Page> {
+    let forms = [word, word.strip_suffix('s').unwrap_or(word)].map(|form| format!("**{form}**"));
+    find("concepts")?.sections().find(|section| forms.iter().any(|form| section.text.contains(form)))
+}
+
+/// Returns the section of the reference about a command, such as `fleet apply`.
+pub(crate) fn command(name: &str) -> Option<Page> {
+    let heading = format!("### kup {}\n", name.strip_prefix("kup ").unwrap_or(name));
+    find("commands")?.sections().find(|section| section.text.starts_with(&heading))
+}
+
 impl Page {
+    /// Returns the text from each heading to the next one, except for the title.
+    fn sections(&self) -> impl Iterator<Item = Page> {
+        self.text.match_indices("\n##").map(|(start, _)| {
+            let rest = &self.text[start + 1..];
+            Page { text: &rest[..rest.find("\n##").unwrap_or(rest.len())], ..*self }
+        })
+    }
+
     /// Returns the name that users give to `kup doc`: the last word of the name.
     pub(crate) fn topic(&self) -> &'static str {
         self.name.rsplit('/').next().unwrap_or(self.name)

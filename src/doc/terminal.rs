@@ -38,6 +38,7 @@ pub(crate) fn formatted(page: &Page, width: usize) -> String {
             Event::Start(Tag::CodeBlock(kind)) => writer.code_block(code_block(kind, &mut events)),
             Event::Start(tag) => writer.start(tag),
             Event::End(tag) => writer.end(tag),
+            Event::Html(text) if text.starts_with("<!--") => {}
             Event::Text(text) | Event::Html(text) | Event::InlineHtml(text) => {
                 writer.words(&text, writer.style)
             }

@@ -93,6 +93,30 @@ fn a_word_of_the_output_leads_to_the_page_that_defines_it() {
 }
 
 #[test]
+fn a_concept_or_a_command_prints_only_its_section() {
+    let kup = Kup::new();
+    for (topic, heading, page) in [
+        ("law", "Laws", "concepts"),
+        ("lanes", "Stages and lanes", "concepts"),
+        ("forecast", "Forecast, rehearsal and harm", "concepts"),
+        ("pool", "Pools", "concepts"),
+        ("point of no return", "Undo, rollback and the way back", "concepts"),
+        ("fleet apply", "kup fleet apply", "commands"),
+        ("kup rollback", "kup rollback", "commands"),
+    ] {
+        let shown =
+            kup.run(&format!("doc {topic}")).exits(0).says(&format!("the whole page: kup doc {page}")).stdout;
+        assert!(shown.lines().any(|line| line.trim() == heading) && shown.lines().count() < 40, "{shown}");
+    }
+}
+
+#[test]
+fn the_reference_of_commands_is_printed_without_its_comment() {
+    let shown = Kup::new().run("doc commands").exits(0).prints("kup runs prune").prints("--way-back").stdout;
+    assert!(!shown.contains("<!--"), "{shown}");
+}
+
+#[test]
 fn the_old_name_of_a_page_leads_to_the_page_with_its_subject() {
     let kup = Kup::new();
     for (old, heading) in [
