@@ -153,8 +153,7 @@ fn a_blocked_drain_is_reported_and_undone() {
         let failure = s.run("drain", "w1", &[]).await.unwrap_err();
         assert_eq!(failure.message, "it took too long");
         let last = s.reasons.last().unwrap();
-        let why =
-            "PDB default/stubborn-w1 needs 1 healthy, has 1 <- it never allows its only pod to be evicted";
+        let why = "PDB default/stubborn-w1 has no pod to spare: 1 healthy, and 1 must stay <- it never allows its only pod to be evicted";
         assert_eq!(last, &format!("pod default/stubborn-w1-0 <- {why}"));
         assert_eq!(s.shop("w1").await, 0);
         assert!(!s.cordoned("w1").await);

@@ -53,7 +53,7 @@ fn the_cause_of_a_blocked_drain_is_its_disruption_budget() {
     run(&kup, "F26@w1").exits(3);
     let tree = "\
         w1 failed, and was undone\n    <- drain\n      <- timed out after 15m\n        <- pod default/stubborn-w1-0\n          \
-        <- PDB default/stubborn-w1 needs 1 healthy, has 1\n            <- it never allows its only pod to be evicted\n";
+        <- PDB default/stubborn-w1 has no pod to spare: 1 healthy, and 1 must stay\n            <- it never allows its only pod to be evicted\n";
     let why = kup.run("why").exits(0).prints(&format!(" is paused\n  {tree}"));
     why.prints("next: kup resume 2").prints(" --without w1");
     kup.run("why w1").exits(0).prints("w1 failed, and was undone\n  <- drain\n");
@@ -83,7 +83,7 @@ fn why_explains_a_running_run_and_the_order_of_its_nodes() {
     let file = fs::File::open(journal(&kup)).unwrap();
     file.lock().unwrap();
     let why = kup.run("why").exits(0).prints(" is under way\n  w1 waits ");
-    why.prints("    <- drain\n      <- pod default/stubborn-w1-0\n        <- PDB default/stubborn-w1 needs");
+    why.prints("    <- drain\n      <- pod default/stubborn-w1-0\n        <- PDB default/stubborn-w1 has no pod to spare");
     let front =
         kup.run("why w2").exits(0).prints("w2 waits for the turn of `package repository minor=v1.34`\n  <- the canaries must end well first: w1\n");
     front.prints("    <- w1 waits ").prints("      <- drain\n");

@@ -12,7 +12,7 @@ use crate::checks::MOST_NAMED;
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
 use crate::scheduling::budget_operators::{self, Operator};
-use crate::scheduling::budgets::{expected, never, sync_failure, uncounted};
+use crate::scheduling::budgets::{expected, never, sync_failure, uncounted, why_exhausted};
 use crate::scheduling::{may_take, selects};
 use crate::verb::*;
 
@@ -244,7 +244,7 @@ fn exhausted(budget: &PodDisruptionBudget) -> Option<String> {
     let needs = status.desired_healthy.unwrap_or(0);
     let has = status.current_healthy.unwrap_or(0);
     let is_exhausted = status.disruptions_allowed.unwrap_or(0) <= 0;
-    is_exhausted.then(|| format!("{name} needs {needs} healthy, has {has}"))
+    is_exhausted.then(|| format!("{name} {}", why_exhausted(needs, has)))
 }
 
 #[cfg(test)]

@@ -53,3 +53,13 @@ fn text(value: &IntOrString) -> String {
         IntOrString::String(share) => share.clone(),
     }
 }
+
+/// Says why a budget allows no eviction. The text follows its name.
+pub(crate) fn why_exhausted(needs: i32, has: i32) -> String {
+    match has.cmp(&needs) {
+        std::cmp::Ordering::Less => format!("needs {needs} healthy, has {has}"),
+        std::cmp::Ordering::Equal => format!("has no pod to spare: {has} healthy, and {needs} must stay"),
+        // The API server has just allowed an eviction, and the controller has not counted the pods again.
+        std::cmp::Ordering::Greater => "allows no further eviction yet".to_string(),
+    }
+}

@@ -3,6 +3,7 @@
 
 use kube::core::Status;
 
+use crate::scheduling::budgets::why_exhausted;
 use crate::verb::*;
 
 /// How long to wait after a response without `retryAfterSeconds`. kubectl waits for the same time.
@@ -123,7 +124,8 @@ fn budget(target: &Target, cause: &str, wait: Duration) -> EvictionResult {
         let (name, rest) = cause.split_once("disruption budget ")?.1.split_once(" needs ")?;
         let (needs, rest) = rest.split_once(" healthy pods and has ")?;
         let has = rest.split_whitespace().next()?;
-        Some((name, format!("PDB {}/{name} needs {needs} healthy, has {has}", target.namespace)))
+        let why = why_exhausted(needs.parse().ok()?, has.parse().ok()?);
+        Some((name, format!("PDB {}/{name} {why}", target.namespace)))
     };
     match read() {
         Some((name, wants)) => EvictionResult::Held(name.to_string(), wants, wait),

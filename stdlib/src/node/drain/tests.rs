@@ -186,7 +186,7 @@ async fn a_drain_of_a_large_cluster_notices_pods_that_are_ending_or_blocked() {
     let cx = large(&cluster).await;
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
     cluster.remove("/api/v1/namespaces/shop/pods/db-1");
     assert_eq!(poll(&cx, &handle).await, None);
     for name in ["db-1", "web-1", "web-2"] {
@@ -205,7 +205,7 @@ async fn a_blocked_pod_does_not_delay_the_others() {
     cluster.answer(EVICT_DB, 429, held());
     let handle = begin(&cx).await;
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
     assert_eq!(cluster.get("/api/v1/namespaces/shop/pods/web-2"), Json::Null);
     // No new request after four seconds, but one after five seconds.
     cx.ports.clock.sleep(Duration::from_secs(4)).await;
@@ -237,7 +237,7 @@ async fn explains_what_a_disruption_budget_waits_for() {
         let handle = begin(&cx).await;
         poll(&cx, &handle).await.unwrap().1
     };
-    let held = "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2";
+    let held = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay";
     let pod = "pod shop/db-0 on w2 is not Ready since 2026-11-21 09:12 UTC (ImagePullBackOff)";
     assert_eq!(reason(&cluster).await, format!("{held} <- {pod} <- image shop/db:13 cannot be pulled"));
     for name in ["web-1", "web-2"] {
@@ -275,7 +275,7 @@ async fn names_the_failed_node_whose_pod_uses_up_a_disruption_budget() {
         }
         reason
     };
-    let held = "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2";
+    let held = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay";
     assert_eq!(reason().await, format!("{held} <- pod shop/db-0 on w2 is being replaced (and 1 more)"));
     let mut failed = cluster.get("/api/v1/nodes/w3");
     failed["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown" }]);
@@ -316,7 +316,7 @@ async fn names_the_network_without_which_a_new_pod_does_not_start() {
         }
         reason
     };
-    let pod = "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2 <- pod shop/db-2 on w2 is not Ready (ContainerCreating)";
+    let pod = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay <- pod shop/db-2 on w2 is not Ready (ContainerCreating)";
     let network = "the network plugin of its node does not work <- cni plugin not initialized";
     assert_eq!(reason().await, format!("{pod} <- {network}"));
     let mut node = cluster.get("/api/v1/nodes/w2");
@@ -350,7 +350,7 @@ async fn names_the_node_of_a_parallel_drain_that_may_take_a_new_pod() {
     cluster.answer(EVICT_DB, 429, held());
     let cx = context(&cluster, "w1", &[]).await;
     let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
-    let pod = "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2 <- pod shop/db-2 is not Ready";
+    let pod = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay <- pod shop/db-2 is not Ready";
     let node = "no node takes it: 0/3 nodes are available <- kup has cordoned w2, which may take it";
     assert_eq!(reason, format!("{pod} <- {node}"));
 }
@@ -517,7 +517,7 @@ async fn waits_two_minutes_for_a_silent_kubelet() {
     set_ready(&cluster, "True", "KubeletReady");
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
     set_ready(&cluster, "Unknown", "NodeStatusUnknown");
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     cx.ports.clock.sleep(Duration::from_secs(119)).await;
@@ -558,7 +558,7 @@ async fn a_kubelet_that_reports_a_problem_may_still_stop_pods() {
     set_ready(&cluster, "False", "KubeletNotReady");
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &handle).await.unwrap();
-    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db needs 2 healthy, has 2");
+    assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
     cluster.pod("shop", "db-1", "w1", |pod| {
         pod["metadata"]["deletionTimestamp"] = json!("2026-11-21T11:58:00Z");
     });
