@@ -7,6 +7,7 @@ pub mod check;
 pub mod claim;
 pub mod component;
 pub mod event;
+pub mod exceptions;
 pub mod finding;
 pub mod harm;
 pub mod hash;

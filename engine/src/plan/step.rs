@@ -107,7 +107,7 @@ impl Step {
     }
 
     /// Returns whether the step only puts something on its node for later steps, and changes nothing that runs.
-    pub(crate) fn only_downloads(&self) -> bool {
+    pub fn only_downloads(&self) -> bool {
         self.prepares && self.effect == Effect::ChangesNode && self.undo == Undo::Nothing
     }
 

@@ -67,10 +67,9 @@ use dsl::program::Effect;
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
-use super::state::{
-    KUP, LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState,
-};
+use super::state::{LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
 use crate::event::{Event, Failure, Fired, HookEnd, Outcome};
+use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
 use crate::reason::Reason;
 use crate::retry::Tries;
@@ -81,6 +80,7 @@ impl State {
         self.stops.add(event);
         self.out_of_service.add(plan, now, event);
         self.changes.add(plan, event);
+        self.exceptions.add(plan, event);
         self.applications.add(plan, event);
         match event {
             Event::RunStarted => self.started = true,

@@ -10,6 +10,7 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use super::changes::Changes;
 use crate::applications::Notes;
 use crate::event::{Fired, Outcome};
+use crate::exceptions::Exceptions;
 use crate::finding::Accepted;
 use crate::law::OutOfService;
 use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
@@ -19,9 +20,6 @@ use crate::stop::Stops;
 
 /// The name in the journal for a skip of the downloads of a worker that does not answer.
 pub(super) const POSTPONER: &str = "`on failure`";
-
-/// The name in the journal for what kup itself skips because a node has left the cluster.
-pub(super) const KUP: &str = "kup";
 
 /// The state of a run.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -46,6 +44,8 @@ pub struct State {
     pub awaited_windows: BTreeMap<Gate, String>,
     /// The nodes that a user excluded from the rest of the run.
     pub excluded_nodes: Vec<String>,
+    /// The nodes that the run has left out or lost since its start.
+    pub exceptions: Exceptions,
     /// The findings that were accepted after the run had started.
     pub accepted: Vec<Accepted>,
     /// How healthy the applications were before the drains.

@@ -67,6 +67,9 @@ impl Scheduler {
         Some(match event {
             Event::RunStarted => Trigger::of_scope(HookEvent::Started, Run, ScopeId(0)),
             Event::ScopeOpened { scope } => of_scope(HookEvent::Started, scope)?,
+            Event::ScopeClosed { scope } if subject_of(&self.plan, *scope) == Some(Stage) => {
+                Trigger { reason: self.exceptions(), ..of_scope(HookEvent::Done, scope)? }
+            }
             Event::ScopeClosed { scope } => of_scope(HookEvent::Done, scope)?,
             // The probe only confirms that the step is skipped.
             Event::AttemptStarted { step, .. } if self.plan.step(*step).was_done() => return None,
@@ -95,6 +98,12 @@ impl Scheduler {
             }
             _ => return None,
         })
+    }
+
+    /// Returns the reason for the hooks of a run or a stage that is done: `except w2`, or an empty text.
+    fn exceptions(&self) -> String {
+        let later = &self.state.exceptions;
+        self.inventory.as_ref().map_or_else(|| later.text(), |inventory| later.with_start(inventory).text())
     }
 
     /// Starts the hooks of an event.
@@ -192,6 +201,7 @@ impl Scheduler {
                 Outcome::Compensated | Outcome::Failed => HookEvent::Failed,
             };
             let reason = std::mem::take(&mut self.run.reason);
+            let reason = if outcome == Outcome::Done { self.exceptions() } else { reason };
             let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
             self.start_hooks(&trigger);
         }

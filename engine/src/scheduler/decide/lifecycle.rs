@@ -169,7 +169,10 @@ impl Scheduler {
     }
 
     pub(super) fn pause(&mut self, reason: String) {
-        self.run.reason.clone_from(&reason);
+        // The run may have continued after its last failure. The reader of a message from a hook has not seen that failure.
+        let lacks_failure = !reason.contains(&self.run.reason) && self.state.failures(&self.plan) > 0;
+        self.run.reason =
+            if lacks_failure { format!("{reason}; {}", self.run.reason) } else { reason.clone() };
         // A run that a user has ended for good cannot be resumed, so it does not pause.
         if self.state.aborted && !self.state.rollback_started {
             return self.finish(Outcome::Failed);

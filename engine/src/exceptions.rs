@@ -1,0 +1,87 @@
+//! The exceptions of a run: the nodes that it has left out or lost. A run with exceptions is "done, except" these nodes.
+
+use indexmap::IndexMap;
+use serde::{Deserialize, Serialize};
+
+use crate::event::Event;
+use crate::inventory::Inventory;
+use crate::plan::Plan;
+
+/// The name in the journal for what kup itself skips because a node has left the cluster.
+pub const KUP: &str = "kup";
+
+/// The maximum number of nodes that a text names.
+const NAMED: usize = 3;
+
+/// Why a run does not finish a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Exception {
+    /// A user has left it out, before the start or later.
+    LeftOut,
+    /// It has left the cluster during the run.
+    Lost,
+}
+
+/// The exceptions of a run, by the names of their nodes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exceptions(IndexMap<String, Exception>);
+
+/// Returns the reason with which kup skips the steps of a lost node. Journals contain it, so it must not change.
+pub(crate) fn why_lost(node: &str) -> String {
+    format!("{node} is gone from the cluster")
+}
+
+impl Exceptions {
+    /// Applies an event.
+    pub fn add(&mut self, plan: &Plan, event: &Event) {
+        if let Event::NodeLeftOut { node, .. } = event {
+            self.0.entry(node.clone()).or_insert(Exception::LeftOut);
+        } else if let Event::StepWaived { step, by, why } = event
+            && by == KUP
+            // A step in the lane of the lost node can run on another node.
+            && let Some(node) = plan.nodes_of(*step).find(|node| *why == why_lost(node))
+            && self.of(node) != Some(Exception::Lost)
+            && !plan.ensures(&format!("deleted({node})"))
+        {
+            self.0.insert(node.to_string(), Exception::Lost);
+        }
+    }
+
+    /// Adds the nodes that were left out before the start, which have no event. With `--only`, the other nodes are not a
+    /// part of the job.
+    pub fn with_start(&self, inventory: &Inventory) -> Exceptions {
+        let before = inventory.excluded.iter().map(|node| (node.clone(), Exception::LeftOut));
+        Exceptions(before.chain(self.0.clone()).filter(|(node, _)| inventory.is_chosen(node)).collect())
+    }
+
+    /// Returns whether the run has neither left out nor lost a node.
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Returns why the run does not finish a node, if it is an exception.
+    pub fn of(&self, node: &str) -> Option<Exception> {
+        self.0.get(node).copied()
+    }
+
+    /// Returns the nodes with one kind of exception.
+    pub fn nodes(&self, wanted: Exception) -> Vec<String> {
+        self.0.iter().filter(|(_, why)| **why == wanted).map(|(node, _)| node.clone()).collect()
+    }
+
+    /// Returns a text such as `except w2, w5`. It is empty if there are no exceptions.
+    pub fn text(&self) -> String {
+        let named = self.0.keys().take(NAMED).map(String::as_str).collect::<Vec<&str>>().join(", ");
+        match self.0.len() {
+            0 => String::new(),
+            1..=NAMED => format!("except {named}"),
+            all => format!("except {named} and {} more", all - NAMED),
+        }
+    }
+
+    /// Returns the state of a run that has reached its end: `done`, or `done, except w2`.
+    pub fn done(&self) -> String {
+        if self.is_empty() { "done".to_string() } else { format!("done, {}", self.text()) }
+    }
+}
