@@ -19,6 +19,7 @@ mod journalctl;
 mod kubeadm;
 mod kubectl;
 pub(crate) mod outline;
+mod pod_logs;
 mod rancher;
 mod service;
 mod sh;
@@ -211,6 +212,9 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             }
             ("sh", ["-c", script]) if script.contains("/var/log/pods/kube-system_etcd-") => {
                 Ok(process.on(etcd::last_error))
+            }
+            ("sh", ["-c", script, _, pod]) if script.starts_with("find /var/log/pods ") => {
+                Ok(process.on(|n| pod_logs::tail(n, pod)))
             }
             _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
             ("curl", _) => curl::curl(process, args, command).await,

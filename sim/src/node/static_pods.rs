@@ -14,10 +14,10 @@ use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::node::{COMPONENTS, ETCD_DATA_DIR};
 use crate::world::{FaultKind, Node, StaticPod, StaticPodKey, World, emulation};
 
-/// Returns whether the manifest of an apiserver has a flag that kubeadm itself does not set.
-fn has_added_flag(manifest: &str) -> bool {
+/// Returns the first flag in the manifest of an apiserver that kubeadm itself does not set.
+pub(crate) fn added_flag(manifest: &str) -> Option<&str> {
     let mut flags = manifest.lines().filter_map(|line| line.trim().strip_prefix("- --"));
-    flags.any(|flag| {
+    flags.find(|flag| {
         !["advertise-address=", "etcd-servers=", "secure-port="].iter().any(|own| flag.starts_with(own))
     })
 }
@@ -46,7 +46,7 @@ pub(super) fn run_static_pod(world: &mut World, name: &str, component: &str) {
         node.units_since.insert(component.to_string(), now);
     }
     let up = !world.nodes.get_mut(name).is_some_and(|n| match component {
-        "kube-apiserver" => has_added_flag(&text) && n.fault_occurs(FaultKind::ComponentFlag),
+        "kube-apiserver" => added_flag(&text).is_some() && n.fault_occurs(FaultKind::ComponentFlag),
         "etcd" => tag(image).starts_with("3.6.") && n.fault_occurs(FaultKind::OldStore),
         _ => false,
     });

@@ -4,7 +4,7 @@
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::pod::{find_not_ready, not_ready_anywhere};
+use super::pod::{find_not_ready, not_ready_anywhere, with_log};
 use super::{cluster, is_left_out, rollout};
 use crate::verb::*;
 
@@ -21,10 +21,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
     }
-    match dns(kube).await? {
-        None => proxy(cx, kube).await,
-        found => Ok(found),
+    let found = match dns(kube).await? {
+        None => proxy(cx, kube).await?,
+        found => found,
+    };
+    if found.as_ref().is_none_or(|problem| problem.causes().is_empty()) {
+        return Ok(found);
     }
+    let pods = api::other_system_pods(kube).await.unwrap_or_default();
+    let pods: Vec<&Pod> = pods.iter().collect();
+    Ok(with_log(cx, found, &pods).await)
 }
 
 async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {

@@ -11,8 +11,10 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
 
-use super::pod::{causes, not_ready, not_ready_anywhere, waiting};
-use super::{PodStarts, control_plane, heartbeat, is_left_out, node, ready, rollout, servers};
+use super::pod::{causes, not_ready, not_ready_anywhere, waiting, with_log};
+use super::{
+    PodStarts, control_plane, heartbeat, is_left_out, kubelet_service, node, ready, rollout, servers,
+};
 use crate::api::LiveNode;
 use crate::verb::*;
 
@@ -88,7 +90,22 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts, rollouts: &mut R
     if found.is_some() && rollouts.idle < IDLE_BEFORE_SEARCH {
         return Ok(found);
     }
-    let (sick, late) = check_nodes_and_pods(cx, &pods, now).await?;
+    search(cx, found, &pods, now).await
+}
+
+/// Checks the cluster without waiting for its rollouts. A broken node comes first, because it also holds up the DaemonSets.
+pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
+    let mut rollouts = Rollouts::default();
+    let (found, pods, now) = check_system(cx, &mut PodStarts::new(), &mut rollouts).await?;
+    match search(cx, found, &pods, now).await? {
+        None => confirm(cx).await,
+        found => Ok(found),
+    }
+}
+
+/// Returns the problem of a node or a pod, or else that of the system, which is `found`.
+async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestamp) -> Result<Problem> {
+    let (sick, late) = check_nodes_and_pods(cx, static_pods, now).await?;
     Ok(sick.or_else(|| Some(found?.because(late.unwrap_or_default()))))
 }
 
@@ -154,21 +171,23 @@ async fn check_nodes_and_pods(
         api::list("list the nodes' leases", &beats, ListParams::default()),
         api::other_system_pods(kube),
     )?;
-    let sick = check_nodes(cx, &nodes, &beats, now);
+    let sick = check_nodes(cx, &nodes, &beats, now).await;
     let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(cx, pod)).collect();
     let sick = sick.or_else(|| pods.iter().find_map(|pod| stuck(cx, pod)));
+    let sick = with_log(cx, sick, &pods).await;
     let mut others = pods.iter().filter(|pod| !cx.inventory.unhealthy.contains(&owner(pod)));
     Ok((sick, others.find_map(|pod| not_ready_anywhere(pod))))
 }
 
 /// Checks the nodes of the inventory. Nodes that joined during the run are ignored.
-fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> Problem {
+async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Timestamp) -> Problem {
     let beats: BTreeMap<&str, &Lease> =
         beats.iter().filter_map(|lease| Some((lease.metadata.name.as_deref()?, lease))).collect();
-    nodes.iter().find_map(|node| {
-        cx.inventory.nodes.get(&node.name)?;
-        node::check_conditions(node, beats.get(node.name.as_str()).copied(), now)
-    })
+    let (known, problem) = nodes.iter().find_map(|node| {
+        let known = cx.inventory.nodes.get(&node.name)?;
+        Some((known, node::check_conditions(node, beats.get(node.name.as_str()).copied(), now)?))
+    })?;
+    Some(problem.because(kubelet_service::crash(&Host::named(cx, known)).await))
 }
 
 /// Returns the approximate start of the upgrade: the time at which the oldest running apiserver started.

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::pod::{not_ready, runs};
+use super::pod::{not_ready, runs, with_log};
 use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
 use crate::verb::*;
 
@@ -29,7 +29,8 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Proble
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
     if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
-        return Ok(Some(problem));
+        let pods: Vec<&Pod> = pods.iter().collect();
+        return Ok(with_log(cx, Some(problem), &pods).await);
     }
     match servers::check_all(cx).await? {
         None => leaders(cx, &pods, now).await,

@@ -1,7 +1,7 @@
 //! Checks the systemd service of a kubelet. It shows a kubelet that does not stay up while its node still looks Ready.
 
 use crate::api::LiveNode;
-use crate::host::systemd;
+use crate::host::{rancher, systemd, unit_log};
 use crate::verb::*;
 
 /// How many seconds a kubelet must run after systemd has restarted it. With some errors, it first reports that its node is Ready.
@@ -15,13 +15,29 @@ pub(crate) struct Service {
     started: Option<i64>,
 }
 
+/// Returns why the kubelet of a node fails, if its journal has an error. This only explains a problem, so errors are ignored.
+pub(crate) async fn crash(host: &Host) -> Reason {
+    /// The machine of a node that is not Ready may be off.
+    const TIMEOUT: Duration = Duration::from_secs(5);
+    if !host.has_systemd() {
+        return Reason::default();
+    }
+    let service = tokio::time::timeout(TIMEOUT, Service::of(host, rancher::kubelet_unit(host))).await;
+    let problem = service.ok().and_then(|service| service.ok()?.problem);
+    problem.filter(|problem| !problem.causes().is_empty()).unwrap_or_default()
+}
+
 impl Service {
     /// Reads the state of a unit that runs a kubelet.
     pub(crate) async fn of(host: &Host, unit: &str) -> Result<Service> {
         const PROPERTIES: &str =
             "LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
         let said = host.run(systemd::show_with_times(unit, PROPERTIES)).await?;
-        Ok(Service::read(&said.stdout, &host.name, unit))
+        let mut service = Service::read(&said.stdout, &host.name, unit);
+        if let Some(problem) = service.problem.take() {
+            service.problem = Some(problem.because(unit_log::last_error(host, unit).await));
+        }
+        Ok(service)
     }
 
     fn read(said: &str, host: &str, unit: &str) -> Service {

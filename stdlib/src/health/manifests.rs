@@ -11,7 +11,7 @@ use crate::components::etcd::member::MANIFESTS;
 use crate::health::kubelet_service::Service;
 use crate::host::containers::{self, ContainerSearch};
 use crate::host::failure::printable;
-use crate::host::rancher;
+use crate::host::{pod_log, rancher};
 use crate::verb::*;
 
 /// How long the node must stay healthy.
@@ -125,17 +125,20 @@ async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Pro
             ContainerSearch::Running(container) => {
                 has_any = true;
                 let is_new = note_start(starts, format!("the container of {name}-{on}"), container.id);
-                is_new.then(|| format!("{name}-{on} has just restarted"))
+                is_new.then(|| format!("{name}-{on} has just restarted").into())
             }
-            ContainerSearch::Nothing => Some(format!(
-                "{name} does not run on {on}; `crictl ps -a --name {name}` and `crictl logs` there show why"
-            )),
+            ContainerSearch::Nothing => Some(match pod_log::of_component(host, name).await {
+                error if error.is_empty() => Reason::from(format!(
+                    "{name} does not run on {on}; `crictl ps -a --name {name}` and `crictl logs` there show why"
+                )),
+                error => Reason::from(format!("{name} does not run on {on}")).because(error),
+            }),
             ContainerSearch::NoClient | ContainerSearch::Failed(_) => None,
         };
         found = found.or(problem);
     }
     // A client that finds no component at all may be connected to another runtime than the kubelet.
-    Ok(found.filter(|_| has_any).map(Reason::from))
+    Ok(found.filter(|_| has_any))
 }
 
 /// Returns a setting of a manifest that a pod does not have: an image, a flag or a mount. The API fills in and reformats other

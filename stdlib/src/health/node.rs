@@ -6,7 +6,7 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::ObjectMeta;
 
-use super::pod::not_ready;
+use super::pod::{not_ready, with_log};
 use super::{PodStarts, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
 use crate::host::rancher;
@@ -36,7 +36,7 @@ pub(crate) async fn check(
     let found = state
         .or_else(|| own_pods(cx, &pods))
         .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, &not_ready)));
-    Ok((found, node))
+    Ok((with_log(cx, found, &pods).await, node))
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.

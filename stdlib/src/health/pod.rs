@@ -7,9 +7,11 @@ use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
+use runtime::action::Context;
 
 use super::{Problem, since};
 use crate::api;
+use crate::host::{Host, cause, pod_log};
 
 /// The maximum length of a quoted kubelet message.
 const LONGEST_MESSAGE: usize = 200;
@@ -59,6 +61,27 @@ pub(crate) async fn find_not_ready(
     // The longest chain has the most specific cause.
     let (reason, pod) = found.min_by_key(|(reason, _)| Reverse(reason.parts().len()))?;
     Some(reason.because(start_causes(kube, pod).await))
+}
+
+/// Adds the error in the log of a pod to a problem, if the problem is that one of these pods crashes again and again.
+pub(super) async fn with_log(cx: &Context, problem: Problem, pods: &[&Pod]) -> Problem {
+    let problem = problem?;
+    let is_meant = |pod: &&&Pod| {
+        let own = [not_ready(pod), not_ready_anywhere(pod), super::cluster::stuck(cx, pod)];
+        own.iter().flatten().any(|own| problem.parts().ends_with(&own.parts()))
+    };
+    let pod = pods.iter().filter(|pod| ends_by_itself(pod)).find(is_meant);
+    let node = pod.and_then(|pod| cx.inventory.nodes.get(api::node_name(pod)?));
+    let Some((pod, node)) = pod.zip(node) else { return Some(problem) };
+    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+    let log = pod_log::read(&Host::named(cx, node), namespace, api::name(&pod.metadata)).await;
+    Some(problem.because(cause::quoted(cause::decisive_line(&log))))
+}
+
+/// Returns whether a pod is in a crash loop. If it is killed because of its memory, its log does not have the cause.
+fn ends_by_itself(pod: &Pod) -> bool {
+    let mut ends = containers(pod).filter_map(|container| container.last_state.as_ref()?.terminated.as_ref());
+    waiting(pod) == Some("CrashLoopBackOff") && ends.all(|end| end.reason.as_deref() != Some("OOMKilled"))
 }
 
 /// Returns why the kubelet cannot create the containers of a pod, for example because of the network plugin or a volume. The status of

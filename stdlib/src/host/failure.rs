@@ -5,6 +5,7 @@ use runtime::port::{Obstacle, ShellError};
 
 use crate::basics::*;
 use crate::dated_table::{DatedTable, table};
+use crate::host::cause;
 
 /// A known failure of a tool.
 #[derive(Debug, Deserialize)]
@@ -146,11 +147,23 @@ pub(crate) fn said(output: &Output) -> String {
     }
 }
 
-/// Returns the last lines of a text, limited to about one screen and to printable characters.
+/// The maximum length of the end of an output.
+const CHARS: usize = 4000;
+
+/// Returns the last lines of a text, limited to about one screen and to printable characters. If the decisive line is an
+/// earlier one, for example before a usage text or a stack trace, it comes first.
 pub fn tail(text: &str) -> String {
-    const LINES: usize = 20;
-    const CHARS: usize = 4000;
     let clean = printable(text);
+    let end = last_lines(&clean);
+    let earlier = cause::decisive_line(&clean).filter(|decisive| !end.contains(decisive));
+    match earlier.and_then(|decisive| clean.lines().rfind(|line| line.contains(decisive))) {
+        Some(line) if line.len() <= CHARS => format!("{line}\n...\n{end}"),
+        Some(_) | None => end,
+    }
+}
+
+fn last_lines(clean: &str) -> String {
+    const LINES: usize = 20;
     let lines: Vec<&str> = clean.lines().filter(|line| !line.trim().is_empty()).collect();
     let end = lines[lines.len().saturating_sub(LINES)..].join("\n");
     match end.char_indices().rev().nth(CHARS) {

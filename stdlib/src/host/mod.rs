@@ -13,12 +13,14 @@ use crate::basics::*;
 
 pub mod background;
 pub mod binary;
+pub mod cause;
 pub(crate) mod containers;
 pub(crate) mod facts;
 pub mod failure;
 pub mod flags;
 pub mod freshness;
 pub(crate) mod hash;
+pub(crate) mod pod_log;
 pub(crate) mod pod_volume;
 pub(crate) mod quote;
 pub mod rancher;

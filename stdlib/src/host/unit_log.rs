@@ -1,7 +1,7 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
 use crate::basics::*;
-use crate::host::{Host, failure};
+use crate::host::{Host, cause, failure};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
@@ -10,33 +10,38 @@ const LINES_TO_JUDGE: usize = 40;
 
 /// Adds the last lines of the unit's failed process, its last error, and their meaning if it is known.
 pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> Failure {
+    let Some(journal) = read(host, unit).await else { return failure };
+    explain(failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name)), unit, &journal)
+}
+
+/// Returns the error with which the last process of a unit has failed; empty if there is none.
+pub(crate) async fn last_error(host: &Host, unit: &str) -> Reason {
+    read(host, unit).await.map(|journal| last_process(&journal).1).unwrap_or_default()
+}
+
+async fn read(host: &Host, unit: &str) -> Option<String> {
     let command = Command::read(["journalctl", "-u", unit, "-n", LINES_TO_READ, "--no-pager", "-o", "cat"]);
-    match host.shell.run(&command.as_root()).await {
-        Ok(output) => {
-            let failure = failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name));
-            explain(failure, unit, &output.stdout)
-        }
-        Err(_) => failure,
-    }
+    host.shell.run(&command.as_root()).await.ok().map(|output| output.stdout)
 }
 
 fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
-    let lines: Vec<&str> = journal.lines().collect();
-    let exit = last_exit(&lines);
-    let end = exit.map_or(lines.len(), |exit| exit + 1);
-    let lines = &lines[end.saturating_sub(LINES_TO_JUDGE)..end];
-    let text = lines.join("\n");
+    let (text, error) = last_process(journal);
     if let Some(known) = failure::known(&text).filter(|known| known.class == Class::Final) {
         failure.class = Class::Final;
         failure.message += &format!(": {}", known.message);
         failure.hint = known.hint_for(unit);
     }
-    if exit.is_some()
-        && let Some(error) = lines.iter().rev().find_map(|line| error_of(line))
-    {
-        failure.message += &format!("; its last error: {}", failure::printable(error));
-    }
-    failure.with_output(failure::tail(&text))
+    failure.because(error).with_output(failure::tail(&text))
+}
+
+/// Returns the last lines of the process that has failed, and its error. If none has failed, returns the end of the journal.
+fn last_process(journal: &str) -> (String, Reason) {
+    let lines: Vec<&str> = journal.lines().collect();
+    let exit = last_exit(&lines);
+    let end = exit.map_or(lines.len(), |exit| exit + 1);
+    let text = lines[end.saturating_sub(LINES_TO_JUDGE)..end].join("\n");
+    let error = cause::quoted(exit.and_then(|_| cause::decisive_line(&text)));
+    (text, error)
 }
 
 /// Returns the line at which the last process has failed. A failure before the last orderly stop is too old to be the cause.
@@ -44,18 +49,6 @@ fn last_exit(lines: &[&str]) -> Option<usize> {
     let exit = lines.iter().rposition(|line| line.contains(".service: Main process exited"))?;
     let is_old = lines[exit..].iter().any(|line| line.starts_with("Stopping "));
     (!is_old).then_some(exit)
-}
-
-/// Returns the text of a line that reports an error, without its time and its source file.
-fn error_of(line: &str) -> Option<&str> {
-    // Kubernetes writes `E1228 17:16:08.702603 1217 kubelet.go:1850] TEXT`.
-    let date = line.strip_prefix(['E', 'F']).and_then(|rest| rest.get(..4));
-    if date.is_some_and(|date| date.bytes().all(|byte| byte.is_ascii_digit())) {
-        return line.split_once("] ").map(|(_, text)| text);
-    }
-    // k3s and RKE2 write `time="..." level=fatal msg=TEXT`.
-    let fatal = line.split_once("level=fatal msg=").map(|(_, text)| text);
-    fatal.or_else(|| line.strip_prefix("Error: ")).or_else(|| line.strip_prefix("panic: "))
 }
 
 #[cfg(test)]
@@ -80,7 +73,7 @@ mod tests {
         ] {
             let failure =
                 explained(error, "kubelet.service: Scheduled restart job, restart counter is at 5.");
-            assert_eq!(failure.message, "no kubelet; its last error: \"Failed to start ContainerManager\"");
+            assert_eq!(failure.message, "no kubelet <- its last error: \"Failed to start ContainerManager\"");
             assert!(!failure.output.contains("mirror pod"), "{}", failure.output);
         }
     }

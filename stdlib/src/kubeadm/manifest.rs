@@ -2,6 +2,7 @@
 
 use crate::components::etcd::member::MANIFESTS;
 use crate::health;
+use crate::host::pod_log;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
 
@@ -63,9 +64,13 @@ pub(super) async fn missing(
     }
 }
 
-/// Returns the failure of a pod that is not new and Ready in time. If the node is not Ready, this is the cause: the API then
-/// shows an old state of the pod. Otherwise returns `failure`.
+/// Returns the failure of a pod that is not new and Ready in time. An error in its log is the cause, or else a node that
+/// is not Ready: the API then shows an old state of the pod. Otherwise returns `failure`.
 pub(super) async fn overdue(cx: &Context, host: &Host, name: &str, failure: Failure) -> Failure {
+    let error = pod_log::of_component(host, name).await;
+    if !error.is_empty() {
+        return failure.because(error);
+    }
     let node = async { api::live_node(&api::client(&cx.ports)?, &host.name).await };
     let Ok(node) = node.await else { return failure };
     let Some(why) = health::node::unfit(&node).filter(|_| !node.is_ready()) else { return failure };

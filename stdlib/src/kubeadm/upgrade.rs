@@ -6,6 +6,8 @@ use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
 use crate::components::installers;
 use crate::host::background::Unit;
+use crate::host::cause::{decisive_line, quoted};
+use crate::host::pod_log;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::{emulation, etcd_last, installer, set_version, smooth};
 use crate::node::service::old_server::{self, OldServer};
@@ -226,6 +228,7 @@ impl Upgrade {
                 let said = failure::said(&output);
                 let failure = with_lost_member(cx, host, failure, &said).await;
                 let failure = with_etcd_log(host, failure, &said).await;
+                let failure = with_component_log(host, failure, &said).await;
                 let again = is_preflight(&said) || is_repeatable(&said);
                 Err(if again { failure } else { at_most_one_rerun(cx, host, self, failure) })
             }
@@ -283,13 +286,31 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
         return failure;
     }
     let found = host.run(Command::read(["sh", "-c", SEARCH]).as_root()).await;
-    if let Some(known) = found.ok().and_then(|output| failure::known(&output.stdout)) {
-        return failure.because(known.message.as_str()).with_hint(&known.hint);
+    let found = found.map(|output| output.stdout).unwrap_or_default();
+    if let Some(known) = failure::known(&found) {
+        return failure
+            .because(known.message.as_str())
+            .because(quoted(decisive_line(&found)))
+            .with_hint(&known.hint);
     }
-    failure.with_hint(format!(
+    failure.because(pod_log::of_component(host, "etcd").await).with_hint(format!(
         "check all members of etcd; the log of the new etcd is in /var/log/pods on {} for about a minute",
         host.name
     ))
+}
+
+/// Adds the cause from the log of a new component that has not started. kubeadm only reports that it has waited in vain.
+async fn with_component_log(host: &Host, failure: Failure, said: &str) -> Failure {
+    // kubeadm upgrades one component at a time, so the last one that it names has failed.
+    let components = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].into_iter();
+    let last = components.filter_map(|name| Some((said.rfind(name)?, name))).max();
+    let Some((_, name)) = last.filter(|_| said.contains("couldn't upgrade control plane")) else {
+        return failure;
+    };
+    match pod_log::of_component(host, name).await {
+        error if error.is_empty() => failure,
+        error => failure.because(format!("{name} has ended")).because(error),
+    }
 }
 
 /// Returns whether kubeadm failed in its preflight, before it changed anything. Only the output shows this, because the exit code is
@@ -333,14 +354,10 @@ fn with_cause(failure: Failure, what: &str, output: &Output) -> Failure {
 fn cause(said: &str) -> Option<String> {
     const CHARS: usize = 400;
     let clean = failure::printable(said);
-    let find = |is: fn(&str) -> bool| clean.lines().map(str::trim).rfind(|line| is(line));
-    let line = find(|line| line.starts_with("[ERROR "))
-        .or_else(|| find(|line| line.starts_with("error:") || line.contains("] FATAL: ")))
-        .or_else(|| {
-            find(|line| line.contains("healthcheck etcd") || line.contains("etcd cluster is not healthy"))
-        })?;
-    let line = line.strip_prefix("error:").unwrap_or(line).trim();
-    Some(line.strip_prefix("error execution phase ").unwrap_or(line).chars().take(CHARS).collect())
+    let is_of_etcd =
+        |line: &&str| line.contains("healthcheck etcd") || line.contains("etcd cluster is not healthy");
+    let line = decisive_line(&clean).or_else(|| clean.lines().map(str::trim).rfind(is_of_etcd))?;
+    Some(line.chars().take(CHARS).collect())
 }
 
 #[cfg(test)]

@@ -75,6 +75,7 @@ impl Action for Reboot {
                 Err(failure) => Some(failure.message),
             };
             if let Some(reason) = reason {
+                let reason = Reason::from(reason).because(health::kubelet_service::crash(&host).await);
                 return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }

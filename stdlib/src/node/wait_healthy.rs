@@ -7,7 +7,7 @@
 use crate::api::Source;
 use crate::applications::Watch;
 use crate::health::cluster::Rollouts;
-use crate::health::kubelet_service::Service;
+use crate::health::kubelet_service::{Service, crash};
 use crate::health::{self, PodStarts, etcd, heartbeat, manifests, servers};
 use crate::host::rancher;
 use crate::verb::*;
@@ -199,8 +199,9 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     history.is_down = false;
     let pods = if is_last { Source::Etcd } else { Source::Cache };
     let (found, node) = health::node::check(cx, name, pods, &mut history.starts).await?;
-    if found.is_some() {
-        return Ok(found);
+    if let Some(problem) = found {
+        let cause = if node.is_ready() { Reason::default() } else { crash(&host).await };
+        return Ok(Some(problem.because(cause)));
     }
     if let Some(watch) = Watch::of(cx)
         && let Some(problem) = watch.problem_of_node(&node).await?

@@ -2,22 +2,15 @@
 //! cluster`. It is meant for use before an upgrade, or for a cluster that is not being changed.
 
 use crate::health;
-use crate::health::PodStarts;
 use crate::verb::*;
 
 /// Implements `check health`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
-    let mut starts = PodStarts::new();
-    let mut rollouts = health::cluster::Rollouts::default();
-    let problem = match health::cluster::check(cx, &mut starts, &mut rollouts).await? {
-        None => health::cluster::confirm(cx).await?,
-        found => found,
-    };
-    match problem {
+    match health::cluster::check_once(cx).await? {
         None => Ok("the cluster is healthy".to_string()),
         // A pod may just be starting.
         Some(finding) => Err(failure_of(&finding, Failure::transient)
-            .with_hint("repair it first: after the upgrade you could not tell old problems from new ones")),
+            .with_hint("repair this, and then check again; other problems can result from this one")),
     }
 }
 

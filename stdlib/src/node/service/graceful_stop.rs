@@ -62,15 +62,15 @@ pub(crate) async fn is_running(host: &Host) -> Result<bool> {
 }
 
 /// Adds to the failure of a new kubelet that the control plane of its node is down too.
-pub(crate) async fn with_stopped_pods(cx: &Context, host: &Host, failure: Failure) -> Failure {
+pub(crate) async fn with_stopped_pods(cx: &Context, host: &Host, mut failure: Failure) -> Failure {
     let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
     if !has_static_pods || !has_other_server(cx, host) {
         return failure;
     }
     match containers::container(host, "kube-apiserver").await {
         Ok(None) => {
-            let message = format!("{}; its static pods stay stopped until a kubelet runs", failure.message);
-            Failure { message, ..failure }
+            failure.add_remark("its static pods stay stopped until a kubelet runs");
+            failure
         }
         Ok(Some(_)) | Err(_) => failure,
     }
