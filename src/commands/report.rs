@@ -1,7 +1,7 @@
 //! `kup report [RUN]`: prints an HTML page about a run.
 
-use operations::record::next_command;
 use operations::record::run_record::RunRecord;
+use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result};
 
 use crate::cli::Cli;
@@ -16,6 +16,7 @@ pub(crate) fn report(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     let saved = RunRecord::open(&cli.context, run)?;
     let run = Snapshot::new(&saved);
-    cli.console.text(&page(&run, &next_command::for_run(&cli.context, &saved, run.alive), None));
+    let next = next_command::for_run(&cli.context, &saved, run.alive);
+    cli.console.text(&page(&run, &remaining::lines(&cli.context, &saved), &next, None));
     Ok(Exit::Done)
 }

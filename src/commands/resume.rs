@@ -16,7 +16,9 @@ use crate::cli::Cli;
 use crate::cli::args::ResumeArgs;
 use crate::commands::approve::print_approvals;
 use crate::commands::control::hand_over;
-use crate::run::next_steps::{report_changed_files, report_changed_playbook};
+use crate::run::next_steps::{
+    print_exceptions, print_with_nodes, report_changed_files, report_changed_playbook,
+};
 use crate::terminal::Console;
 
 /// Continues a run.
@@ -32,7 +34,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     if !saved.is_paused() {
         must_be_idle(&saved)?;
     }
-    if let Some(exit) = exit_if_over(console, &saved)? {
+    if let Some(exit) = exit_if_over(cli, &saved)? {
         return Ok(exit);
     }
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
@@ -73,7 +75,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     let saved = RunRecord::open_unfinished(&cli.context, run, "takeover", &options)?;
     must_be_idle(&saved)?;
     saved.must_be_here("takeover")?;
-    if let Some(exit) = exit_if_over(cli.console, &saved)? {
+    if let Some(exit) = exit_if_over(cli, &saved)? {
         return Ok(exit);
     }
     cli.console.must_be_able_to_ask(yes, "kup status")?;
@@ -99,7 +101,13 @@ fn print_what_follows(console: Console, saved: &RunRecord) {
 }
 
 /// Returns the exit code for a run that is over and cannot be continued. Returns `None` for any other run.
-fn exit_if_over(console: Console, saved: &RunRecord) -> Result<Option<Exit>> {
+fn exit_if_over(cli: &Cli, saved: &RunRecord) -> Result<Option<Exit>> {
+    let console = cli.console;
+    if saved.is_done_with_exceptions() {
+        print_exceptions(console, saved);
+        print_with_nodes(cli, saved);
+        return Ok(Some(Exit::Done));
+    }
     let (exit, how) = match saved.outcome() {
         Some(Outcome::Done) => (Exit::Done, "is done: there is nothing left to do"),
         Some(Outcome::Compensated) => (Exit::Compensated, "was rolled back: it cannot be resumed"),

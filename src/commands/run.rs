@@ -23,7 +23,7 @@ use crate::cli::args::RunCommand;
 use crate::report::diagnostics::draw;
 use crate::report::plan::{nothing, text};
 use crate::run::findings::{Entered, print_findings};
-use crate::run::next_steps::{print_next_commands, print_with_nodes, report_changed_files};
+use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::{Console, questions};
@@ -84,6 +84,7 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
             exit => exit.meaning(),
         };
         console.say(&format!("run {run} has already ended: {how}"));
+        print_exceptions(console, &saved);
         print_next_commands(cli, &saved);
         return Ok(exit);
     }

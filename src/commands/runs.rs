@@ -14,7 +14,7 @@ use serde_json::json;
 use crate::cli::Cli;
 use crate::cli::args::RunsAction;
 use crate::report::{for_people, mode_word, typed_line};
-use crate::style::Style;
+use crate::style::{RESET, Style, YELLOW};
 
 /// Performs an action on the stored runs. Without one, lists them.
 pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit> {
@@ -38,29 +38,54 @@ fn list(cli: &Cli) -> Result<Exit> {
     let mut rows = Vec::new();
     for run in runs {
         let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
-        let (state, cluster, description, title) = match RunRecord::open(&cli.context, Some(&run)) {
+        let saved = RunRecord::open(&cli.context, Some(&run));
+        let except = saved.as_ref().map(RunRecord::exceptions).unwrap_or_default();
+        let is_partial = saved.as_ref().is_ok_and(RunRecord::is_done_with_exceptions);
+        let (state, cluster, description, title) = match saved {
             Ok(saved) => (state(&saved), Some(saved.cluster()), saved.description(), saved.stored.plan.title),
             // An unreadable run must not prevent the others from being listed.
             Err(error) => ("unreadable", None, one_line(&error.message), error.message),
         };
         match console.style {
             Style::Json => {
-                let fields =
+                let mut fields =
                     json!({"run": run, "state": state, "title": title, "key": key, "cluster": cluster});
+                if !except.is_empty() {
+                    fields["except"] = json!(except);
+                }
                 console.result(&typed_line("run", &fields));
             }
             Style::Human | Style::Plain => {
                 let key = if key.is_empty() { key } else { format!(" (key {})", one_line(&key)) };
                 let cluster = cluster.map(|cluster| cluster.to_string()).unwrap_or_default();
-                rows.push((run, for_people(state), cluster, description + &key));
+                let state = if is_partial { one_line(&except.done()) } else { for_people(state).to_string() };
+                rows.push(Row { run, state, is_partial, cluster, description: description + &key });
             }
         }
     }
-    let width = rows.iter().map(|(_, _, cluster, _)| cluster.chars().count()).max().unwrap_or(0);
-    for (run, state, cluster, description) in rows {
-        console.result(&format!("{}  {state:<12} {cluster:width$}  {description}", printable(&run)));
-    }
+    print_rows(cli, &rows);
     Ok(Exit::Done)
+}
+
+/// A run in the list for people.
+struct Row {
+    run: String,
+    state: String,
+    /// Whether the run is done with exceptions.
+    is_partial: bool,
+    cluster: String,
+    description: String,
+}
+
+fn print_rows(cli: &Cli, rows: &[Row]) {
+    const STATE_WIDTH: usize = 11;
+    let state_width = rows.iter().map(|row| row.state.chars().count()).fold(STATE_WIDTH, usize::max);
+    let width = rows.iter().map(|row| row.cluster.chars().count()).max().unwrap_or(0);
+    for Row { run, state, is_partial, cluster, description } in rows {
+        let state = format!("{state:state_width$}");
+        let state = if *is_partial { format!("{YELLOW}{state}{RESET}") } else { state };
+        cli.console.result(&format!("{}  {state}  {cluster:width$}  {description}", printable(run)));
+    }
 }
 
 fn state(saved: &RunRecord) -> &'static str {

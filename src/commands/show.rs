@@ -5,6 +5,7 @@ use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::report::{node_lines, reporter};
+use crate::run::next_steps::print_exceptions;
 use crate::run::output::print_events;
 use crate::style::Style;
 
@@ -19,6 +20,7 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     print_events(console, &mut *reporter(console.style, &saved, true), &saved, 0);
     if console.style != Style::Json {
+        print_exceptions(console, &saved);
         node_lines(&saved, saved.is_alive()).iter().for_each(|line| console.say(line));
     }
     if let Some(incomplete) = saved.recorded.incomplete {

@@ -7,16 +7,18 @@ use indexmap::IndexMap;
 use operations::plan::accept;
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
-use operations::record::next_command;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::Attempt;
+use operations::record::{next_command, remaining};
 use operations::wording::{count, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
-use crate::report::{Snapshot, for_people, harm_lines, mode_word, node_lines, status_line, warning_lines};
-use crate::style::{BOLD, CYAN, RED, RESET, Style, YELLOW};
+use crate::report::{
+    Pools, Snapshot, all_failures, harm_lines, mode_word, node_lines, state_text, status_line,
+    warn_of_exceptions, warning_lines,
+};
+use crate::style::{BOLD, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// Prints the status of a run.
@@ -31,14 +33,21 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         return Ok(Exit::Done);
     }
     print_state(console, &run);
-    print_nodes(console, &run);
     left.iter().for_each(|left| console.result(&format!("time left: {}", about(*left))));
-    harm_lines(saved.plan(), saved.summary()).iter().for_each(|line| console.result(line));
+    Pools::of(&saved).lines().iter().for_each(|line| console.result(line));
+    let harm = harm_lines(saved.plan(), saved.summary());
+    if !harm.is_empty() {
+        console.result(&(harm.join("\n") + "\n"));
+    }
+    print_nodes(console, &run);
     print_decisions(console, &saved);
     print_waits(console, &run);
     print_active_steps(console, &run);
     print_problems(console, &saved);
     console.result(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
+    remaining::lines(&cli.context, &saved)
+        .iter()
+        .for_each(|line| console.result(&format!("{YELLOW}{line}{RESET}")));
     next_command::explanation(&saved).iter().for_each(|text| console.result(text));
     next.iter().for_each(|command| console.result(&format!("next: {command}")));
     if !run.alive && saved.state().can_go_forward() {
@@ -71,7 +80,7 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     let word = mode_word(saved.state().mode);
     let took = took(saved.summary().end);
     say(&match saved.outcome() {
-        Some(_) => format!("state: {} after {took}", for_people(word)),
+        Some(_) => format!("state: {} after {took}", warn_of_exceptions(saved, &state_text(saved))),
         None if run.alive => format!("state: {word} since {took}"),
         None => format!("state: interrupted while {word} after {took}: its kup process has ended"),
     });
@@ -79,18 +88,15 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
         say(&one_line(&format!("{} by {}", last.what, said_by(&last.by, &last.why))));
     }
     say(&format!("steps: {}", count_steps(run)));
+    say(&format!("time: {}", run.time_spent().text()));
 }
 
-/// Prints the nodes that need attention.
+/// Prints the nodes that have joined, and those that the run has not returned to a normal state.
 fn print_nodes(console: Console, run: &Snapshot<'_>) {
-    let new_run = "after the repair, a new run of the playbook includes them";
-    for (what, nodes, remark) in [
-        ("left out", &run.saved.left_out(), new_run),
-        ("joined during the run", &run.saved.summary().joined, "the plan has no steps for new nodes"),
-    ] {
-        if !nodes.is_empty() {
-            console.result(&format!("{what}: {}; {remark}", one_line(&nodes.join(", "))));
-        }
+    let joined = &run.saved.summary().joined;
+    if !joined.is_empty() {
+        let names = one_line(&joined.join(", "));
+        console.result(&format!("joined during the run: {names}; the plan has no steps for new nodes"));
     }
     node_lines(run.saved, run.alive).iter().for_each(|line| console.result(line));
 }
@@ -158,27 +164,8 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
 
 /// Prints the warnings and the failures of steps.
 fn print_problems(console: Console, saved: &RunRecord) {
-    let plan = saved.plan();
-    let summary = saved.summary();
-    let say = |text: &str| console.result(text);
-    warning_lines(saved).iter().for_each(|warning| say(&format!("  {YELLOW}!{RESET} {warning}")));
-    for (step, failed) in summary.failures() {
-        let how = match (failed.attempt, saved.state().step(step).state) {
-            (Attempt::LastUndo, _) => "cannot be undone",
-            (_, StepState::Undone) => "failed, undone",
-            (_, StepState::UndoFailed) => "failed, not undone",
-            (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
-            (_, StepState::Skipped) => "failed, left out",
-            _ => "failed",
-        };
-        let name = one_line(&step_name(plan, step));
-        say(&format!("  {RED}✗{RESET} {name} {how}: {}", one_line(&failed.failure.message)));
-        failed.failure.output.lines().for_each(|line| say(&format!("      {}", printable(line))));
-        let hint = failed.hint(saved.state());
-        if !hint.is_empty() {
-            say(&format!("      {CYAN}hint{RESET}: {}", one_line(hint)));
-        }
-    }
+    warning_lines(saved).iter().for_each(|warning| console.result(&format!("  {YELLOW}!{RESET} {warning}")));
+    all_failures(saved).iter().for_each(|line| console.result(line));
 }
 
 /// Counts the steps by state.

@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use operations::plan::estimate::Durations;
 use operations::random_code::random_code;
-use operations::record::next_command;
 use operations::record::run_record::RunRecord;
+use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result};
 use tokio::net::TcpListener;
 
 use crate::cli::Cli;
 use crate::report::{Live, Snapshot, page, reporter};
-use crate::run::next_steps::print_with_nodes;
+use crate::run::next_steps::{print_exceptions, print_with_nodes};
 use crate::run::output::print_events;
 use crate::run::watch::{Page, serve};
 
@@ -40,6 +40,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         print_events(console, &mut *reporter, &saved, printed);
         printed = saved.recorded.events.len();
         if !alive {
+            print_exceptions(console, &saved);
             print_with_nodes(cli, &saved);
             return Ok(Exit::Done);
         }
@@ -113,5 +114,10 @@ fn html(cli: &Cli, saved: &RunRecord, durations: &Durations) -> String {
     if run.alive && next.is_empty() && !saved.state().open_approvals.is_empty() {
         next.push(saved.command("approve"));
     }
-    page(&run, &next, Some(&Live { left: run.time_left(|| durations.clone()) }))
+    page(
+        &run,
+        &remaining::lines(&cli.context, saved),
+        &next,
+        Some(&Live { left: run.time_left(|| durations.clone()) }),
+    )
 }

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 
 use engine::plan::Plan;
-use operations::record::next_command;
 use operations::record::run_record::RunRecord;
+use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::report::why::{Cause, Kind};
-use crate::report::{Snapshot, node_lines, why_line};
+use crate::report::{Snapshot, node_lines, warn_of_exceptions, why_line};
 use crate::style::{BOLD, CYAN, RESET, Style};
 use crate::terminal::Console;
 
@@ -23,7 +23,9 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         [run, node, ..] => (RunRecord::open(&cli.context, Some(run))?, Some(node)),
         [run] if cli.context.store()?.get(run).is_some() => (RunRecord::open(&cli.context, Some(run))?, None),
         [one] => match RunRecord::open(&cli.context, None) {
-            Ok(latest) if has_node(&latest.stored.plan, one) => (latest, Some(one)),
+            Ok(latest) if has_node(&latest.stored.plan, one) || latest.exceptions().of(one).is_some() => {
+                (latest, Some(one))
+            }
             latest => match RunRecord::open(&cli.context, Some(one)) {
                 Ok(saved) => (saved, None),
                 // The word is neither a node nor a run. It is most likely a misspelled node.
@@ -44,9 +46,10 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     console.say(&saved.cluster_line());
     let mut hints = Vec::new();
     for root in &roots {
-        console.result(&format!("{BOLD}{}{RESET}", one_line(&root.text)));
+        let title = format!("{BOLD}{}{RESET}", one_line(&root.text));
+        console.result(&if root.kind == Kind::Run { warn_of_exceptions(&saved, &title) } else { title });
         collect_hints(root, &mut hints);
-        for cause in &root.causes {
+        for cause in root.shown() {
             print_cause(console, cause, 1, root.kind == Kind::Run);
         }
     }
@@ -56,6 +59,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     for hint in hints {
         console.result(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
     }
+    remaining::lines(&cli.context, &saved).iter().for_each(|line| console.result(line));
     for command in commands {
         console.result(&format!("next: {command}"));
     }
@@ -65,7 +69,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
 fn print_cause(console: Console, cause: &Cause, depth: usize, side_by_side: bool) {
     let mark = if side_by_side { "" } else { "<- " };
     console.result(&format!("{:indent$}{mark}{}", "", one_line(&cause.text), indent = 2 * depth));
-    for inner in &cause.causes {
+    for inner in cause.shown() {
         print_cause(console, inner, depth + 1, cause.kind == Kind::Run);
     }
 }

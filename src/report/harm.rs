@@ -1,10 +1,10 @@
 //! The harm that a run has measured, as lines for people and as JSON.
 
 use engine::harm::{API, Harm, Lowest, Outages, WORKLOADS};
-use engine::plan::Plan;
+use engine::plan::{Plan, Step};
 use operations::one_line;
 use operations::record::summary::{Activity, RunSummary};
-use operations::wording::{count, took};
+use operations::wording::{count, first_of, took};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of workloads in the lines for people. The JSON and the report have all.
@@ -55,6 +55,9 @@ pub(super) struct WorkloadLine {
     lasted: u64,
     /// The steps that were running when it first had this number.
     during: Vec<String>,
+    /// The nodes whose drains were taking its pods at that time.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    drains: Vec<String>,
 }
 
 impl HarmLine {
@@ -78,6 +81,7 @@ impl HarmLine {
             before,
             lasted,
             during: running_at(plan, run, from),
+            drains: drains_at(plan, run, name, from),
         };
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
@@ -126,13 +130,12 @@ impl AddressLine {
 
 impl WorkloadLine {
     fn text(&self) -> String {
-        format!(
-            "lowest {} of {} ready, for {}{}",
-            self.lowest,
-            self.before,
-            took(self.lasted),
-            during(&self.during)
-        )
+        let cause = match self.drains.as_slice() {
+            [] => during(&self.during),
+            [node] => format!(", because of the drain of {node}"),
+            nodes => format!(", because of the drains of {}", first_of(nodes)),
+        };
+        format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted))
     }
 }
 
@@ -144,8 +147,8 @@ fn during(steps: &[String]) -> String {
     }
 }
 
-/// Returns the keys of the steps that were running or being undone at a time, the changes first.
-fn running_at(plan: &Plan, run: &RunSummary, at: u64) -> Vec<String> {
+/// Returns the steps that were running or being undone at a time.
+fn steps_at<'p>(plan: &'p Plan, run: &RunSummary, at: u64) -> Vec<&'p Step> {
     let steps = run.steps.iter().filter(|(_, step)| {
         let mut periods = step
             .periods
@@ -153,7 +156,19 @@ fn running_at(plan: &Plan, run: &RunSummary, at: u64) -> Vec<String> {
             .filter(|period| matches!(period.activity, Activity::Running | Activity::Undoing));
         periods.any(|period| period.from <= at && period.to.is_none_or(|to| at <= to))
     });
-    let mut steps: Vec<_> = steps.map(|(id, _)| plan.step(*id)).collect();
+    steps.map(|(id, _)| plan.step(*id)).collect()
+}
+
+/// Returns the nodes whose drains were taking pods of a workload at a time.
+fn drains_at(plan: &Plan, run: &RunSummary, workload: &str, at: u64) -> Vec<String> {
+    let drains = steps_at(plan, run, at).into_iter().filter(|step| step.drains());
+    let nodes = drains.filter_map(|step| step.node.clone());
+    nodes.filter(|node| run.evicted.get(node).is_some_and(|evicted| evicted.contains(workload))).collect()
+}
+
+/// Returns the keys of the first steps that were running at a time, the changes first.
+fn running_at(plan: &Plan, run: &RunSummary, at: u64) -> Vec<String> {
+    let mut steps = steps_at(plan, run, at);
     steps.sort_by_key(|step| !step.can_change());
     steps.into_iter().take(MOST_WORKLOADS).map(|step| step.key.clone()).collect()
 }

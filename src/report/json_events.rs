@@ -3,7 +3,8 @@
 //! type `Event`.
 
 use dsl::value::Value;
-use engine::event::{Event, Failure};
+use engine::event::{Event, Failure, Outcome};
+use engine::exceptions::Exceptions;
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
 use operations::record::cluster_name::ClusterName;
@@ -21,10 +22,13 @@ use super::text::node_of_hook;
 pub(super) struct JsonEvents {
     /// The cluster, for the events that start and continue the run.
     pub(super) cluster: Option<ClusterName>,
+    /// The exceptions so far, for the event that ends the run.
+    pub(super) except: Exceptions,
 }
 
 impl Report for JsonEvents {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
+        self.except.add(plan, event);
         let mut object = Map::new();
         let mut put = |name: &str, value: Json| drop(object.insert(name.to_string(), value));
         put("v", VERSION.into());
@@ -78,6 +82,9 @@ impl Report for JsonEvents {
             }
             Event::StepWaiting { reason, .. } if !reason.causes().is_empty() => {
                 put("causes", json!(reason.causes()))
+            }
+            Event::RunFinished { outcome: Outcome::Done } if !self.except.is_empty() => {
+                put("except", json!(self.except))
             }
             Event::FindingAccepted(Accepted { found: false, .. }) => put("found", false.into()),
             _ => {}
@@ -235,7 +242,7 @@ mod tests {
             let mut row = String::new();
             for sample in samples.split(" `{") {
                 let sample = format!("{{{}", sample.trim_end().trim_end_matches('`'));
-                let line = JsonEvents { cluster: None }.event(
+                let line = JsonEvents { cluster: None, except: Exceptions::default() }.event(
                     &plan,
                     90_000,
                     None,

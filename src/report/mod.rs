@@ -2,6 +2,7 @@
 
 mod annotation;
 pub(crate) mod diagnostics;
+mod failures;
 mod finding;
 pub(crate) mod fleet_metrics;
 mod harm;
@@ -11,6 +12,7 @@ mod node_lines;
 pub(crate) mod package_plans;
 mod page;
 pub(crate) mod plan;
+mod pools;
 pub(crate) mod rehearsal;
 mod snapshot;
 mod status;
@@ -21,18 +23,21 @@ pub(crate) mod why;
 use engine::event::{Event, Outcome};
 use engine::plan::Plan;
 use engine::scheduler::Mode;
+use operations::one_line;
 use operations::record::run_record::RunRecord;
 
 pub(crate) use self::annotation::annotations;
+pub(crate) use self::failures::{all_failures, last_failures, root_cause};
 pub(crate) use self::harm::harm_lines;
 pub(crate) use self::json::{
     EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };
 pub(crate) use self::node_lines::{node_lines, warning_lines};
 pub(crate) use self::page::{Live, page};
+pub(crate) use self::pools::Pools;
 pub(crate) use self::snapshot::Snapshot;
 pub(crate) use self::status::{status_line, why_line};
-use crate::style::Style;
+use crate::style::{RESET, Style, YELLOW};
 
 /// Converts events to lines of text for stdout.
 pub(crate) trait Report {
@@ -45,8 +50,10 @@ pub(crate) trait Report {
 pub(crate) fn reporter(style: Style, saved: &RunRecord, is_replay: bool) -> Box<dyn Report + Send> {
     match style {
         Style::Human => Box::new(text::Text::terminal(is_replay)),
-        Style::Plain => Box::new(text::Text::log()),
-        Style::Json => Box::new(json_events::JsonEvents { cluster: Some(saved.cluster()) }),
+        Style::Plain => Box::new(text::Text::log(saved.exceptions())),
+        Style::Json => {
+            Box::new(json_events::JsonEvents { cluster: Some(saved.cluster()), except: saved.exceptions() })
+        }
     }
 }
 
@@ -61,6 +68,19 @@ pub(crate) fn mode_word(mode: Mode) -> &'static str {
         Mode::Finished(Outcome::Compensated) => "compensated",
         Mode::Finished(Outcome::Failed) => "failed",
     }
+}
+
+/// Returns the state of a run for people, such as `paused` or `done, except w2`.
+pub(crate) fn state_text(saved: &RunRecord) -> String {
+    match saved.outcome() == Some(Outcome::Done) {
+        true => one_line(&saved.exceptions().done()),
+        false => for_people(mode_word(saved.state().mode)).to_string(),
+    }
+}
+
+/// Gives a text about a run the color of a warning, if the run is done with exceptions.
+pub(crate) fn warn_of_exceptions(saved: &RunRecord, text: &str) -> String {
+    if saved.is_done_with_exceptions() { format!("{YELLOW}{text}{RESET}") } else { text.to_string() }
 }
 
 /// Returns the word for people of a state or an outcome: JSON keeps `compensated`, the word of the first release.

@@ -7,6 +7,7 @@ use engine::scheduler::{Mode, StepState};
 use operations::plan::estimate::{Durations, time_left};
 use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
+use operations::record::time_spent::TimeSpent;
 
 /// A run at one moment.
 pub(crate) struct Snapshot<'a> {
@@ -28,6 +29,11 @@ impl Snapshot<'_> {
     /// Returns the state of a step for people.
     pub(crate) fn step_state(&self, id: StepId) -> StepState {
         step_state(self.saved.scheduler(), id, self.alive)
+    }
+
+    /// Returns how the run has spent its time so far.
+    pub(crate) fn time_spent(&self) -> TimeSpent {
+        self.saved.time_spent(self.now)
     }
 
     /// Returns whether no kup process will ask for the results of the steps that were running.

@@ -1,10 +1,13 @@
 //! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
+use engine::exceptions::Exceptions;
 use engine::plan::ScopeId;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;
 use operations::record::cluster_name::ClusterName;
+use operations::record::node_progress::{self, NodeProgress};
+use operations::record::time_spent::TimeSpent;
 use serde::{Deserialize, Serialize};
 
 use super::finding::AcceptedLine;
@@ -23,6 +26,9 @@ pub(super) struct StatusLine {
     cluster: ClusterName,
     /// The state of the run.
     state: String,
+    /// The nodes that the run has left out or lost.
+    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
+    except: Exceptions,
     /// Whether a process is executing the run.
     alive: bool,
     /// When the run started, as RFC 3339.
@@ -31,10 +37,14 @@ pub(super) struct StatusLine {
     by: String,
     /// The time since then, in milliseconds. Pauses do not count.
     at: u64,
+    /// The time of its work and of its waits.
+    spent: TimeSpent,
     /// The estimated time until the end, in milliseconds. `None` if it is unknown.
     left: Option<u64>,
     /// The reason why the run paused. Empty if it did not.
     paused: String,
+    /// How far the run is on each node.
+    nodes: Vec<NodeProgress>,
     /// The steps of the run.
     steps: StepCounts,
     /// The stages, in the order of the playbook.
@@ -71,6 +81,9 @@ pub(super) struct WhyLine {
     cluster: ClusterName,
     /// The state of the run.
     state: String,
+    /// The nodes that the run has left out or lost.
+    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
+    except: Exceptions,
     /// Whether a process is executing the run.
     alive: bool,
     /// The node that was requested.
@@ -127,12 +140,15 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
         title: saved.plan().title.clone(),
         cluster: saved.cluster(),
         state: mode_word(saved.state().mode).to_string(),
+        except: saved.exceptions(),
         alive: run.alive,
         started: header.started.clone(),
         by: format!("{}@{}", header.user, header.host),
         at: run.now,
+        spent: run.time_spent(),
         left,
         paused: saved.pause().unwrap_or_default().to_string(),
+        nodes: node_progress::of_run(saved),
         steps,
         stages,
         accepted: accepted.map(AcceptedLine::from).collect(),
@@ -160,7 +176,8 @@ pub(crate) fn why_line(
     let state = mode_word(of.saved.state().mode).to_string();
     let cluster = of.saved.cluster();
     let node = node.map(str::to_string);
-    typed_line("why", &WhyLine { run, cluster, state, alive: of.alive, node, causes, next })
+    let except = of.saved.exceptions();
+    typed_line("why", &WhyLine { run, cluster, state, except, alive: of.alive, node, causes, next })
 }
 
 /// Counts the steps of the run, and of each of its stages.

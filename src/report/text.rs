@@ -2,7 +2,8 @@
 //! each step that ended, waits or failed. Pipes and CI get one line for each event.
 
 use dsl::program::{Effect, Kind};
-use engine::event::{Event, Failure, Fired, HookEnd};
+use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
+use engine::exceptions::Exceptions;
 use engine::finding::Accepted;
 use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
@@ -11,6 +12,7 @@ use operations::plan::names::stage;
 use operations::record::summary::{RunSummary, change};
 use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
+use stdlib::host::cause::decisive_line;
 
 use super::{Report, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
@@ -24,6 +26,7 @@ pub(super) struct Text {
     /// The day of the last row with a time.
     day: String,
     summary: RunSummary,
+    except: Exceptions,
 }
 
 impl Report for Text {
@@ -45,14 +48,15 @@ impl Text {
         Text { is_replay, ..Text::default() }
     }
 
-    /// Creates the reporter for pipes and CI.
-    pub(super) fn log() -> Text {
-        Text { is_log: true, ..Text::default() }
+    /// Creates the reporter for pipes and CI. `except` has the exceptions of the run so far.
+    pub(super) fn log(except: Exceptions) -> Text {
+        Text { is_log: true, except, ..Text::default() }
     }
 
     /// Returns the lines for an event. In a log, they begin with `stamp`.
     pub(super) fn lines(&mut self, plan: &Plan, at: u64, stamp: &str, event: &Event) -> String {
         self.summary.add(plan, at, event);
+        self.except.add(plan, event);
         let is_log = self.is_log;
         // Each of these functions gets the text for a person first, and then the word and the text for a log.
         let line = |node: &str, word: &str, text: &str| {
@@ -275,6 +279,9 @@ impl Text {
             }
             // At a terminal, the command prints the outcome itself.
             Event::RunFinished { .. } if !is_log => String::new(),
+            Event::RunFinished { outcome: Outcome::Done } => {
+                line("-", "finished", &one_line(&self.except.done()))
+            }
             Event::RunFinished { outcome } => {
                 line("-", "finished", for_people(mode_word(Mode::Finished(*outcome))))
             }
@@ -306,11 +313,15 @@ fn details(failure: &Failure) -> String {
     text
 }
 
-/// Formats a failure on one line: the message, the end of the output and the hint. `kup status` and `--json`
-/// show the full output.
+/// Formats a failure on one line: the message, the decisive line or the end of the output, and the hint. `kup status` and
+/// `--json` show the full output.
 fn reason(failure: &Failure) -> String {
     let lines: Vec<&str> = failure.output.lines().filter(|l| !l.trim().is_empty()).collect();
-    let said = lines[lines.len().saturating_sub(2)..].join("\n");
+    let said = match decisive_line(&failure.output) {
+        Some(line) if failure.message.contains(line) => String::new(),
+        Some(line) => line.to_string(),
+        None => lines[lines.len().saturating_sub(2)..].join("\n"),
+    };
     let parts = [failure.message.as_str(), said.as_str(), failure.hint.as_str()];
     parts.iter().filter(|p| !p.is_empty()).map(|p| one_line(p)).collect::<Vec<_>>().join("; ")
 }

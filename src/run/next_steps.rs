@@ -5,11 +5,12 @@ use operations::options::stored::load_run_options;
 use operations::plan::accept::commands;
 use operations::playbook::compile::{self, own_digest};
 use operations::record::next_command::{explanation, for_run};
+use operations::record::remaining;
 use operations::record::run_record::RunRecord;
 use operations::{one_line, printable};
 
 use crate::cli::Cli;
-use crate::report::node_lines;
+use crate::report::{last_failures, node_lines, state_text};
 use crate::style::{CYAN, RESET, YELLOW};
 use crate::terminal::Console;
 
@@ -25,9 +26,20 @@ pub(crate) fn print_next_commands(cli: &Cli, saved: &RunRecord) {
     for_run(&cli.context, saved, false).iter().for_each(|command| cli.console.next(command));
 }
 
-/// Prints the nodes that need attention after a run has stopped, and the next commands.
+/// Warns that a run is done with exceptions.
+pub(crate) fn print_exceptions(console: Console, saved: &RunRecord) {
+    if saved.is_done_with_exceptions() {
+        console.alarm(&format!("run {} is {YELLOW}{}{RESET}", printable(saved.id()), state_text(saved)));
+    }
+}
+
+/// Prints the failures and the nodes that need attention after a run has stopped, and the next commands.
 pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
+    last_failures(saved).iter().for_each(|line| cli.console.say(line));
     node_lines(saved, false).iter().for_each(|line| cli.console.say(line));
+    remaining::lines(&cli.context, saved)
+        .iter()
+        .for_each(|line| cli.console.say(&format!("{YELLOW}{line}{RESET}")));
     explanation(saved).iter().for_each(|text| cli.console.say(text));
     print_next_commands(cli, saved);
 }

@@ -11,12 +11,12 @@ use operations::plan::estimate::Durations;
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::record::run_record::RunRecord;
 use operations::wording::{count, took};
-use operations::{one_line, printable, shell_word};
+use operations::{printable, shell_word};
 
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
-use crate::report::{Report, harm_lines, reporter, warning_lines};
-use crate::run::next_steps::{print_how_to_accept, print_with_nodes};
+use crate::report::{Report, harm_lines, reporter, state_text, warning_lines};
+use crate::run::next_steps::{print_exceptions, print_how_to_accept, print_with_nodes};
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -70,15 +70,12 @@ impl RunOutput {
         let summary = saved.summary();
         let time = took(summary.end.saturating_sub(self.start));
         let changes = count(self.changes, "change");
-        let left_out = match saved.left_out().join(", ").as_str() {
-            "" => String::new(),
-            names => format!("; left out: {}", one_line(names)),
-        };
         let text = match outcome {
             Outcome::Done => {
                 let is_unchanged = self.changes == 0 && !self.has_changed;
                 let because = if is_unchanged { ", because nothing had to be changed" } else { "" };
-                format!("{GREEN}done{RESET}: {changes} in {time}{because}{left_out}")
+                let color = if saved.is_done_with_exceptions() { YELLOW } else { GREEN };
+                format!("{color}{}{RESET}: {changes} in {time}{because}", state_text(saved))
             }
             Outcome::Paused => format!("{YELLOW}paused{RESET} after {changes} and {time}"),
             Outcome::Compensated if is_rollback || !summary.has_failed() => {
@@ -88,6 +85,13 @@ impl RunOutput {
             Outcome::Failed => format!("{RED}failed{RESET} after {time}, and some changes remain"),
         };
         console.say(&format!("\n{BOLD}run {}{RESET} {text}", printable(saved.id())));
+        if console.quiet {
+            print_exceptions(console, saved);
+        }
+        let spent = saved.time_spent(summary.end);
+        if spent.has_waited() || self.start > 0 {
+            console.say(&format!("time of the whole run: {}", spent.text()));
+        }
         if only_checks(saved.plan()) {
             console.say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }

@@ -13,8 +13,10 @@ fn a_run_and_its_status_and_its_report_name_the_nodes_that_joined() {
     let kup = Kup::new().with("cluster.toml", CLUSTER);
     let ran = kup.run("run std/node-reboot --set always=true --sim cluster.toml --yes").exits(0);
     assert!(ran.stdout.contains(" joined w6\n"), "{}", ran.stdout);
-    // The simulated cluster has ended, so another run cannot include the node.
-    assert!(!ran.stderr.contains("next: "), "{}", ran.stderr);
+    ran.says(&format!(
+        "next: kup run std/node-reboot --set always=true --only w6 --sim run:{}\n",
+        run_id(&kup)
+    ));
 
     let events = kup.run(&format!("show {} --json", run_id(&kup))).exits(0).json();
     let [.., joined, end] = events.as_slice() else { panic!("{events:?}") };

@@ -234,9 +234,9 @@ fn a_run_can_continue_without_a_broken_worker() {
         .says(&format!("gone=true --sim run:{name}`"));
     kup.run("resume --yes --without w22").exits(2).says("did you mean `w2`?");
     let ran = kup.run_args(&["resume", "--yes", "--without", "w2", "--why", "its disk is broken"]).exits(0);
-    let ran = ran.prints("w2 was left out by tester@").prints("its disk is broken").says("; left out: w2\n");
-    // The simulated cluster has ended, so another run cannot include the node.
-    assert!(!ran.stderr.contains("next: "), "{}", ran.stderr);
+    let ran =
+        ran.prints("w2 was left out by tester@").prints("its disk is broken").says(" done, except w2: ");
+    ran.says(&format!("next: kup run std/kubeadm-minor --set target=v1.34.2 --only w2 --sim run:{name}\n"));
     kup.run("status").exits(0).prints("\nleft out: w2; after the repair, ").prints(" failed, left out: ");
     kup.run("status").exits(0).prints("  ! wait healthy cluster: DaemonSet kube-system/kube-proxy: ");
     kup.run("why w3").exits(0).prints("w3 is done");

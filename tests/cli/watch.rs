@@ -84,6 +84,12 @@ impl Drop for Page {
     }
 }
 
+/// Returns the live page of the last run.
+pub(super) fn live_page(kup: &Kup) -> String {
+    let served = Page::serve(kup);
+    served.ask("GET", &format!("host: {}\r\n", served.address))
+}
+
 #[track_caller]
 fn has(page: &str, pieces: &[&str]) {
     for piece in pieces {

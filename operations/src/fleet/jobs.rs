@@ -170,7 +170,11 @@ fn of_job(cx: &Context, fleet: &Fleet, jobs: &Jobs, wave: &Wave, job: &Job) -> R
     let of_cluster = |i: usize, cluster: &Cluster| {
         let line = ClusterLine::new(cluster, ClusterState::Waiting);
         if contains(status.completed_indexes.as_deref(), i) {
-            return Ok(ClusterLine { state: ClusterState::Done, ..line });
+            // The Job does not know the exceptions. The run may have been deleted since.
+            return Ok(match key::open(cx, &fleet.key(cluster)) {
+                Ok(Some(run)) if run.is_done_with_exceptions() => line.with_run(cx, &run),
+                Ok(_) | Err(_) => ClusterLine { state: ClusterState::Done, ..line },
+            });
         }
         let has_failed = contains(status.failed_indexes.as_deref(), i);
         if !is_open && !has_failed {

@@ -5,9 +5,12 @@ use std::path::Path;
 use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
+use engine::exceptions::Exceptions;
+use engine::reason::Reason;
 use engine::scheduler::{Mode, StepState};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
+use stdlib::host::cause;
 
 use super::file::{Cluster, Fleet, Wave};
 use super::goals::Drift;
@@ -89,6 +92,9 @@ pub struct ClusterLine {
     pub why: String,
     /// The commands that continue it.
     pub next: Vec<String>,
+    /// The nodes that its run has left out or lost.
+    #[serde(default, skip_serializing_if = "Exceptions::is_empty")]
+    pub except: Exceptions,
     /// How it differs from the `target` of the fleet.
     #[serde(flatten)]
     pub drift: Option<Drift>,
@@ -172,8 +178,9 @@ impl ClusterLine {
         let scheduler = saved.scheduler();
         let summary = saved.summary();
         let alive = saved.is_alive();
-        let failure = || summary.failures().first().map(|(_, failed)| failed.failure.message.clone());
-        let paused = || summary.pause().map(str::to_string).or_else(failure);
+        let failure =
+            || summary.failures().first().map(|(_, failed)| cause::chain(&failed.failure).to_string());
+        let paused = || pause_with_cause(saved).or_else(failure);
         let (state, why) = match scheduler.state().mode {
             Mode::Finished(Outcome::Done) => (ClusterState::Done, None),
             Mode::Finished(Outcome::Failed) => (ClusterState::Failed, failure()),
@@ -202,7 +209,17 @@ impl ClusterLine {
         let next = next.iter().map(|command| saved.options.complete(&command.line)).collect();
         let is_held = alive || state == ClusterState::Failed || waits_for_a_person(saved);
         let is_parked = !is_held && !saved.state().goes_back() && awaits_window(saved);
-        ClusterLine { state, why: why.unwrap_or_default(), next, needs_new_run, is_held, is_parked, ..self }
+        let except = saved.exceptions();
+        ClusterLine {
+            state,
+            why: why.unwrap_or_default(),
+            next,
+            except,
+            needs_new_run,
+            is_held,
+            is_parked,
+            ..self
+        }
     }
 
     /// Adds how a cluster differs from the `target`, and what it waits for. `of_wave` is what its whole wave waits for.
@@ -238,8 +255,28 @@ impl ClusterLine {
     /// Returns the line for people.
     pub fn text(&self) -> String {
         let why = if self.why.is_empty() { String::new() } else { format!(": {}", one_line(&self.why)) };
-        format!("{}/{} {}{why}", self.wave, self.cluster, word(self.state))
+        format!("{}/{} {}{why}", self.wave, self.cluster, self.state_text())
     }
+
+    /// Returns the state for people.
+    pub fn state_text(&self) -> String {
+        if self.state == ClusterState::Done { one_line(&self.except.done()) } else { word(self.state) }
+    }
+
+    /// Returns whether its run has reached its end, but has left out or lost a node.
+    pub fn is_done_with_exceptions(&self) -> bool {
+        self.state == ClusterState::Done && !self.except.is_empty()
+    }
+}
+
+/// Returns why a run is paused, with the causes of its first failed step that the reason does not have.
+fn pause_with_cause(saved: &RunRecord) -> Option<String> {
+    let pause = saved.summary().pause()?;
+    let mut failures = saved.unsolved_failures().into_iter();
+    let first = failures.find(|(id, _)| saved.state().step(*id).state != StepState::Skipped);
+    let chain = first.map(|(_, failed)| cause::chain(&failed.failure)).unwrap_or_default();
+    let missing = chain.parts().into_iter().filter(|part| !pause.contains(part));
+    Some([pause].into_iter().chain(missing).collect::<Reason>().to_string())
 }
 
 /// Returns whether a run waits for a window, and has finished all nodes that it has begun.
@@ -291,7 +328,7 @@ pub(super) fn of_cluster(
     let key = fleet.key(cluster);
     // A rollback later writes to the journal. Most clusters have none, so kup does not read their runs.
     let journal = key::journal(cx, &key);
-    if done.is_some() && journal.and_then(|journal| last_write(&journal)) <= done {
+    if done.is_some() && !last.has_exceptions && journal.and_then(|journal| last_write(&journal)) <= done {
         return ClusterLine { done, ..line(ClusterState::Done) };
     }
     let state = ClusterState::of_exit(last.exit);

@@ -57,6 +57,9 @@ pub(super) struct Process {
     pub(super) exit: Option<u8>,
     /// The first error that the process has printed.
     pub(super) why: String,
+    /// Whether the run has left out or lost a node.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_exceptions: bool,
     /// With a `target`, the version and the parameters of the run.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) goal: Option<(Version, Vec<String>)>,
@@ -70,7 +73,16 @@ impl Process {
         let request = fleet.request_of(cluster);
         let access = cluster.access.clone();
         let goal = cluster.goal.as_ref().map(|goal| (goal.version.clone(), goal.set.clone()));
-        Process { cluster: cluster.name.clone(), at, request, access, exit: None, why: String::new(), goal }
+        Process {
+            cluster: cluster.name.clone(),
+            at,
+            request,
+            access,
+            exit: None,
+            why: String::new(),
+            has_exceptions: false,
+            goal,
+        }
     }
 }
 

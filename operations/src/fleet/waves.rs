@@ -286,8 +286,9 @@ impl Waves<'_> {
     fn ended(&mut self, cluster: &Cluster, exit: u8, why: String) -> Result<ClusterState> {
         // The run may have been done long before, while no process worked on the fleet.
         let process = Process { exit: Some(exit), why: why.clone(), ..Process::started(self.fleet, cluster) };
-        let at = self.progress(cluster).done.unwrap_or(process.at);
-        self.record.add(Line::Process(Process { at, ..process }))?;
+        let ClusterLine { done, except, .. } = self.progress(cluster);
+        let at = done.unwrap_or(process.at);
+        self.record.add(Line::Process(Process { at, has_exceptions: !except.is_empty(), ..process }))?;
         let mut found = self.progress(cluster);
         if !why.is_empty() {
             found.why = why;

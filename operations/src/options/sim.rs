@@ -52,3 +52,11 @@ pub(crate) const SIMULATION_FILE: &str = "simulation.jsonl";
 pub(crate) fn has_simulation(folder: &RunDir) -> bool {
     folder.path().join(SIMULATION_FILE).exists()
 }
+
+/// Returns the run that has created the simulated cluster of a run, or `None` for a real run. The UID cannot identify such a
+/// cluster, because it follows from the seed.
+pub(crate) fn first_run(folder: &RunDir) -> Option<String> {
+    let text = std::fs::read_to_string(folder.path().join(SIMULATION_FILE)).ok()?;
+    let parameters: serde_json::Value = serde_json::from_str(text.lines().next()?).ok()?;
+    Some(parameters["first_run"].as_str().unwrap_or(folder.run()).to_string())
+}

@@ -75,12 +75,17 @@ pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
 
 /// Returns whether a stored run is a real run of the same playbook.
 pub(crate) fn is_run_of(folder: &RunDir, args: &RunOptions) -> bool {
+    load_run_options(folder).is_some_and(|run| run.sim.is_none()) && has_playbook_of(folder, args)
+}
+
+/// Returns whether a stored run has the same playbook.
+pub(crate) fn has_playbook_of(folder: &RunDir, args: &RunOptions) -> bool {
     let named = |file: PathBuf| match file.exists() {
         true => short(absolute(&file).unwrap_or(file)),
         false => file,
     };
     let file = args.clone().corrected().file.map(named);
-    load_run_options(folder).is_some_and(|run| run.sim.is_none() && run.file == file)
+    load_run_options(folder).is_some_and(|run| run.file == file)
 }
 
 /// Stores options in the folder of a run. A user can also give them again, so an error does not stop the run.

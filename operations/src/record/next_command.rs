@@ -10,9 +10,10 @@ use engine::scheduler::Mode;
 
 use crate::options::RunOptions;
 use crate::options::hint::{Hint, Kind, Proposal};
-use crate::options::stored::{is_run_of, load_run_options};
+use crate::options::stored::load_run_options;
+use crate::record::remaining::{for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
-use crate::record::summary::{RunSummary, words};
+use crate::record::summary::words;
 use crate::{Context, shell_word};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
@@ -87,17 +88,6 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     commands
 }
 
-/// Returns the command for the nodes that a finished run has left out.
-fn for_left_out_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
-    let RunSummary { gone, joined, .. } = saved.summary();
-    let mut nodes = saved.left_out();
-    // A node that has left the cluster can have joined again. Then the command for joined nodes includes it.
-    nodes.retain(|node| {
-        saved.stored.inventory.is_chosen(node) && !gone.contains(node) && !joined.contains(node)
-    });
-    only_for(cx, saved, nodes)
-}
-
 /// Explains the commands for a run that a user has ended for good, if the user can choose.
 pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
     (saved.is_aborted() && saved.scheduler().point_of_no_return().is_none()).then_some(AFTER_ABORT)
@@ -145,31 +135,6 @@ fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
     let key = shell_word(&saved.plan().step(id).key);
     Some(Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id())))
-}
-
-/// Returns the command that runs the playbook only for nodes that joined during the run or were left out, if no later run has
-/// included them. A simulated cluster does not need it.
-fn only_for(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -> Option<Proposal> {
-    if nodes.is_empty() || saved.is_simulated() {
-        return None;
-    }
-    let mut args = load_run_options(&saved.folder)?;
-    args.without.retain(|node| !nodes.contains(node));
-    let runs = cx.store().ok()?.begun().ok()?;
-    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
-        let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
-        let inventory = &later.stored.inventory;
-        let left_out = later.left_out();
-        // The nodes of another cluster can have the same names.
-        let is_same = inventory.cluster == saved.stored.inventory.cluster && is_run_of(&later.folder, &args);
-        if is_same && later.outcome() == Some(Outcome::Done) {
-            let is_included = |node: &String| {
-                inventory.nodes.contains_key(node) && inventory.is_chosen(node) && !left_out.contains(node)
-            };
-            nodes.retain(|node| !is_included(node));
-        }
-    }
-    (!nodes.is_empty()).then(|| Proposal::new_run(&RunOptions { only: nodes, ..args }))
 }
 
 /// Returns the workers with failed steps, if the run can continue without them.

@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use engine::event::{Event, Outcome};
+use engine::exceptions::Exceptions;
 use engine::params::Origin;
-use engine::plan::Plan;
+use engine::plan::{Plan, StepId};
 use engine::scheduler::{Input, Mode, Scheduler, State};
 use engine::stop::Stop;
 use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
@@ -17,7 +18,8 @@ use crate::options::GlobalOptions;
 use crate::record::cluster_name::ClusterName;
 use crate::record::key;
 use crate::record::place::Place;
-use crate::record::summary::RunSummary;
+use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
+use crate::record::time_spent::TimeSpent;
 use crate::wording::said_by;
 use crate::{Context, Error, Exit, Result, one_line};
 
@@ -35,6 +37,7 @@ pub struct RunRecord {
     pub options: GlobalOptions,
     scheduler: Scheduler,
     summary: RunSummary,
+    spent: TimeSpent,
 }
 
 impl RunRecord {
@@ -50,8 +53,8 @@ impl RunRecord {
     pub(crate) fn new(cx: &Context, folder: RunDir, stored: StoredPlan, mut recorded: Records) -> RunRecord {
         let place = key::place_of(&folder);
         let options = cx.global.of_run(&folder);
-        let (scheduler, summary) = replay(&stored.plan, &mut recorded, &options);
-        RunRecord { folder, stored, recorded, place, options, scheduler, summary }
+        let (scheduler, summary, spent) = replay(&stored.plan, &mut recorded, &options);
+        RunRecord { folder, stored, recorded, place, options, scheduler, summary, spent }
     }
 
     /// Reads the journal again, because another process may have written to it.
@@ -90,13 +93,14 @@ impl RunRecord {
     }
 
     fn replace_events(&mut self, mut recorded: Records) {
-        (self.scheduler, self.summary) = replay(self.plan(), &mut recorded, &self.options);
+        (self.scheduler, self.summary, self.spent) = replay(self.plan(), &mut recorded, &self.options);
         self.recorded = recorded;
     }
 
     /// Adds an event that this process has written to the journal. Returns it with complete hints.
     pub fn add(&mut self, at: u64, time: Option<u64>, mut event: Event) -> &Event {
         self.recorded.times.extend(time);
+        self.spent.advance(&self.scheduler, at);
         self.scheduler.apply(at, &event);
         self.options.complete_event(&mut event);
         self.summary.add(&self.stored.plan, at, &event);
@@ -198,6 +202,39 @@ impl RunRecord {
         let before = &self.stored.inventory.excluded;
         let later = self.state().excluded_nodes.iter().filter(|node| !before.contains(node));
         before.iter().chain(later).cloned().collect()
+    }
+
+    /// Returns the nodes that the run has left out or lost.
+    pub fn exceptions(&self) -> Exceptions {
+        self.state().exceptions.with_start(&self.stored.inventory)
+    }
+
+    /// Returns whether the run has reached its end, but has left out or lost a node.
+    pub fn is_done_with_exceptions(&self) -> bool {
+        self.outcome() == Some(Outcome::Done) && !self.exceptions().is_empty()
+    }
+
+    /// Returns the failures that still matter. A person who skips a step has done its work by hand, but a node that is left out
+    /// keeps its problem.
+    pub fn unsolved_failures(&self) -> Vec<(StepId, &FailedAttempt)> {
+        let mut failures = self.summary.failures();
+        failures
+            .retain(|(id, failed)| failed.attempt == Attempt::LastUndo || !self.summary.to_skip.contains(id));
+        failures
+    }
+
+    /// Returns how the run has spent its time until `now`, which is a result of [`RunRecord::now`].
+    pub fn time_spent(&self, now: u64) -> TimeSpent {
+        let mut spent = self.spent;
+        spent.advance(&self.scheduler, now);
+        // The time of a run stops between two of its processes, but the clock does not.
+        if let [first, .., last] = self.recorded.times[..]
+            && let Some((start, _)) = self.recorded.events.first()
+            && self.summary.decisions_about_run().next().is_some()
+        {
+            spent.pause += last.saturating_sub(first).saturating_sub(self.summary.end.saturating_sub(*start));
+        }
+        spent
     }
 
     /// Returns a complete command for the run, such as `kup resume RUN --context blue`.
@@ -350,14 +387,20 @@ pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// Returns the state and the summary after the events of a run, and completes the hints in them.
-fn replay(plan: &Plan, recorded: &mut Records, options: &GlobalOptions) -> (Scheduler, RunSummary) {
+/// Returns the state, the summary and the times after the events of a run, and completes the hints in them.
+fn replay(
+    plan: &Plan,
+    recorded: &mut Records,
+    options: &GlobalOptions,
+) -> (Scheduler, RunSummary, TimeSpent) {
+    let mut spent = TimeSpent::default();
     let mut scheduler = Scheduler::new(Arc::new(plan.clone()), recorded.header.seed);
     for (at, event) in &mut recorded.events {
+        spent.advance(&scheduler, *at);
         scheduler.apply(*at, event);
         options.complete_event(event);
     }
-    (scheduler, RunSummary::of(plan, &recorded.events))
+    (scheduler, RunSummary::of(plan, &recorded.events), spent)
 }
 
 /// The host name in the journal of a simulated run.

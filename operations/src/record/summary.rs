@@ -4,7 +4,9 @@
 
 use std::collections::{BTreeSet, HashMap};
 
+use dsl::value::{Value, Version};
 use engine::event::{Event, Failure};
+use engine::exceptions::KUP;
 use engine::finding::Accepted;
 use engine::harm::Harm;
 use engine::law;
@@ -31,13 +33,15 @@ pub struct RunSummary {
     /// The steps that a user decided to skip and did not retry later, with the user and the reason.
     pub waived: IndexMap<StepId, String>,
     /// These steps, and those that kup skips itself.
-    pub(crate) to_skip: BTreeSet<StepId>,
+    pub to_skip: BTreeSet<StepId>,
     /// The nodes that joined the cluster during the run, and have no steps.
     pub joined: Vec<String>,
     /// The nodes that left the cluster during the run.
     pub gone: BTreeSet<String>,
     /// The nodes that the run has cordoned, and has not uncordoned or deleted since.
     pub cordoned: BTreeSet<String>,
+    /// The workloads from which the drains of each node have taken pods.
+    pub evicted: HashMap<String, BTreeSet<String>>,
     /// What the run has measured.
     pub harm: Harm,
     /// The time of the last event.
@@ -70,6 +74,8 @@ pub struct StepSummary {
     pub failed: bool,
     /// What the step changed or returned, or why it failed or was skipped.
     pub outcome: Note,
+    /// Its result, if this is a version.
+    pub(crate) version: Option<Version>,
     /// The number of its attempts.
     pub attempts: u32,
     pub(crate) failures: Vec<FailedAttempt>,
@@ -265,6 +271,9 @@ impl RunSummary {
             Event::StepDone { step, changed, value, warnings, .. } => {
                 let result = if *changed { StepResult::Changed } else { StepResult::Unchanged };
                 let step = self.end(*step, at, result);
+                if let Value::Version(version) = value {
+                    step.version = Some(version.clone());
+                }
                 step.outcome = match *changed && !step.change.is_empty() {
                     true => step.change.as_str().into(),
                     false => Note::of_step(value, warnings.as_deref()).map(one_line),
@@ -297,6 +306,10 @@ impl RunSummary {
                 self.fail(*step, at, Attempt::LastUndo, failure);
                 self.end(*step, at, StepResult::NotUndone);
             }
+            Event::ApplicationsNoted(noted) => {
+                let workloads = noted.before.iter().flat_map(|before| before.takes.keys().cloned());
+                self.evicted.entry(noted.node.clone()).or_default().extend(workloads);
+            }
             Event::RunStarted
             | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
@@ -308,7 +321,6 @@ impl RunSummary {
             | Event::NodeLeftOut { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
-            | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }
@@ -325,7 +337,7 @@ impl RunSummary {
     fn skip(&mut self, plan: &Plan, step: StepId, by: &str, why: &str) {
         self.to_skip.insert(step);
         // kup itself skips only the steps of a node that has left the cluster.
-        if let Some(node) = plan.step(step).node.as_ref().filter(|_| by == "kup") {
+        if let Some(node) = plan.step(step).node.as_ref().filter(|_| by == KUP) {
             self.cordoned.remove(node);
             self.gone.insert(node.clone());
         } else {

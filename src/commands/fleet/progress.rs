@@ -9,7 +9,7 @@ use operations::wording::count;
 
 use crate::report::table::table;
 use crate::report::typed_line;
-use crate::style::{CYAN, RESET, Style};
+use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// The messages after the first signal and after further ones.
@@ -37,7 +37,7 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
         console.result(&format!("\n{}", table(&rows)));
     }
     for cluster in progress.clusters().filter(|one| needs_a_look(one)) {
-        console.result(&cluster.text());
+        console.result(&painted(cluster));
         // The other commands are alternatives.
         for (i, command) in cluster.next.iter().enumerate() {
             console.result(&format!("{}: {command}", if i == 0 { "next" } else { "or" }));
@@ -62,7 +62,7 @@ fn drift_row(line: &ClusterLine) -> Option<[String; 5]> {
     let day = since.map_or_else(unknown, |day| day.to_string());
     let since = if *behind == Some(false) { "-".to_string() } else { day };
     // A long cause follows below the table.
-    let why = if needs_a_look(line) { word(line.state) } else { one_line(&line.why) };
+    let why = if needs_a_look(line) { line.state_text() } else { one_line(&line.why) };
     let version = version.as_ref().map_or_else(unknown, ToString::to_string);
     Some([line.cluster.clone(), version, target.to_string(), since, why])
 }
@@ -73,12 +73,29 @@ fn counts(clusters: &[ClusterLine]) -> String {
     let states = [Done, Running, Paused, Failed, Unreachable, Waiting];
     let counted = states.map(|state| (clusters.iter().filter(|one| one.state == state).count(), state));
     let parts = counted.iter().filter(|(count, _)| *count > 0);
-    parts.map(|(count, state)| format!("{count} {}", word(state))).collect::<Vec<String>>().join(", ")
+    let remark = |state| match clusters.iter().filter(|one| one.is_done_with_exceptions()).count() {
+        count @ 1.. if state == Done => format!(" ({count} without some nodes)"),
+        _ => String::new(),
+    };
+    parts
+        .map(|(count, state)| format!("{count} {}{}", word(state), remark(*state)))
+        .collect::<Vec<String>>()
+        .join(", ")
 }
 
 /// Returns whether the cluster gets a line of its own below the tables.
 fn needs_a_look(cluster: &ClusterLine) -> bool {
-    ![ClusterState::Waiting, ClusterState::Done].contains(&cluster.state) && cluster.reason.is_none()
+    let is_open = ![ClusterState::Waiting, ClusterState::Done].contains(&cluster.state);
+    (is_open && cluster.reason.is_none()) || cluster.is_done_with_exceptions()
+}
+
+/// Returns the line for people.
+fn painted(cluster: &ClusterLine) -> String {
+    if cluster.is_done_with_exceptions() {
+        format!("{YELLOW}{}{RESET}", cluster.text())
+    } else {
+        cluster.text()
+    }
 }
 
 /// Returns the line for programs.
@@ -96,7 +113,7 @@ pub(super) fn print_event(console: Console, event: WaveEvent<'_>) {
         }
         WaveEvent::Cluster(cluster) => console.result(&match console.style {
             Style::Json => json(cluster),
-            Style::Human | Style::Plain => cluster.text(),
+            Style::Human | Style::Plain => painted(cluster),
         }),
         WaveEvent::Soaking { wave, until } => {
             say(format!("{wave} is done; the next one waits until {}", time(until)))

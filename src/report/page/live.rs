@@ -8,7 +8,7 @@ use operations::plan::estimate::about;
 use operations::wording::{count, took};
 
 use super::{line, text};
-use crate::report::Snapshot;
+use crate::report::{Pools, Snapshot};
 
 /// The number of listed steps and events.
 const SHOWN: usize = 8;
@@ -20,19 +20,21 @@ pub(crate) struct Live {
 }
 
 impl Live {
-    /// Writes how many steps are done. The script shows the first paragraph when the server does not answer.
+    /// Writes how many nodes and steps are done. The script shows the first paragraph when the server does not answer.
     pub(super) fn progress(&self, out: &mut String, run: &Snapshot<'_>) {
         let plan = run.saved.plan();
         let state = run.saved.state();
         let is_done = |id: &StepId| matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
         let done = plan.ids().filter(is_done).count();
         let all = plan.steps.len();
+        let nodes = Pools::of(run.saved).total();
+        let nodes = if nodes.is_empty() { nodes } else { format!("<b>nodes: {nodes}</b><br>") };
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
         let _ = writeln!(
             out,
             "<p class=\"lost\" hidden>This page may be old, because kup does not answer. Serve it again: \
              <code>{}</code></p>\n<div class=\"progress\"><i style=\"width:{}%\"></i></div>\n\
-             <p>{done} of {} done{left}</p>",
+             <p>{nodes}{done} of {} done{left}</p>",
             text(&run.saved.command("watch --web")),
             100 * done / all.max(1),
             count(all, "step"),

@@ -20,12 +20,13 @@ use operations::record::summary::{
 };
 use operations::wording::{clock, count, took};
 use operations::{one_line, printable};
+use stdlib::host::cause::chain;
 
 use self::axis::Axis;
 use self::history::{History, Pause};
 pub(crate) use self::live::Live;
 use super::text::Text;
-use super::{Snapshot, for_people, mode_word, node_lines, warning_lines};
+use super::{Pools, Snapshot, node_lines, state_text, warning_lines};
 use crate::report::why::Cause;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.
@@ -33,21 +34,27 @@ const MAX_ROWS: usize = 300;
 /// The minimum duration of a listed wait, in milliseconds.
 const MIN_WAIT_MS: u64 = 5000;
 
-/// Renders the page of a run. `next` are the commands to continue it. With `live`, this is the page that `kup watch` serves,
-/// whose script replaces the content when the run changes.
-pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) -> String {
+/// Renders the page of a run. `next` are the commands to continue it, and `remaining` says what remains for its exceptions.
+/// With `live`, this is the page that `kup watch` serves, whose script replaces the content when the run changes.
+pub(crate) fn page(
+    snapshot: &Snapshot<'_>,
+    remaining: &[String],
+    next: &[String],
+    live: Option<&Live>,
+) -> String {
     let saved = snapshot.saved;
     let history = &History::of(snapshot.saved);
     let plan = saved.plan();
     let log = log(saved, history);
     let mut out = head(snapshot, live.is_some());
-    state(&mut out, snapshot, next, live);
+    state(&mut out, snapshot, remaining, next, live);
+    nodes(&mut out, &Pools::of(saved));
     if live.is_some() {
         live::activity(&mut out, snapshot, &log);
     }
-    facts(&mut out, saved, history);
-    timeline(&mut out, plan, history);
     harm::totals(&mut out, plan, history);
+    facts(&mut out, snapshot, history);
+    timeline(&mut out, plan, history);
     pauses(&mut out, history);
     failures(&mut out, plan, history);
     decisions(&mut out, history);
@@ -60,7 +67,8 @@ pub(crate) fn page(snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>
 fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
     let saved = snapshot.saved;
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
-    let state = if is_interrupted { "interrupted" } else { for_people(mode_word(saved.state().mode)) };
+    let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
+    let class = if saved.is_done_with_exceptions() { "except".to_string() } else { state.replace(' ', "-") };
     // The content security policy prevents the page from loading or running anything else, even if a text from
     // the run contains markup.
     let (policy, script) = match is_live {
@@ -75,16 +83,23 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
         title = text(&saved.plan().title),
         name = text(&saved.cluster().short()),
         cluster = text(&saved.cluster().with_size(&saved.stored.inventory)),
-        state = state,
-        class = state.replace(' ', "-"),
+        state = text(&state),
+        class = class,
     )
 }
 
 /// Writes what needs attention: nodes, warnings, the causes of waits and failures, and the next commands.
-fn state(out: &mut String, snapshot: &Snapshot<'_>, next: &[String], live: Option<&Live>) {
+fn state(
+    out: &mut String,
+    snapshot: &Snapshot<'_>,
+    remaining: &[String],
+    next: &[String],
+    live: Option<&Live>,
+) {
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
+    notices.extend_from_slice(remaining);
     if live.is_none() && why.causes.is_empty() && next.is_empty() && notices.is_empty() {
         return;
     }
@@ -92,12 +107,12 @@ fn state(out: &mut String, snapshot: &Snapshot<'_>, next: &[String], live: Optio
     if let Some(live) = live {
         live.progress(out, snapshot);
     }
+    let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
+    causes(out, &why.shown());
+    out.push_str("</div>\n");
     for notice in notices {
         let _ = writeln!(out, "<p class=\"notice\">{}</p>", text(&notice));
     }
-    let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
-    causes(out, &why.causes);
-    out.push_str("</div>\n");
     for command in next {
         let _ = writeln!(out, "<p class=\"next\">next: <code>{}</code></p>", text(command));
     }
@@ -105,6 +120,14 @@ fn state(out: &mut String, snapshot: &Snapshot<'_>, next: &[String], live: Optio
         out.push_str("<p class=\"next\">next: nothing to do, because kup is working on the run</p>\n");
     }
     out.push_str("</section>\n");
+}
+
+/// Writes the progress of each pool, and the nodes that need attention.
+fn nodes(out: &mut String, pools: &Pools) {
+    let cells = |row: &[String]| row.iter().map(|cell| text(cell)).collect::<Vec<String>>();
+    table(out, "Pools", &Pools::HEADS, pools.rows().iter().map(|row| cells(row)).collect());
+    let problems = pools.problems().iter().map(|row| cells(row)).collect();
+    table(out, "Nodes that need attention", &Pools::PROBLEM_HEADS, problems);
 }
 
 /// Escapes text from other sources for HTML.
@@ -117,18 +140,14 @@ fn line(of: &str) -> String {
     text(&one_line(of))
 }
 
-fn facts(out: &mut String, saved: &RunRecord, history: &History) {
+fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
+    let saved = snapshot.saved;
     let header = &saved.recorded.header;
     let plan = saved.plan();
-    let run = saved.summary();
     let times = match (history.period(), saved.is_simulated()) {
         (Some(period), true) => format!("{period}, in simulated time"),
         (Some(period), false) => period,
         (None, _) => "count from the start, without pauses, because an older kup began this run".to_string(),
-    };
-    let paused = match history.pauses.iter().filter_map(|pause| history.length(pause)).sum() {
-        0 => String::new(),
-        paused => format!(", and {} in pauses", took(paused)),
     };
     let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
     let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
@@ -136,7 +155,7 @@ fn facts(out: &mut String, saved: &RunRecord, history: &History) {
         ("run", header.run.clone()),
         ("begun", format!("{} by {} on {}", header.started, header.user, header.host)),
         ("times", times),
-        ("took", took(run.end) + &paused),
+        ("took", snapshot.time_spent().text()),
         ("steps", format!("{} in the plan: {}", plan.steps.len(), tally(saved))),
         ("parameters", parameters(plan, false)),
         ("left out", saved.left_out().join(", ")),
@@ -181,17 +200,17 @@ fn parameters(plan: &Plan, are_defaults: bool) -> String {
     params.collect::<Vec<_>>().join("; ")
 }
 
-fn causes(out: &mut String, all: &[Cause]) {
+fn causes(out: &mut String, all: &[&Cause]) {
     if all.is_empty() {
         return;
     }
     out.push_str("<ul>\n");
     for cause in all {
         let _ = write!(out, "<li>{}", line(&cause.text));
+        causes(out, &cause.shown());
         if !cause.hint.is_empty() {
             let _ = write!(out, " <span class=\"hint\">hint: {}</span>", line(&cause.hint));
         }
-        causes(out, &cause.causes);
         out.push_str("</li>\n");
     }
     out.push_str("</ul>\n");
@@ -280,7 +299,7 @@ fn table(out: &mut String, title: &str, heads: &[&str], rows: Vec<Vec<String>>) 
     if rows.is_empty() {
         return;
     }
-    let class = title.to_lowercase();
+    let class = title.split(' ').next().unwrap_or_default().to_lowercase();
     // A browser repeats the head of a table on each printed page.
     let _ = write!(
         out,
@@ -347,7 +366,7 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
             Attempt::LastUndo => "the last attempt to undo it".to_string(),
         };
         let name = line(&plan.step(id).text);
-        let message = line(&failed.failure.message);
+        let message = line(&chain(&failed.failure));
         vec![history.clock(failed.at), node(plan, id), name, which, message]
     };
     let rows = history.summary.failed_attempts().into_iter().map(row).collect();
@@ -366,7 +385,7 @@ fn decisions(out: &mut String, history: &History) {
 
 /// Returns the log of the run, escaped for HTML.
 fn log(saved: &RunRecord, history: &History) -> String {
-    let mut reporter = Text::log();
+    let mut reporter = Text::log(saved.exceptions());
     let mut out = String::new();
     for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
         let stamp = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));

@@ -13,11 +13,14 @@ use operations::record::summary::{Attempt, FailedAttempt, words};
 use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
+use stdlib::host::cause::{chain, decisive_line};
 
-use crate::report::Snapshot;
+use crate::report::{Snapshot, state_text};
 
 /// The maximum number of causes to show. The others are only counted.
 const SHOWN: usize = 20;
+
+const LEFT_OUT: &str = "was left out of the run";
 
 /// Something that is waiting or has failed, with its causes. `--json` prints it in this form.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +37,9 @@ pub(crate) struct Cause {
     pub(crate) hint: String,
     /// The causes of this one.
     pub(crate) causes: Vec<Cause>,
+    /// Whether this is a line of output that adds nothing to the cause. Only the JSON has it.
+    #[serde(skip)]
+    is_context: bool,
 }
 
 /// The kind of a cause.
@@ -62,7 +68,20 @@ pub(crate) enum Kind {
 
 impl Cause {
     fn new(kind: Kind, text: impl Into<String>, causes: Vec<Cause>) -> Cause {
-        Cause { kind, text: text.into(), step: None, node: None, hint: String::new(), causes }
+        Cause {
+            kind,
+            text: text.into(),
+            step: None,
+            node: None,
+            hint: String::new(),
+            causes,
+            is_context: false,
+        }
+    }
+
+    /// Returns the causes of this one that people see.
+    pub(crate) fn shown(&self) -> Vec<&Cause> {
+        self.causes.iter().filter(|cause| !cause.is_context).collect()
     }
 
     /// Nests the parts of a reason. `last_causes` are the causes of the last one.
@@ -97,6 +116,9 @@ impl Snapshot<'_> {
         let by = decisions.find(|decision| decision.what != "resumed");
         let by = by.map_or(String::new(), |end| format!(", asked by {}", said_by(&end.by, &end.why)));
         let how = match state.mode {
+            Mode::Finished(Outcome::Done) if self.saved.is_done_with_exceptions() => {
+                format!("is {}", state_text(self.saved))
+            }
             Mode::Finished(Outcome::Done) => "is done: nothing waits".to_string(),
             Mode::Finished(Outcome::Compensated) if !self.saved.summary().has_failed() => {
                 "was rolled back".to_string()
@@ -121,7 +143,8 @@ impl Snapshot<'_> {
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
         let state = |id: &StepId| self.step_state(*id);
         if steps.is_empty() {
-            return None;
+            let left_out = Cause::new(Kind::Turn, format!("{node} {LEFT_OUT}"), Vec::new());
+            return self.saved.exceptions().of(node).map(|_| vec![left_out]);
         }
         let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
         // A step on another node may have failed because of this node.
@@ -135,7 +158,7 @@ impl Snapshot<'_> {
         let turn = |how: &str, causes| Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), causes)]);
         let is_excluded = self.saved.state().excluded_nodes.iter().any(|excluded| excluded == node);
         if self.saved.summary().gone.contains(node) || is_excluded {
-            let how = if is_excluded { "was left out of the run" } else { "has left the cluster" };
+            let how = if is_excluded { LEFT_OUT } else { "has left the cluster" };
             return turn(how, Vec::new());
         }
         if self.saved.state().rollback_started && steps.iter().any(|id| self.saved.scheduler().can_undo(*id))
@@ -163,7 +186,7 @@ impl Snapshot<'_> {
         let record = self.saved.state().step(id);
         let summary = self.saved.summary().steps.get(&id);
         let failure = summary.and_then(|step| step.retried_failure());
-        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&failure.reason(), Vec::new()));
+        let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&chain(failure), Vec::new()));
         let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
                 let what = match (&*record.reason, self.alive) {
@@ -202,6 +225,9 @@ impl Snapshot<'_> {
             let what = match (failed.attempt, self.saved.state().step(step).state) {
                 (Attempt::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
+                (_, StepState::Skipped) if !self.saved.summary().to_skip.contains(&step) => {
+                    "failed, and was left out"
+                }
                 _ => "failed",
             };
             let failure = &failed.failure;
@@ -285,10 +311,17 @@ fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
     causes
 }
 
-/// Returns the last lines of the output of a failed command.
+/// Returns some lines of the output of a failed command: those at its decisive line, or else the last ones.
 fn output(failure: &Failure) -> Vec<Cause> {
     const LINES: usize = 3;
     let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
-    let last = &lines[lines.len().saturating_sub(LINES)..];
-    last.iter().map(|line| Cause::new(Kind::Reason, *line, Vec::new())).collect()
+    let decisive = decisive_line(&failure.output);
+    let place = decisive.and_then(|decisive| lines.iter().rposition(|line| line.contains(decisive)));
+    let has_cause = chain(failure) == failure.reason();
+    let cause = |(index, line): (usize, &&str)| Cause {
+        is_context: has_cause || place.is_some_and(|place| place != index),
+        ..Cause::new(Kind::Reason, *line, Vec::new())
+    };
+    let first = place.unwrap_or(usize::MAX).min(lines.len().saturating_sub(LINES));
+    lines.iter().enumerate().skip(first).take(LINES).map(cause).collect()
 }

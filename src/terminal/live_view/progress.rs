@@ -19,6 +19,8 @@ use operations::wording::{clock, took, without_node};
 use ratatui::style::{Color, Stylize};
 use ratatui::text::{Line, Span};
 
+use crate::report::root_cause;
+
 /// A run that has only been waiting for longer than this is no longer shown as going well.
 const LONG_WAIT_MS: u64 = 60_000;
 
@@ -120,12 +122,25 @@ impl Progress {
         let mut stages: IndexMap<Option<ScopeId>, Rows> = IndexMap::new();
         self.add_waits(&mut stages, now);
         self.add_steps(&mut stages, now);
-        let mut lines = Vec::new();
+        let mut lines = self.failures();
         for (stage, rows) in stages {
             lines.extend(stage.map(|id| self.stage(id)));
             lines.extend(rows.waiting.iter().chain(&rows.running).map(|row| row.line(now)));
         }
         lines
+    }
+
+    /// Returns a row for the first failed steps, with their causes. The run can continue long after their output has left the screen.
+    fn failures(&self) -> Vec<Line<'static>> {
+        const SHOWN: usize = 2;
+        let plan = self.scheduler.plan();
+        let failures =
+            self.summary.failures().into_iter().filter(|(id, _)| !self.summary.to_skip.contains(id));
+        let rows = failures.take(SHOWN).map(|(id, failed)| {
+            let node = one_line(plan.subject(id).unwrap_or("-"));
+            Line::from(format!("  ✗ {node:<12} {}", one_line(&root_cause(&failed.failure)))).red()
+        });
+        rows.collect()
     }
 
     /// Adds a row for each window, approval and hook that the run waits for.
@@ -195,7 +210,9 @@ impl Progress {
         let is_its_lane = |id: &ScopeId| plan.node_of(*id).is_some() && plan.stage_of(*id) == Some(stage);
         let lanes: Vec<ScopeId> = plan.scope_ids().filter(is_its_lane).collect();
         let all = lanes.len();
-        let done = lanes.iter().filter(|id| state.scope(**id).closed).count();
+        let is_included =
+            |id: ScopeId| plan.node_of(id).is_some_and(|node| state.exceptions.of(node).is_none());
+        let done = lanes.iter().filter(|id| state.scope(**id).closed && is_included(**id)).count();
         let name = names::stage(plan, stage).map(one_line).unwrap_or_default();
         let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
         Line::from(vec![name.bold(), count.dim()])

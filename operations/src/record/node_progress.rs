@@ -1,0 +1,224 @@
+//! How far a run is on each node, and which nodes have a problem. All of it comes from the journal, and not from the cluster.
+
+use std::collections::{HashMap, HashSet};
+
+use dsl::value::{Value, Version};
+use engine::claim::Name;
+use engine::event::Outcome;
+use engine::exceptions::Exception;
+use engine::inventory::Node;
+use engine::plan::StepId;
+use engine::scheduler::StepState;
+use serde::{Deserialize, Serialize};
+
+use crate::record::run_record::RunRecord;
+use crate::record::summary::{Attempt, words};
+
+/// The pool of a node that was left out before the start. kup has not read its labels.
+const UNKNOWN_POOL: &str = "unknown";
+
+/// How far a run is on a node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum NodeState {
+    /// Its steps have ended.
+    Done,
+    /// The run has begun to change it, or has not finished its rollback.
+    InProgress,
+    /// The run has not changed it. Downloads do not count.
+    ToDo,
+    /// One of its steps has failed.
+    Failed,
+    /// A user has left it out.
+    LeftOut,
+    /// It has left the cluster.
+    Lost,
+    /// Its changes were undone.
+    RolledBack,
+}
+
+/// A node of a run.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub struct NodeProgress {
+    /// Its name.
+    pub node: String,
+    /// The pool in which a batch counts it, or `control plane`, or `etcd`.
+    pub pool: String,
+    /// How far the run is.
+    pub state: NodeState,
+    /// The version of the last kubelet that has worked, if it is known.
+    pub version: Option<String>,
+    /// The version of a kubelet that is installed, but has not worked yet.
+    pub installed: Option<String>,
+    /// Why the node needs attention, or an empty text.
+    pub problem: String,
+}
+
+impl NodeState {
+    /// Returns the words for people.
+    pub fn words(self) -> &'static str {
+        match self {
+            NodeState::Done => "done",
+            NodeState::InProgress => "in progress",
+            NodeState::ToDo => "to do",
+            NodeState::Failed => "failed",
+            NodeState::LeftOut => "left out",
+            NodeState::Lost => "lost",
+            NodeState::RolledBack => "rolled back",
+        }
+    }
+}
+
+/// Returns the nodes on which a run has steps, and those that it has left out.
+pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
+    let inventory = &saved.stored.inventory;
+    let exceptions = saved.exceptions();
+    let steps = steps_of_nodes(saved);
+    let failed = Failures::of(saved);
+    let progress = |node: &Node| {
+        let name = node.name.as_str();
+        let steps = steps.get(name).filter(|_| inventory.is_chosen(name))?;
+        let state = match exceptions.of(name) {
+            Some(Exception::LeftOut) => NodeState::LeftOut,
+            Some(Exception::Lost) => NodeState::Lost,
+            None if failed.own.contains_key(name) => NodeState::Failed,
+            None => state_of(saved, steps),
+        };
+        let was_not_ready = node.kubelet.is_some() && !node.ready && state != NodeState::Done;
+        let problem = match failed.own.get(name).or(failed.named.get(name)) {
+            _ if state == NodeState::Lost => "it has left the cluster",
+            Some(problem) => problem,
+            None if was_not_ready => "it was not Ready at the start",
+            None => "",
+        };
+        let (version, installed) = versions(saved, node, steps);
+        Some(NodeProgress {
+            node: node.name.clone(),
+            pool: pool(node),
+            state,
+            version: version.as_ref().map(Version::to_string),
+            installed: installed.as_ref().map(Version::to_string),
+            problem: problem.to_string(),
+        })
+    };
+    let unread = inventory.excluded.iter().filter(|node| exceptions.of(node).is_some());
+    let unread = unread.map(|node| NodeProgress {
+        node: node.clone(),
+        pool: UNKNOWN_POOL.to_string(),
+        state: NodeState::LeftOut,
+        version: None,
+        installed: None,
+        problem: String::new(),
+    });
+    inventory.nodes.values().filter_map(progress).chain(unread).collect()
+}
+
+fn pool(node: &Node) -> String {
+    match (node.control_plane, node.outside_cluster) {
+        (true, _) => "control plane".to_string(),
+        (false, true) => "etcd".to_string(),
+        (false, false) => node.batch_pool(),
+    }
+}
+
+/// Returns the steps of each node. A provider upgrades all nodes of a group in one step.
+fn steps_of_nodes(saved: &RunRecord) -> HashMap<&str, Vec<StepId>> {
+    let plan = saved.plan();
+    let mut steps: HashMap<&str, Vec<StepId>> = HashMap::new();
+    for id in plan.ids() {
+        if let Some(node) = plan.subject(id) {
+            steps.entry(node).or_default().push(id);
+        } else if let Some(group) = Name::Kubelet.subject_in(&plan.step(id).ensures) {
+            for node in saved.stored.inventory.nodes.values().filter(|node| node.group() == group) {
+                steps.entry(&node.name).or_default().push(id);
+            }
+        }
+    }
+    steps
+}
+
+/// Returns the state of a node that has not failed.
+fn state_of(saved: &RunRecord, steps: &[StepId]) -> NodeState {
+    let plan = saved.plan();
+    let run = saved.state();
+    if run.rollback_started {
+        if steps.iter().any(|id| saved.scheduler().can_undo(*id)) {
+            return NodeState::InProgress;
+        }
+        let was_undone = steps.iter().any(|id| run.step(*id).state == StepState::Undone);
+        return if was_undone { NodeState::RolledBack } else { NodeState::ToDo };
+    }
+    // Only the stages that change the node count. Otherwise each node would be in progress from its download to its last check.
+    let stage = |id: &StepId| plan.stage_of(plan.step(*id).scope);
+    let is_change = |id: &&StepId| plan.step(**id).touches_cluster() && !plan.step(**id).only_downloads();
+    let stages: HashSet<_> = steps.iter().filter(is_change).map(stage).collect();
+    let counted = || steps.iter().filter(|id| stages.is_empty() || stages.contains(&stage(id)));
+    let has_begun = |id: &StepId| {
+        !plan.step(*id).only_downloads()
+            && !matches!(run.step(*id).state, StepState::Waiting | StepState::Skipped)
+    };
+    if counted().all(|id| matches!(run.step(*id).state, StepState::Done | StepState::Skipped)) {
+        NodeState::Done
+    } else if counted().any(has_begun) {
+        NodeState::InProgress
+    } else {
+        NodeState::ToDo
+    }
+}
+
+/// Returns the version of the last kubelet that has worked, and another one that is only installed.
+fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version>, Option<Version>) {
+    let mut running = node.kubelet.clone();
+    let mut installed = None;
+    for id in steps {
+        let step = saved.plan().step(*id);
+        let record = saved.state().step(*id);
+        // A restart has no undo of its own. The undo of the installation before it starts the old kubelet.
+        if record.state == StepState::Undone && saved.state().rollback_started {
+            break;
+        }
+        if record.state != StepState::Done || !record.changed {
+            continue;
+        }
+        let given = step.args.values().find_map(|value| match value {
+            Value::Version(version) => Some(version.clone()),
+            _ => None,
+        });
+        let new = saved.summary().steps.get(id).and_then(|step| step.version.clone()).or(given);
+        if Name::Kubelet.is_in(&step.ensures) {
+            running = new.or(installed.take());
+        } else if Name::KubeletInstalled.is_in(&step.ensures) {
+            installed = new;
+        } else if Name::KubeletRestarted.is_in(&step.ensures) {
+            running = installed.take().or(running);
+        }
+    }
+    let other = installed.filter(|installed| Some(installed) != running.as_ref());
+    (running, other)
+}
+
+/// The problems that failures give to nodes.
+#[derive(Default)]
+struct Failures<'r> {
+    /// The nodes with a failed step.
+    own: HashMap<&'r str, String>,
+    /// The words in the messages. A step can fail because of another node.
+    named: HashMap<&'r str, String>,
+}
+
+impl Failures<'_> {
+    fn of(saved: &RunRecord) -> Failures<'_> {
+        let mut found = Failures::default();
+        if saved.outcome() == Some(Outcome::Compensated) {
+            return found;
+        }
+        for (id, failed) in saved.unsolved_failures() {
+            let step = saved.plan().step(id).short_text();
+            let undo = if failed.attempt == Attempt::LastUndo { "the undo of " } else { "" };
+            found.own.extend(saved.plan().subject(id).map(|node| (node, format!("{undo}`{step}` failed"))));
+            let named = words(&failed.failure).filter(|_| saved.state().step(id).state != StepState::Skipped);
+            found.named.extend(named.map(|word| (word, format!("the failure of `{step}` names it"))));
+        }
+        found
+    }
+}

@@ -1,0 +1,91 @@
+//! The work that remains after a run for the nodes that it has left out or lost, or that have joined, and the command for it.
+
+use engine::event::Outcome;
+use engine::exceptions::Exception;
+
+use crate::options::RunOptions;
+use crate::options::hint::Proposal;
+use crate::options::sim::first_run;
+use crate::options::stored::{has_playbook_of, load_run_options};
+use crate::record::run_record::RunRecord;
+use crate::{Context, one_line, shell_word};
+
+/// Returns the command for the nodes that a finished run has left out.
+pub(super) fn for_left_out_nodes(cx: &Context, saved: &RunRecord) -> Option<Proposal> {
+    only_for(cx, saved, exceptions(saved, Exception::LeftOut))
+}
+
+/// Returns the command that runs the playbook only for some nodes, unless later runs have included them.
+pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> Option<Proposal> {
+    let only = not_included_later(cx, saved, nodes.clone());
+    if only.is_empty() {
+        return None;
+    }
+    let mut args = load_run_options(&saved.folder)?;
+    args.without.retain(|node| !nodes.contains(node));
+    Some(Proposal::new_run(&RunOptions { only, ..args }))
+}
+
+/// Returns the lines that say what remains to do for the exceptions of a run.
+pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
+    let is_done = saved.outcome() == Some(Outcome::Done);
+    let mut finished = saved.exceptions().nodes(Exception::LeftOut);
+    let open = not_included_later(cx, saved, finished.clone());
+    finished.retain(|node| !open.contains(node));
+    let mut lines = Vec::new();
+    if !finished.is_empty() {
+        lines.push(format!("left out: {}; a later run has finished the job", finished.join(", ")));
+    }
+    if !open.is_empty() {
+        // A run from another machine does not have its command.
+        let how = match is_done && load_run_options(&saved.folder).is_some() {
+            true => "the next command finishes the job".to_string(),
+            false => format!("run the same playbook with `--only {}`", shell_word(&open.join(","))),
+        };
+        lines.push(format!("left out: {}; after the repair, {how}", open.join(", ")));
+    }
+    // This is not a next command, because it fails while the node is not in the cluster.
+    let lost = exceptions(saved, Exception::Lost);
+    if is_done && let Some(command) = only_for(cx, saved, lost.clone()) {
+        let joins = if lost.len() == 1 { "the lost node joins" } else { "the lost nodes join" };
+        lines.push(format!("if {joins} again: {}", saved.options.complete(&command.line)));
+    }
+    lines.iter().map(|line| one_line(line)).collect()
+}
+
+/// Returns the nodes with an exception. If one has joined the cluster again, the command for joined nodes includes it.
+fn exceptions(saved: &RunRecord, kind: Exception) -> Vec<String> {
+    let mut nodes = saved.exceptions().nodes(kind);
+    nodes.retain(|node| !saved.summary().joined.contains(node));
+    nodes
+}
+
+/// Removes the nodes that a later run of the same playbook has finished.
+fn not_included_later(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -> Vec<String> {
+    if nodes.is_empty() {
+        return nodes;
+    }
+    let Some(args) = load_run_options(&saved.folder) else { return nodes };
+    let runs = cx.store().ok().and_then(|store| store.begun().ok()).unwrap_or_default();
+    for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
+        // Reading a journal takes much longer than this comparison.
+        let folder = cx.store().ok().and_then(|store| store.get(run));
+        if !folder.is_some_and(|later| {
+            first_run(&later) == first_run(&saved.folder) && has_playbook_of(&later, &args)
+        }) {
+            continue;
+        }
+        let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
+        let inventory = &later.stored.inventory;
+        // The nodes of another cluster can have the same names.
+        if inventory.cluster == saved.stored.inventory.cluster && later.outcome() == Some(Outcome::Done) {
+            let exceptions = later.exceptions();
+            nodes.retain(|node| {
+                !inventory.nodes.contains_key(node)
+                    || !inventory.is_chosen(node)
+                    || exceptions.of(node).is_some()
+            });
+        }
+    }
+    nodes
+}

@@ -1,0 +1,118 @@
+//! The progress of a run in nodes: a row for each pool, and a row for each node that needs attention.
+
+use indexmap::IndexMap;
+use operations::one_line;
+use operations::record::node_progress::{self, NodeProgress, NodeState};
+use operations::record::run_record::RunRecord;
+use operations::wording::first_of;
+
+use super::table::table;
+use crate::style::{RESET, YELLOW};
+
+/// The maximum number of nodes that need attention in the terminal. The JSON and the report have all.
+const SHOWN: usize = 10;
+
+/// The states that most runs do not have. They share a column.
+const RARE: [NodeState; 4] = [NodeState::Failed, NodeState::LeftOut, NodeState::Lost, NodeState::RolledBack];
+
+/// The nodes of a run.
+pub(crate) struct Pools(Vec<NodeProgress>);
+
+impl Pools {
+    /// The headings of [`Pools::rows`].
+    pub(super) const HEADS: [&str; 6] = ["pool", "done", "in progress", "to do", "kubelets", ""];
+
+    /// The headings of [`Pools::problems`].
+    pub(super) const PROBLEM_HEADS: [&str; 5] = ["node", "pool", "state", "kubelet", "problem"];
+
+    /// Reads the nodes of a run.
+    pub(crate) fn of(saved: &RunRecord) -> Pools {
+        Pools(node_progress::of_run(saved))
+    }
+
+    /// Returns a text such as `30 of 43 done, 1 failed`; empty if the run has no steps on nodes.
+    pub(super) fn total(&self) -> String {
+        let nodes: Vec<&NodeProgress> = self.0.iter().collect();
+        let done = format!("{} of {} done", names(&nodes, NodeState::Done).len(), nodes.len());
+        let others = [NodeState::InProgress, NodeState::ToDo].into_iter().chain(RARE);
+        let others = others.map(|state| (names(&nodes, state).len(), state)).filter(|(count, _)| *count > 0);
+        let text = others.fold(done, |text, (count, state)| format!("{text}, {count} {}", state.words()));
+        if nodes.is_empty() { String::new() } else { text }
+    }
+
+    /// Returns a row for each pool.
+    pub(super) fn rows(&self) -> Vec<[String; 6]> {
+        let mut pools: IndexMap<&str, Vec<&NodeProgress>> = IndexMap::new();
+        self.0.iter().for_each(|node| pools.entry(&node.pool).or_default().push(node));
+        pools.iter().map(|(pool, nodes)| row(pool, nodes).map(|cell| one_line(&cell))).collect()
+    }
+
+    /// Returns a row for each node that needs attention.
+    pub(super) fn problems(&self) -> Vec<[String; 5]> {
+        let row = |node: &NodeProgress| {
+            let installed = node.installed.as_ref().map(|version| format!(" ({version} is installed)"));
+            let version =
+                format!("{}{}", node.version.as_deref().unwrap_or("-"), installed.unwrap_or_default());
+            [node.node.as_str(), &node.pool, node.state.words(), &version, &node.problem].map(one_line)
+        };
+        self.0.iter().filter(|node| !node.problem.is_empty()).map(row).collect()
+    }
+
+    /// Returns the lines for the terminal.
+    pub(crate) fn lines(&self) -> Vec<String> {
+        if self.0.is_empty() {
+            return Vec::new();
+        }
+        let mut lines = vec![format!("\nnodes: {}", self.total()), indented(Pools::HEADS, &self.rows())];
+        let problems = self.problems();
+        let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
+        if !shown.is_empty() {
+            lines.push(format!("\n{YELLOW}nodes that need attention{RESET}:"));
+            lines.push(indented(Pools::PROBLEM_HEADS, shown));
+        }
+        if !rest.is_empty() {
+            lines.push(format!("  and {} more; `kup report` has them", rest.len()));
+        }
+        lines.push(String::new());
+        lines
+    }
+}
+
+fn row(pool: &str, nodes: &[&NodeProgress]) -> [String; 6] {
+    let in_progress = match names(nodes, NodeState::InProgress).as_slice() {
+        [] => "0".to_string(),
+        names => format!("{} ({})", names.len(), first_of(names)),
+    };
+    let rare =
+        RARE.into_iter().map(|state| (state, names(nodes, state))).filter(|(_, names)| !names.is_empty());
+    let rare: Vec<String> =
+        rare.map(|(state, names)| format!("{}: {}", state.words(), first_of(&names))).collect();
+    [
+        pool.to_string(),
+        format!("{} of {}", names(nodes, NodeState::Done).len(), nodes.len()),
+        in_progress,
+        names(nodes, NodeState::ToDo).len().to_string(),
+        versions(nodes),
+        rare.join("; "),
+    ]
+}
+
+/// Counts the versions of the kubelets: `v1.37.3 (2), v1.36.8 (4)`.
+fn versions(nodes: &[&NodeProgress]) -> String {
+    let mut counts: IndexMap<&str, usize> = IndexMap::new();
+    nodes.iter().for_each(|node| *counts.entry(node.version.as_deref().unwrap_or("-")).or_default() += 1);
+    let text = |(version, count): (&&str, &usize)| match counts.len() {
+        1 => (*version).to_string(),
+        _ => format!("{version} ({count})"),
+    };
+    counts.iter().map(text).collect::<Vec<String>>().join(", ")
+}
+
+fn names(nodes: &[&NodeProgress], state: NodeState) -> Vec<String> {
+    nodes.iter().filter(|node| node.state == state).map(|node| node.node.clone()).collect()
+}
+
+fn indented<const N: usize>(heads: [&str; N], rows: &[[String; N]]) -> String {
+    let all = [&[heads.map(str::to_string)][..], rows].concat();
+    format!("  {}", table(&all).replace('\n', "\n  "))
+}
