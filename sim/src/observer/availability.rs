@@ -31,10 +31,9 @@ pub struct Shortage {
 }
 
 impl Shortage {
-    /// Returns a value that is larger for a worse shortage. An application with a single replica always stops when its
-    /// node is drained, so the others come first.
-    pub fn severity(&self) -> (bool, Reverse<u64>, Duration) {
-        (self.wanted > 1, Reverse(self.ready * 1000 / self.wanted.max(1)), self.lasted)
+    /// Returns a value that is larger for a worse shortage: one with a smaller share of ready replicas, or else a longer one.
+    pub fn severity(&self) -> (Reverse<u64>, Duration) {
+        (Reverse(self.ready * 1000 / self.wanted.max(1)), self.lasted)
     }
 
     fn ended(self, now: Duration) -> Shortage {
@@ -46,7 +45,7 @@ impl Shortage {
 /// list of names.
 type Moment = (Shortage, Arc<BTreeSet<String>>);
 
-fn severity((shortage, _): &Moment) -> (bool, Reverse<u64>, Duration) {
+fn severity((shortage, _): &Moment) -> (Reverse<u64>, Duration) {
     shortage.severity()
 }
 
@@ -64,8 +63,12 @@ struct Observed {
     worst: Option<Moment>,
     /// The last number of ready replicas of each application.
     ready: BTreeMap<String, u64>,
+    /// The lowest one, for those that have lacked replicas.
+    lowest: BTreeMap<String, u64>,
     /// Those with several replicas that have lost the last one.
     stopped: BTreeSet<String>,
+    /// The Deployments whose only ready pod is one that they do not count.
+    surging: BTreeSet<String>,
 }
 
 impl Availability {
@@ -94,6 +97,11 @@ impl Availability {
         lock(&self.0).stopped.iter().cloned().collect()
     }
 
+    /// Returns the lowest number of ready replicas of each application that has lacked some.
+    pub fn lowest(&self) -> BTreeMap<String, u64> {
+        lock(&self.0).lowest.clone()
+    }
+
     /// Returns the worst shortage so far, or `None` if there was none.
     pub fn worst(&self) -> Option<Shortage> {
         let observed = lock(&self.0);
@@ -120,8 +128,15 @@ impl Observed {
             let is_deleted = change.kind == ChangeKind::Deleted;
             match change.resource.as_str() {
                 "nodes" => self.node_changed(change.object(), is_deleted),
-                "deployments" | "statefulsets" => self.replicas_changed(change.object(), is_deleted),
+                "deployments" | "statefulsets" => self.replicas_changed(world, change.object(), is_deleted),
                 _ => {}
+            }
+        }
+        // The end of an uncounted pod does not change its Deployment.
+        for workload in std::mem::take(&mut self.surging) {
+            let (namespace, name) = workload.split_once('/').unwrap_or_default();
+            if let Some(object) = world.store.get("deployments", namespace, name) {
+                self.replicas_changed(world, object, false);
             }
         }
         self.revision = world.store.revision();
@@ -140,11 +155,33 @@ impl Observed {
         };
     }
 
-    fn replicas_changed(&mut self, object: &Value, is_deleted: bool) {
+    /// Returns whether a cordoned node has a ready pod that a Deployment selects, but does not count. A surge takes the old pod out
+    /// of its ReplicaSet, and it still serves.
+    fn has_uncounted_pod(&self, world: &World, deployment: &Value) -> bool {
+        let Some(labels) = deployment["spec"]["selector"]["matchLabels"].as_object() else { return false };
+        let namespace = object::namespace(deployment);
+        self.cordoned.iter().flat_map(|node| world.store.pods_on_in(node, namespace)).any(|pod| {
+            let own = &pod["metadata"]["labels"];
+            let is_selected = labels.iter().all(|(key, value)| own[key] == *value);
+            is_selected && object::pod::ready(pod) && !object::terminating(pod)
+        })
+    }
+
+    fn replicas_changed(&mut self, world: &World, object: &Value, is_deleted: bool) {
         let workload = name_of(object);
-        let ready = ready_of(object);
         let replicas = object::field_in(object, "spec", "replicas").as_u64();
         let wanted = if is_deleted { 0 } else { replicas.unwrap_or(1) };
+        let ready = match ready_of(object) {
+            0 if wanted == 1 && self.has_uncounted_pod(world, object) => {
+                self.surging.insert(workload.clone());
+                1
+            }
+            ready => ready,
+        };
+        if ready < wanted {
+            let lowest = self.lowest.entry(workload.clone()).or_insert(ready);
+            *lowest = ready.min(*lowest);
+        }
         if self.ready.insert(workload.clone(), ready).is_some_and(|before| before > 0)
             && ready == 0
             && wanted > 1
