@@ -60,7 +60,7 @@ pub use self::pools::{Pool, Pools};
 pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
 pub use self::scope::{Lanes, Scope, ScopeKind};
-pub use self::show::{legend, names, one_way_reasons, params, show};
+pub use self::show::{at_a_time, legend, names, one_way_reasons, params, show, show_steps};
 pub use self::step::{Step, Undo, UndoStep, Work};
 pub use self::undo::UndoClaims;
 

@@ -38,7 +38,7 @@ impl Pools {
 
 impl Pool {
     /// Returns whether the pool allows fewer lanes than the whole `each`.
-    pub(super) fn limits(&self, each: &Lanes) -> bool {
+    pub fn limits(&self, each: &Lanes) -> bool {
         self.batches.iter().zip(&each.batches).any(|(own, whole)| *own < self.lanes.len().min(*whole))
     }
 }

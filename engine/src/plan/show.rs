@@ -13,8 +13,16 @@ use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::params::Origin;
 
-/// Returns the plan as text.
+/// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {
+    let mut out = show_steps(plan, inventory);
+    out.push('\n');
+    summary(&mut out, plan);
+    out
+}
+
+/// Returns each step of the plan, with its nodes and hooks.
+pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
     let mut out = String::new();
     line(&mut out, 0, &plan.title);
     let params = params(plan);
@@ -46,8 +54,6 @@ pub fn show(plan: &Plan, inventory: &Inventory) -> String {
         }
     }
     hooks(&mut out, plan);
-    out.push('\n');
-    summary(&mut out, plan);
     out
 }
 
@@ -334,8 +340,8 @@ fn without_name(text: &str, name: &str) -> String {
     words.map(|w| if w.trim_end_matches(|c| !is_word(c)) == name { &w[name.len()..] } else { w }).collect()
 }
 
-/// Returns how many lanes run at once.
-fn at_a_time(batches: &[usize]) -> String {
+/// Returns how many lanes run at once: `3 at a time`.
+pub fn at_a_time(batches: &[usize]) -> String {
     let sizes: Vec<String> = batches.iter().map(usize::to_string).collect();
     match batches {
         [1] => "one at a time".to_string(),
