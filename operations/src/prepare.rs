@@ -12,7 +12,7 @@ use crate::{Context, Result};
 
 /// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
 ///
-/// The verdict also needs [`crate::plan::drains::forecast_drains`]. That can take long, so a caller can name the cluster first.
+/// The verdict also needs [`crate::plan::forecast::forecast`]. That can take long, so a caller can name the cluster first.
 pub async fn prepare(cx: &Context, request: &RunRequest, given: &Given) -> Result<Planned> {
     let (planned, cluster) = loop {
         let (ports, cluster) = request.environment.connect_named(cx).await?;

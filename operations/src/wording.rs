@@ -17,11 +17,16 @@ pub fn first_of(names: &[String]) -> String {
 
 /// Replaces the name of a node with `*`, where it is a separate word.
 pub fn without_node(text: &str, node: &str) -> String {
+    with_node_as(text, node, "*")
+}
+
+/// The same with another mark. In a command, `*` would have a meaning.
+pub fn with_node_as(text: &str, node: &str, mark: &str) -> String {
     let is_word = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     let mut out = String::with_capacity(text.len());
     for part in text.split_inclusive(|c: char| !is_word(c)) {
         let word = part.trim_end_matches(|c: char| !is_word(c));
-        out.push_str(if !node.is_empty() && word == node { "*" } else { word });
+        out.push_str(if !node.is_empty() && word == node { mark } else { word });
         out.push_str(&part[word.len()..]);
     }
     out

@@ -1,5 +1,6 @@
 //! The command line, as clap reads it.
 
+mod plan;
 mod run;
 
 use std::path::PathBuf;
@@ -9,8 +10,10 @@ use clap::builder::Resettable::Reset;
 use clap::{Arg, Parser, Subcommand, ValueEnum};
 use clap_complete::Shell;
 use operations::options::{GlobalOptions, RunOptions};
+use operations::plan::reviewed::Reviewed;
 use operations::{Context, Exit};
 
+pub(crate) use self::plan::PlanForm;
 pub(crate) use self::run::RunArgs;
 use crate::cli::usage;
 
@@ -152,9 +155,9 @@ pub(crate) enum Command {
         /// The playbook, the cluster and the parameters.
         #[command(flatten)]
         args: RunArgs,
-        /// Prints the plan as Markdown, for a change request.
-        #[arg(long, conflicts_with = "json")]
-        markdown: bool,
+        /// How the plan is shown.
+        #[command(flatten)]
+        form: PlanForm,
         /// Refuses a playbook whose own commands would already run for the plan, such as `unless=`.
         #[arg(long)]
         untrusted: bool,
@@ -424,9 +427,9 @@ pub(crate) struct UpgradeArgs {
     /// Only shows the plan, as `kup plan` does.
     #[arg(long, conflicts_with_all = ["plan", "key"])]
     pub(crate) dry_run: bool,
-    /// Only shows the plan, as Markdown for a change request.
-    #[arg(long, conflicts_with_all = ["json", "plan", "key"])]
-    pub(crate) markdown: bool,
+    /// How the plan is shown.
+    #[command(flatten)]
+    pub(crate) form: PlanForm,
     /// The options of `kup run`. The version is in the place of the playbook.
     #[command(flatten)]
     pub(crate) run: RunCommand,
@@ -438,6 +441,7 @@ fn for_upgrade(arg: Arg) -> Arg {
     match arg.get_id().as_str() {
         "file" => arg.required_unless_present(Reset).value_name("VERSION").help(version),
         "path" | "no_cluster" => arg.hide(true),
+        "steps" | "markdown" => arg.conflicts_with_all(["plan", "key"]),
         _ => arg,
     }
 }
@@ -473,6 +477,9 @@ pub(crate) struct RunCommand {
     /// Runs only if the plan still has this hash, which `kup plan` prints.
     #[arg(long, value_name = "HASH")]
     pub(crate) plan: Option<String>,
+    /// Runs only if the forecast is not worse than this one, which `kup plan` prints beside the hash.
+    #[arg(long, value_name = "VALUE", requires = "plan")]
+    pub(crate) forecast: Option<Reviewed>,
     /// Names the run. The same command later continues it, or reports how it ended.
     #[arg(long, value_name = "NAME")]
     pub(crate) key: Option<String>,

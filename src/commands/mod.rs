@@ -51,7 +51,7 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Tables { source: Some(source), yes, .. } => add::add_tables(cli.console, &source, yes),
         Command::Tables { write: Some(folder), .. } => add::write_tables(cli.console, &folder),
         Command::Tables { .. } => add::list_tables(cli.console),
-        Command::Plan { args, markdown, untrusted } => plan::plan(cli, &args.options(), markdown, untrusted),
+        Command::Plan { args, form, untrusted } => plan::plan(cli, &args.options(), &form, untrusted),
         Command::Rehearse(args) => rehearse::rehearse(cli, &args),
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
         Command::Run(command) => run::run(cli, &command.into()),

@@ -1,23 +1,22 @@
 //! `kup plan FILE`: shows what a run would do, and what blocks it. It changes nothing.
 
 use operations::options::RunOptions;
-use operations::plan::drains::forecast_drains;
+use operations::plan::forecast::forecast;
 use operations::plan::request::RunRequest;
-use operations::plan::timetable::Timetable;
 use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::prepare;
 use operations::{Exit, Result};
 
 use crate::cli::Cli;
-use crate::report::plan::{markdown, nothing, text};
+use crate::cli::args::PlanForm;
+use crate::report::plan::nothing;
 use crate::report::plan_line;
-use crate::run::findings::{Entered, print_findings};
+use crate::run::findings::{Entered, Findings};
 use crate::style::Style;
 use crate::terminal::questions;
 
-/// Makes and prints the plan, as Markdown if `as_markdown` is set. If the playbook is not trusted, the plan must not run
-/// its commands.
-pub(crate) fn plan(cli: &Cli, args: &RunOptions, as_markdown: bool, is_untrusted: bool) -> Result<Exit> {
+/// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
+pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
     let console = cli.console;
     let request = RunRequest::read(&cli.context, args)?;
     if is_untrusted {
@@ -26,27 +25,24 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, as_markdown: bool, is_untrusted
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
         let mut planned = prepare(&cli.context, &request, &given).await?;
-        forecast_drains(&mut planned).await;
-        let is_json = console.style == Style::Json;
-        // At a terminal, the findings follow the steps, because the end of a long text stays visible.
-        if !is_json && !as_markdown {
-            console.result(&planned.cluster_line());
-            console.result(&text(&cli.context, args, &request, &planned));
-        }
+        forecast(&cli.context, args, &mut planned).await;
+        let findings = Findings::new(cli, args, &request, &planned).await;
         let entered = Entered { name: "plan", ..Entered::default() };
-        let verdict = print_findings(cli, args, &request, &planned, entered).await;
-        if as_markdown {
-            console.result(&markdown(&cli.context, args, &request, &planned, &verdict));
-        } else if is_json {
-            let times = Timetable::new(&cli.context, args, &planned);
-            console.result(&plan_line(&planned, &request.sources, &verdict, times.as_ref()));
+        if form.markdown {
+            findings.print(&entered);
+            console.result(&findings.view().change_request(&form.people()));
+        } else if console.style == Style::Json {
+            findings.print(&entered);
+            console.result(&plan_line(&planned, &request.sources, &findings.verdict));
+        } else {
+            console.result(&planned.cluster_line());
+            findings.print_with_plan(&entered, form.steps);
         }
-        if verdict.is_blocked() {
+        if findings.verdict.is_blocked() {
             return Ok(Exit::Blocked);
         }
         if planned.plan.has_work() {
-            let run = args.command("run", &cli.context.global);
-            console.next(&format!("{run} --plan {}", &planned.hash()[..12]));
+            console.next(&findings.view().run_command());
         } else {
             console.say(nothing(&planned));
         }

@@ -6,21 +6,22 @@ use clap::ValueEnum;
 use operations::options::sim::is_of_run;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::default_cluster;
-use operations::plan::drains::drains_for_estimate;
+use operations::plan::forecast::forecast_rehearsal;
 use operations::plan::request::RunRequest;
 use operations::plan::timetable::Timetable;
 use operations::plan::verdict::{Reason, Verdict};
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
 use operations::rehearsal::{Build, Rehearsals, choose, obstacle, side_by_side};
 use operations::wording::count;
-use operations::{Exit, Result, one_line, printable};
+use operations::{Exit, Result, one_line};
+use stdlib::drain_forecast::Impact;
 
 use super::capture::print_differences;
 use crate::cli::Cli;
 use crate::cli::args::{FaultCount, RehearseArgs};
-use crate::report::rehearsal::{Summary, details};
+use crate::report::rehearsal::{Summary, details, forecast_lines};
 use crate::report::{EstimateLine, typed_line};
-use crate::run::findings::{Entered, print_findings};
+use crate::run::findings::{Entered, Findings};
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::questions;
 
@@ -93,30 +94,30 @@ impl Job<'_> {
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
         if obstacle(&planned).is_some() {
             let entered = Entered { name: "rehearse", ..Entered::default() };
-            let verdict =
-                sim::runtime().block_on(print_findings(cli, &self.run, &request, &planned, entered));
-            self.print_preparations(&findings(&verdict));
+            let found = sim::runtime().block_on(Findings::new(cli, &self.run, &request, &planned));
+            found.print(&entered);
+            self.print_preparations(&findings(&found.verdict));
             return Ok(Exit::Blocked);
         }
         // The text about a single rehearsal has no estimate.
-        let times = match args.run.seed.is_some() && console.style != Style::Json {
-            true => None,
+        if args.run.seed.is_none() || console.style == Style::Json {
             // Requests take simulated time. In their own runtime, they do not delay the run of the first rehearsal.
-            false => sim::runtime().block_on(async {
-                planned.drains = drains_for_estimate(&planned, &start.cluster.ports()).await;
-                // Earlier runs on real machines show how long this one will take on them.
-                Timetable::new(&cli.context, &RunOptions { sim: None, ..self.run.clone() }, &planned)
-            }),
-        };
+            sim::runtime().block_on(async {
+                forecast_rehearsal(&cli.context, &self.run, &mut planned, &start.cluster.ports()).await;
+            });
+        }
+        let times = planned.times.take();
+        let applications = planned.drains.applications.clone();
         let verdict = Verdict::of_plan(&planned, &[]);
         // The rehearsal with seed 0 has no faults either, so it continues with this cluster.
         let continues = args.run.seed.unwrap_or(0) == 0;
         rehearsals.ready = Mutex::new(continues.then_some((start, planned)));
         let (mut summary, next) = match args.run.seed {
             Some(seed) => self.one(&rehearsals, seed, times.as_ref()),
-            None => self.all(&rehearsals, times.as_ref(), &verdict),
+            None => self.all(&rehearsals, times.as_ref(), &applications, &verdict),
         };
         if console.style == Style::Json {
+            summary.applications = applications;
             summary.cluster.clone_from(&self.cluster);
             console.result(&typed_line("rehearsal", &summary));
         }
@@ -136,6 +137,7 @@ impl Job<'_> {
         &self,
         rehearsals: &Rehearsals<'_>,
         times: Option<&Timetable>,
+        applications: &[Impact],
         verdict: &Verdict,
     ) -> (Summary, String) {
         let cli = &self.cli;
@@ -149,10 +151,9 @@ impl Job<'_> {
             print("one run has no faults; in the others, kup must finish or stop before it does harm:");
         }
         print(&summary.text());
-        if times.is_some_and(Timetable::has_windows) {
-            print("these times include the wait for the maintenance window");
+        if let Some(times) = times {
+            print(&forecast_lines(times, applications));
         }
-        times.iter().for_each(|times| print(&printable(&times.on_real_machines())));
         summary.prepare.extend(findings(verdict));
         let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
         let drill = "`kup doc rehearse` has a drill with a repair";

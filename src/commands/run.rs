@@ -9,8 +9,9 @@ use operations::identity::whoami;
 use operations::options::RunOptions;
 use operations::options::stored::save_run_options;
 use operations::plan::accept;
-use operations::plan::drains::forecast_drains;
+use operations::plan::forecast::forecast;
 use operations::plan::request::RunRequest;
+use operations::plan::reviewed::Reviewed;
 use operations::prepare::prepare;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
@@ -21,8 +22,8 @@ use operations::{Error, Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::diagnostics::draw;
-use crate::report::plan::{nothing, text};
-use crate::run::findings::{Entered, print_findings};
+use crate::report::plan::nothing;
+use crate::run::findings::{Entered, Findings};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
@@ -33,13 +34,14 @@ pub(super) struct NewRun {
     pub(super) args: RunOptions,
     pub(super) yes: bool,
     pub(super) plan: Option<String>,
+    pub(super) forecast: Option<Reviewed>,
     pub(super) key: Option<String>,
     pub(super) stay: bool,
 }
 
 impl From<RunCommand> for NewRun {
-    fn from(RunCommand { args, yes, plan, key, stay }: RunCommand) -> NewRun {
-        NewRun { args: args.options(), yes, plan, key, stay }
+    fn from(RunCommand { args, yes, plan, forecast, key, stay }: RunCommand) -> NewRun {
+        NewRun { args: args.options(), yes, plan, forecast, key, stay }
     }
 }
 
@@ -116,16 +118,25 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         let given = questions::parameters(console, request)?;
         let mut planned = prepare(&cli.context, request, &given).await?;
         console.say(&planned.cluster_line());
-        forecast_drains(&mut planned).await;
+        forecast(&cli.context, args, &mut planned).await;
         // The run has not begun, so the proposed commands can use its key.
         let entered =
             Entered { name: "run", key: key.map_or(String::new(), RunKey::words), yes: command.yes };
-        if print_findings(cli, args, request, &planned, entered).await.is_blocked() {
+        let findings = Findings::new(cli, args, request, &planned).await;
+        if findings.verdict.is_blocked() {
+            findings.print(&entered);
             console.say("nothing was changed");
             return Ok(Exit::Blocked);
         }
         if let Some(wanted) = &command.plan {
             planned.must_have_hash(wanted)?;
+        }
+        if let Some(reviewed) = &command.forecast {
+            reviewed.must_cover(&planned, &args.words("plan"))?;
+        }
+        match planned.plan.has_work() && !command.yes && console.style != Style::Json {
+            true => findings.print_with_plan(&entered, false),
+            false => findings.print(&entered),
         }
         // kup asks for no confirmation if a plan has no work, so such a run must not make unplanned changes either.
         if command.plan.is_some() || !(command.yes || planned.plan.has_work()) {
@@ -139,9 +150,6 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         if !planned.plan.has_work() {
             console.say(&format!("{}; the checks still run", nothing(&planned)));
         } else if !command.yes {
-            if console.style != Style::Json {
-                console.result(&text(&cli.context, args, request, &planned));
-            }
             console.confirm(false, &format!("Run this plan on {}?", planned.cluster.short()))?;
         }
         if command.yes {

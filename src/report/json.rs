@@ -12,13 +12,14 @@ use engine::plan::{Attachment, Plan, Step, StepId, Undo, Work};
 use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::plan::planning::Planned;
+use operations::plan::reviewed::Reviewed;
 use operations::plan::timetable::Timetable;
 use operations::plan::verdict::Verdict;
 use operations::playbook::fix::Change;
 use operations::playbook::position::{Place, place};
 use operations::record::cluster_name::ClusterName;
 use serde::{Deserialize, Serialize};
-use stdlib::drain_forecast::{BetterOrder, DrainForecast};
+use stdlib::drain_forecast::{BetterOrder, Danger, DrainForecast, Impact};
 
 use super::annotation::level;
 use super::finding::{AcceptedLine, FindingLine};
@@ -87,6 +88,15 @@ struct PlanLine {
     /// How long the run will take, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
+    /// The value for `--forecast`, if the plan drains nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    forecast: Option<String>,
+    /// The applications that lose pods, the worst one first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    applications: Vec<Impact>,
+    /// The pauses and the losses of data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    dangers: Vec<Danger>,
     /// The forecast for each drain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drains: Vec<DrainForecast>,
@@ -102,6 +112,14 @@ struct PlanLine {
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct EstimateLine {
     ms: u64,
+    /// The range, unless a step can take any time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    shortest_ms: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    longest_ms: Option<u64>,
+    /// The part of `ms` in which a step works.
+    #[serde(default)]
+    work_ms: u64,
     stages: Vec<StageTime>,
     /// The verbs with an unknown duration.
     unknown: Vec<String>,
@@ -207,12 +225,7 @@ struct StepLine {
 }
 
 /// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
-pub(crate) fn plan_line(
-    planned: &Planned,
-    sources: &Sources,
-    verdict: &Verdict,
-    times: Option<&Timetable>,
-) -> String {
+pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict) -> String {
     let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
     let failed = |(id, failure): &(StepId, Failure)| Blocker {
         step: plan.step(*id).key.clone(),
@@ -247,7 +260,10 @@ pub(crate) fn plan_line(
         questions: questions.collect(),
         windows: windows.collect(),
         verdict: verdict.word().to_string(),
-        estimate: times.map(EstimateLine::from),
+        estimate: planned.times.as_ref().map(EstimateLine::from),
+        forecast: Reviewed::of(planned).map(|forecast| forecast.to_string()),
+        applications: planned.drains.applications.clone(),
+        dangers: planned.drains.dangers.clone(),
         drains: planned.drains.drains.clone(),
         better_order: planned.drains.order.clone(),
         attachments: plan.attachments.iter().map(attachment_line).collect(),
@@ -261,6 +277,9 @@ impl From<&Timetable> for EstimateLine {
         let stages = times.stages.iter();
         EstimateLine {
             ms: times.whole.time,
+            shortest_ms: times.range.map(|(shortest, _)| shortest),
+            longest_ms: times.range.map(|(_, longest)| longest),
+            work_ms: times.work,
             stages: stages.map(|of| StageTime { stage: of.name.clone(), ms: of.takes.time }).collect(),
             unknown: times.unknown.clone(),
         }

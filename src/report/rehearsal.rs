@@ -4,18 +4,25 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use engine::plan;
+use operations::plan::estimate::about;
+use operations::plan::timetable::Timetable;
 use operations::record::run_record::millis;
 use operations::rehearsal::{End, Reason, Rehearsal};
 use operations::wording::{took, without_node};
 use operations::{one_line, printable};
 use serde::{Deserialize, Serialize};
 use sim::Shortage;
+use stdlib::drain_forecast::Impact;
 
 use crate::report::EstimateLine;
+use crate::report::plan::impact::application_lines;
 use crate::style::{GREEN, RED, RESET};
 
 /// How many reasons the text has. The JSON output has all of them.
 const SHOWN_REASONS: usize = 12;
+
+/// How many applications the forecast has.
+const SHOWN_APPLICATIONS: usize = 3;
 
 /// The maximum length of a reason, in characters.
 const MAX_REASON: usize = 110;
@@ -46,6 +53,12 @@ pub(crate) struct Summary {
     /// How long the run takes on real machines without faults, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
+    /// The forecast for the applications, as in the plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) applications: Vec<Impact>,
+    /// The lowest number of ready pods of each application in the rehearsal without faults.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    lowest_without_faults: BTreeMap<String, u64>,
     /// The preparations for the real run.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) prepare: Vec<String>,
@@ -133,6 +146,7 @@ impl Summary {
             all.iter().map(|one| Broken { seed: one.seed, faults: fault_names(one), what: one.mistakes() });
         let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
+        let without_faults = all.iter().find(|one| one.faults.is_empty());
         Summary {
             cluster: String::new(),
             prepare: all.iter().flat_map(preparations).collect(),
@@ -149,6 +163,8 @@ impl Summary {
                 .flat_map(|one| one.outages.iter().map(|name| (name.clone(), one.seed)))
                 .collect(),
             estimate,
+            applications: Vec::new(),
+            lowest_without_faults: without_faults.map(|one| one.lowest.clone()).unwrap_or_default(),
         }
     }
 
@@ -239,6 +255,19 @@ impl WorstMoment {
     }
 }
 
+/// Returns the forecast of the plan, so that a reader can compare the rehearsals with it.
+pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> String {
+    let mut lines = vec![format!("forecast of the plan, without faults: {}", times.with_range())];
+    lines.extend(times.parts());
+    lines.extend(times.not_included());
+    lines.extend(times.measured_by());
+    lines.extend(times.in_windows.as_ref().map(|windows| {
+        format!("the times of the rehearsals also include {} of waiting for the window", about(windows.waits))
+    }));
+    lines.extend(application_lines(applications, SHOWN_APPLICATIONS));
+    printable(&lines.join("\n  ")).to_string()
+}
+
 /// Returns a single rehearsal for people.
 pub(crate) fn details(one: &Rehearsal) -> String {
     let mut lines: Vec<String> =
@@ -296,6 +325,7 @@ mod tests {
             reason: Reason { node: node.to_string(), ..Reason::new(text) },
             time: seed * 60_000,
             outages: Vec::new(),
+            lowest: BTreeMap::new(),
             broken: Vec::new(),
             worst: None,
         }

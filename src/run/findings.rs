@@ -24,6 +24,7 @@ use runtime::driver;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::Cli;
+use crate::report::plan::PlanView;
 use crate::report::plan::verdict::verdict_line;
 use crate::run::next_steps::print_how_to_accept;
 use crate::style::{CYAN, RED, RESET, YELLOW};
@@ -39,34 +40,77 @@ pub(crate) struct Entered {
     pub(crate) yes: bool,
 }
 
-/// Prints what speaks against a run, its maintenance windows, and the verdict of its checks.
-pub(crate) async fn print_findings(
-    cli: &Cli,
-    args: &RunOptions,
-    request: &RunRequest,
-    planned: &Planned,
-    command: Entered,
-) -> Verdict {
-    let console = cli.console;
-    let plan = &planned.plan;
-    let unsendable = driver::unsendable(plan, &planned.session.secrets).await;
-    let verdict =
-        Verdict::of_plan(planned, &unsendable).with_windows(&cli.context, args, &request.program, planned);
-    print_notes(console, request, planned);
-    print_risks(console, planned, &unsendable);
-    let broken = planned.violations.iter().map(|violation| laws::diagnostic(plan, violation));
-    console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
-    print_blockers(cli, planned, &command, args);
-    if !verdict.is_blocked() {
-        print_failures(console, planned, "fails now", &planned.fails_now);
-        print_windows(console, request, planned, &verdict);
+/// A plan with the verdict of its checks.
+pub(crate) struct Findings<'a> {
+    cli: &'a Cli,
+    args: &'a RunOptions,
+    request: &'a RunRequest,
+    planned: &'a Planned,
+    /// The messages that cannot be sent, with the reasons.
+    unsendable: Vec<(String, String)>,
+    pub(crate) verdict: Verdict,
+}
+
+impl<'a> Findings<'a> {
+    /// Judges a plan.
+    pub(crate) async fn new(
+        cli: &'a Cli,
+        args: &'a RunOptions,
+        request: &'a RunRequest,
+        planned: &'a Planned,
+    ) -> Findings<'a> {
+        let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
+        let verdict = Verdict::of_plan(planned, &unsendable).with_windows(&request.program, planned);
+        Findings { cli, args, request, planned, unsendable, verdict }
     }
-    let has_checks = plan.steps.iter().any(|step| step.preflight);
-    let comes_later = command.name != "plan" && only_checks(plan);
-    if verdict.is_blocked() || (has_checks && !comes_later) {
-        console.say(&verdict_line(&verdict));
+
+    /// Returns the plan for its texts.
+    pub(crate) fn view(&self) -> PlanView<'_> {
+        let Findings { cli, args, request, planned, verdict, .. } = self;
+        PlanView { global: &cli.context.global, args, request, planned, verdict }
     }
-    verdict
+
+    /// Prints the findings for a user who does not see the plan.
+    pub(crate) fn print(&self, command: &Entered) {
+        for warning in verdict::warnings_of_forecast(self.planned) {
+            self.cli.console.warn(&warning.line());
+        }
+        self.print_details(command);
+        self.print_verdict(command);
+    }
+
+    /// Prints the plan, with the findings below its verdict. With `is_whole`, it has each step.
+    pub(crate) fn print_with_plan(&self, command: &Entered, is_whole: bool) {
+        let console = self.cli.console;
+        console.result(&self.view().verdict_and_warnings(is_whole));
+        self.print_details(command);
+        console.result(&self.view().review(is_whole));
+        // The end of a long text stays visible.
+        self.print_verdict(command);
+    }
+
+    fn print_details(&self, command: &Entered) {
+        let Findings { cli, args, request, planned, unsendable, verdict } = self;
+        let console = cli.console;
+        print_notes(console, request, planned);
+        print_risks(console, planned, unsendable);
+        let broken = planned.violations.iter().map(|violation| laws::diagnostic(&planned.plan, violation));
+        console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
+        print_blockers(cli, planned, command, args);
+        if !verdict.is_blocked() {
+            print_failures(console, planned, "fails now", &planned.fails_now);
+            print_windows(console, request, planned, verdict);
+        }
+    }
+
+    fn print_verdict(&self, command: &Entered) {
+        let plan = &self.planned.plan;
+        let has_checks = plan.steps.iter().any(|step| step.preflight);
+        let comes_later = command.name != "plan" && only_checks(plan);
+        if self.verdict.is_blocked() || (has_checks && !comes_later) {
+            self.cli.console.say(&verdict_line(&self.verdict));
+        }
+    }
 }
 
 /// Prints the failed checks that block a run, and the commands that help.

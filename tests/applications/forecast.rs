@@ -11,20 +11,17 @@ fn with(workers: usize, workloads: &[&str]) -> Kup {
 #[test]
 fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
     let kup = with(2, &[r#"name = "wiki", startup = "5m""#, r#"name = "db", replicas = 2, startup = "90s""#]);
-    let plan = kup.run(&format!("plan {JOB}")).exits(0).prints("no ready pod: shop/wiki for about ");
-    assert!(
-        !plan.stdout.contains("no ready pod: shop/db") && !plan.stdout.contains("coredns"),
-        "{}",
-        plan.stdout
-    );
+    let plan = kup.run(&format!("plan {JOB}")).exits(0).stdout;
+    let down: Vec<&str> = plan.lines().filter(|line| line.contains(": down")).collect();
+    assert!(matches!(down[..], [line] if line.contains("shop/wiki ") && line.contains(" about ")), "{plan}");
     let plan = kup.run(&format!("plan {JOB} --set surge=true")).exits(0);
-    assert!(!plan.stdout.contains("no ready pod"), "{}", plan.stdout);
+    assert!(!plan.stdout.contains(": down"), "{}", plan.stdout);
 }
 
 #[test]
 fn a_plan_warns_first_if_the_promise_cannot_be_kept_and_the_rehearsal_agrees() {
     let kup = with(1, &[r#"name = "web", replicas = 2"#]);
-    kup.run(&format!("plan {JOB}")).exits(0).prints("no ready pod: shop/web ");
+    kup.run(&format!("plan {JOB}")).exits(0).prints("lose their last ready pod: shop/web");
     kup.run(&format!("run {JOB} --yes")).exits(0).says("lowest 0 of 2 ready");
     kup.run(&format!("rehearse {JOB}")).prints("shop/web lost its last ready pod");
 }

@@ -5,6 +5,7 @@ mod forecast;
 mod gates;
 mod harm;
 mod marks;
+mod random_shapes;
 mod recovery;
 mod rights;
 mod rounds;

@@ -103,7 +103,7 @@ fn the_plan_shows_what_a_new_manifest_changes_and_removes() {
     kup()
         .with("kube-flannel.yaml", flannel)
         .with("p.kup", playbook("apply manifest \"kube-flannel.yaml\""))
-        .run("plan p.kup --sim 1+1@v1.33.4")
+        .run("plan --steps p.kup --sim 1+1@v1.33.4")
         .exits(0)
         .prints(
             "DaemonSet kube-flannel/kube-flannel-ds (removes metadata.labels, containers[kube-flannel-ds], ",

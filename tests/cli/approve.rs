@@ -41,10 +41,10 @@ fn on_a_terminal(kup: &Kup, line: &str, typed: &str) -> Ran {
 #[test]
 fn a_run_without_a_terminal_pauses_at_each_approval_and_kup_approve_continues_it() {
     let kup = kup();
-    let plan = kup.run("plan app.kup --sim 1+3@v1.33.4").exits(0);
+    let plan = kup.run("plan --steps app.kup --sim 1+3@v1.33.4").exits(0);
     plan.prints("asks after the canaries: has the canary been well? then w2 is next")
         .prints("asks first: tell everybody?")
-        .prints("asks 2 times on the way");
+        .prints("waits for approvals: it asks 2 times");
     let ran = kup.run(&format!("{RUN} --yes")).exits(3);
     let ran = ran.says("the playbook asks 2 times during the run, and `--yes` does not answer that");
     let ran = ran.prints("asks restart/each: has the canary been well?").says("next: kup approve 2");

@@ -76,7 +76,7 @@ fn the_plan_shows_before_and_after_blocks_of_the_playbook_as_stages() {
     let text = format!(
         "playbook \"p\" {{\n before {{ tell \"first\" }}\n after {{ tell \"last\" }}\n}}\nstage b {{ tell \"b\" }}\nstage c after b {{ tell \"c\" }}\n{SAY}"
     );
-    let ran = Kup::new().with("p.kup", text).run("plan p.kup --sim 1+1@v1.34.2").exits(0);
+    let ran = Kup::new().with("p.kup", text).run("plan --steps p.kup --sim 1+1@v1.34.2").exits(0);
     let order: Vec<&str> = ran.stdout.lines().filter(|l| ["before", "b", "c", "after"].contains(l)).collect();
     assert_eq!(order, ["before", "b", "c", "after"], "{}", ran.stdout);
 }

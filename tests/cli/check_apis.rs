@@ -91,7 +91,7 @@ fn what_cannot_be_checked_never_passes() {
 #[test]
 fn the_preflight_checks_a_folder_of_manifests() {
     let kup = Kup::new().with("good/a.yaml", GOOD).with("old/a.yaml", format!("{GOOD}---\n{FLOWS}"));
-    let plan = "plan std/preflight --sim 1+1@v1.33.4 --set target=v1.34.2 --set manifests=";
+    let plan = "plan --steps std/preflight --sim 1+1@v1.33.4 --set target=v1.34.2 --set manifests=";
     kup.run(&format!("{plan}./good")).exits(0).prints("1 object checked");
     kup.run(&format!("{plan}./old")).exits(4).says("old/a.yaml:5: FlowSchema");
     kup.run(&format!("{plan}./missing")).exits(4).says("cannot read ");

@@ -11,7 +11,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
     let why = "budget default/stubborn-w3 allows 0 pods to be unavailable";
     kup.run(&format!("{PLAN} --fault F26@w3"))
         .exits(4)
-        .prints(&format!("\n  blocked  w3: {why}: default/stubborn-w3-0\n           to do: {fix}\n"));
+        .prints(&format!("drain of w3: it cannot finish, so the run will pause: {why}: default/stubborn-w3-0\n    to do: `{fix}`"));
     // The drain stays blocked if a person accepts the budget.
     let accept = "--accept disruption-budget@default/stubborn-w3 --why test";
     kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).says(", drain of w3\n");
@@ -26,7 +26,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
 #[test]
 fn a_plan_says_that_other_nodes_lack_room() {
     let plan = Kup::new().run(&format!("{PLAN} --fault F31@w3")).exits(0);
-    plan.prints("\ndrains: ").prints("every other node has its maximum number of pods");
+    plan.prints("drain of w3: it cannot finish").prints("every other node has its maximum number of pods");
 }
 
 #[test]
@@ -36,8 +36,8 @@ fn a_plan_says_which_outage_a_proposed_change_causes() {
         [[budget]]\nname = \"web\"\nmax_unavailable = 1\n[[budget]]\nname = \"pay\"\nmin_available = 2\n";
     let kup = Kup::new().with("p.toml", shape);
     let plan = kup.run("plan std/kubeadm-minor --set target=v1.34.2 --sim p.toml");
-    plan.prints("\n           then default/web has 0 of 4 pods until the node is back\n")
-        .prints("\n           then default/pay has 0 of 2 pods until the node is back\n");
+    plan.prints("After that change, default/web has 0 of 4 pods until the node is back\n")
+        .prints("After that change, default/pay has 0 of 2 pods until the node is back\n");
 }
 
 #[test]
@@ -47,8 +47,8 @@ fn pods_do_not_start_again_on_a_node_that_a_person_has_cordoned() {
     let job = "std/workers-only --sim c.toml --fault F63@w1";
     kup.run(&format!("plan {job}"))
         .exits(0)
-        .prints("\n  down     w1 was cordoned before the run and stays cordoned, so some pods do not start again: ")
-        .prints("\n           to do before or after the run: kubectl uncordon w1\n");
+        .prints("w1 was cordoned before the run and stays cordoned, so some pods do not start again: ")
+        .prints("\n    to do: `kubectl uncordon w1`\n");
     // The workloads have no other node, so the last step waits for them in vain.
     let ran = kup.run(&format!("run {job} --yes")).exits(3);
     ran.prints("w1 takes no new pods until you uncordon it: kubectl uncordon w1");
@@ -61,9 +61,9 @@ fn a_long_job_on_a_gpu_has_time_to_end() {
         [[workload]]\nname = \"training\"\ngpu = 1\ngrace_period = \"2h\"\n";
     let kup = Kup::new().with("c.toml", shape);
     for job in ["rollback-worker --set to=v1.33.4", "node-reboot --set always=true"] {
-        let plan = kup.run(&format!("plan std/{job} --sim c.toml")).exits(0);
-        let plan = plan.prints(": pods may take 2h to end (1 round, about 2h00m)\n");
-        assert!(!plan.stdout.contains("the drain waits"), "{}", plan.stdout);
+        let plan = kup.run(&format!("plan std/{job} --steps --sim c.toml")).exits(0);
+        let plan = plan.prints(": pods may take 2h to end\n");
+        assert!(!plan.stdout.contains("pause"), "{}", plan.stdout);
     }
 }
 
@@ -73,19 +73,19 @@ fn a_plan_says_when_the_run_pauses_because_a_drain_takes_too_long() {
         [[workload]]\nname = \"db\"\ngrace_period = \"20m\"\n";
     let kup = Kup::new().with("c.toml", shape);
     let plan = kup.run("plan std/workers-only --set target=v1.34.2 --sim c.toml").exits(0);
-    plan.prints("it takes longer than its timeout, so the run pauses after 15m; `kup resume` continues it");
+    plan.prints("default/db: the run can pause, because its pods may take 20m to stop, and a drain times out after 15m").prints("to do: add `--set drain_timeout=40m`");
 }
 
 #[test]
 fn a_change_request_has_the_drains_and_all_possible_changes() {
     let plan = Kup::new().run("plan std/os-patch --sim 3+5@v1.33.4 --markdown").exits(0);
-    plan.prints("| changes | 0 to ").prints("\n\n## Drains\n\n    drains: ");
+    plan.prints("\n0 to ").prints("\n| shop/db | 2 of 3 | ");
 }
 
 #[test]
 fn a_plan_without_drains_has_no_forecast() {
     let plan = Kup::new().run("plan std/etcd-backup --sim 1+1@v1.33.4").exits(0);
-    assert!(!plan.stdout.contains("drains: "), "{}", plan.stdout);
+    assert!(!plan.stdout.contains("fewest ready pods"), "{}", plan.stdout);
 }
 
 #[test]
@@ -94,10 +94,10 @@ fn a_plan_proposes_the_workers_to_begin_with_if_a_large_pod_then_finds_room() {
         [[workload]]\nname = \"large\"\ncpu = \"3500m\"\n\
         [[workload]]\nname = \"small\"\ncpu = \"1\"\nreplicas = 4\n";
     let kup = Kup::new().with("c.toml", shape);
-    let line = "plan std/kubeadm-minor --set target=v1.34.2 --sim c.toml";
-    let lacks = "no ready pod: default/large for about ";
+    let line = "plan std/kubeadm-minor --steps --set target=v1.34.2 --sim c.toml";
+    let lacks = "some pods wait until the node is back";
     let planned = kup.run(line).exits(0).prints(lacks);
-    let (_, proposal) = planned.stdout.split_once("\n  order    better with `").expect("a better order");
+    let (_, proposal) = planned.stdout.split_once("the order is better with `").expect("a better order");
     let (option, better) = proposal.split_once("`: ").expect("an option");
     assert!(better.starts_with("0 times with too few pods instead of 1"), "{better}");
     let other = kup.run(&format!("{line} {option}")).exits(0);
@@ -118,13 +118,12 @@ fn a_plan_considers_how_long_pods_need_until_they_are_ready() {
     let with = |workload: &str| {
         let nodes = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 3\n";
         let kup = Kup::new().with("c.toml", format!("{nodes}[[workload]]\nreplicas = 3\n{workload}"));
-        kup.run("plan std/node-reboot --set always=true --sim c.toml").exits(0)
+        kup.run("plan std/node-reboot --steps --set always=true --sim c.toml").exits(0)
     };
     with("name = \"kafka\"\nstartup = \"20m\"\n[[budget]]\nname = \"kafka\"\nmax_unavailable = 1\n")
         .prints("budget default/kafka needs 2 of its 3 pods")
-        .prints("it takes longer than its timeout, so the run pauses after 15m");
-    with("name = \"api\"\nstartup = \"5m\"\n")
-        .prints("it waits for new pods of default/api (2 rounds, about ");
+        .prints("default/kafka: the run will pause at w3");
+    with("name = \"api\"\nstartup = \"5m\"\n").prints("it waits for new pods of default/api");
 }
 
 #[test]
@@ -140,7 +139,7 @@ fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
     ];
     let kup = Kup::new().with("c.toml", shape.concat());
     let job = "std/workers-only --sim c.toml --set canary=0 --set";
-    kup.run(&format!("plan {job} batch=3")).exits(0).prints("pool gpu with GPUs: 2 lanes, one at a time\n");
+    kup.run(&format!("plan {job} batch=3")).exits(0).prints("order: after the others, one at a time\n");
     let events = kup.run(&format!("run {job} batch=50% --yes --json")).exits(0).json();
     let mut open = Vec::new();
     let mut states = Vec::new();

@@ -123,7 +123,7 @@ fn a_custom_playbook_can_upgrade_etcd_members_before_the_control_plane() {
     repositories.sort_unstable();
     assert_eq!(repositories, ["a1", "a2", "d1", "d2"], "with apt and with dnf");
     // The plan shows the host on which the snapshot is saved, and no Kubernetes steps for it.
-    let plan = kup.run("plan ours.kup --sim s.toml --set target=v1.34.2").exits(0);
+    let plan = kup.run("plan --steps ours.kup --sim s.toml --set target=v1.34.2").exits(0);
     plan.prints("e1            etcd").prints("+ run command \"dnf -y upgrade etcd-3.5.24\"");
 }
 
@@ -149,7 +149,7 @@ fn etcd_is_saved_before_commands_of_the_user_although_no_step_needs_a_snapshot()
                 run command \"move-etcd-data\" on=first(control_plane)\n  \
                 start static pods etcd node=first(control_plane)\n}\n";
     let kup = Kup::new().with("data.kup", book);
-    kup.run("plan data.kup --sim 3+1@v1.33.4").exits(0).prints("+ etcd snapshot into=./snapshots");
+    kup.run("plan --steps data.kup --sim 3+1@v1.33.4").exits(0).prints("+ etcd snapshot into=./snapshots");
     let all = changes(&kup.run("run data.kup --sim 3+1@v1.33.4 --yes --json").exits(0));
     assert_eq!(all[0], "etcd snapshot on cp1", "{all:?}");
 }

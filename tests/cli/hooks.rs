@@ -53,7 +53,7 @@ fn the_plan_shows_the_hooks() {
         "p.kup",
         playbook("on node done { tell text=\"x ${node}\" }\non step failed { tell text=\"${reason}\" }"),
     );
-    let ran = kup.run("plan p.kup --sim 1+2@v1.34.2").exits(0);
+    let ran = kup.run("plan --steps p.kup --sim 1+2@v1.34.2").exits(0);
     assert!(ran.stdout.contains("on node done    tell \"x w1\"  (2 nodes)"), "{}", ran.stdout);
     assert!(ran.stdout.contains("on step failed  tell \"<reason>\""), "{}", ran.stdout);
 }

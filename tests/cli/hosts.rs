@@ -64,7 +64,7 @@ fn a_second_run_changes_nothing() {
     let script = format!("#!/bin/sh\ntouch {}\n", kup.path("marks/script").display());
     let kup = kup.with("books/patch.sh", &script).with("mine.sh", script.replace("script", "mine"));
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
-    let plan = kup.run(&format!("plan books/marks.kup {OPTIONS}")).exits(0).prints("mark a");
+    let plan = kup.run(&format!("plan --steps books/marks.kup {OPTIONS}")).exits(0).prints("mark a");
     plan.says("next: kup run books/marks.kup --hosts hosts.toml --ssh-config ssh/config --plan ");
     assert!(!kup.path("marks").exists(), "a plan changes nothing");
     run(&kup, "books/marks.kup").exits(0).says("done: 6 changes");

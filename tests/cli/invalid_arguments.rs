@@ -100,7 +100,7 @@ fn a_playbook_can_be_in_any_folder() {
     ran.says("kup run 'a folder/my up.kup' --set target=v1.34.2 --sim");
     let absolute = kup.path("a folder/my up.kup").display().to_string();
     let set = ["--set", "target=v1.34.2", "--set", "snapshots=./mine"];
-    let plan = kup.run_args(&[&["plan", &absolute, "--sim"], &set[..]].concat()).exits(0);
+    let plan = kup.run_args(&[&["plan", &absolute, "--steps", "--sim"], &set[..]].concat()).exits(0);
     let mine = kup.path("mine").display().to_string();
     plan.prints(&format!("into={mine}"));
 }

@@ -46,7 +46,7 @@ fn straddles(events: &[serde_json::Value]) -> (String, String) {
 fn nodes_start_only_in_their_window_but_always_finish() {
     let kup = Kup::new().with("app.kup", PLAYBOOK);
     let told = "the window daily 02:00-02:01 Europe/Berlin opens Thu 2026-01-01 02:00 CET, in simulated time: steps with changes wait";
-    let plan = kup.run(&format!("plan {LINE}")).exits(0);
+    let plan = kup.run(&format!("plan --steps {LINE}")).exits(0);
     plan.prints("each only in the window daily 02:00-02:01 Europe/Berlin").says(told);
     let plan = kup.run(&format!("plan {LINE} --json")).exits(0).json();
     assert_eq!(plan[0]["windows"][2]["gate"], "reboot/w3");
@@ -171,7 +171,7 @@ fn the_window_of_a_new_upgrade_playbook_holds_for_all_changes() {
     kup.run("new up.kup --upgrade").exits(0);
     let text = std::fs::read_to_string(kup.path("up.kup")).unwrap();
     let kup = kup.with("up.kup", text.replace("# window \"", "window \""));
-    let plan = kup.run("plan up.kup --set target=v1.34.2 --sim 1+2@v1.33.4").exits(0);
+    let plan = kup.run("plan --steps up.kup --set target=v1.34.2 --sim 1+2@v1.33.4").exits(0);
     plan.says("wait until then; starts now: downloads\n").prints("\nbackup\n  only in the window Sat");
 }
 
@@ -191,10 +191,10 @@ fn the_note_names_the_stages_that_do_not_wait_and_the_age_of_the_snapshot() {
 #[test]
 fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
     let kup = Kup::new();
-    let line = format!("plan {UPGRADE} --sim 1+8@v1.33.4");
-    let short = "Thu 22:00-22:08 UTC";
+    let line = format!("plan {UPGRADE} --sim 1+12@v1.33.4");
+    let short = "Thu 22:00-22:06 UTC";
     let plan =
-        in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:08 UTC\n");
+        in_window(&kup, &line, short).exits(0).says("preflight: does not fit: window Thu 22:00-22:06 UTC\n");
     let (_, option) = plan.stderr.split_once("it fits with `").expect("a batch");
     let (option, _) = option.split_once('`').unwrap();
     let other = in_window(&kup, &format!("{line} {option}"), short).exits(0);
@@ -208,8 +208,16 @@ fn work_that_does_not_fit_is_reported_with_a_batch_that_fits() {
 }
 
 #[test]
+fn work_that_fits_only_at_the_usual_pace_gets_a_warning() {
+    let plan =
+        |window| in_window(&Kup::new(), &format!("plan {UPGRADE} --sim 1+8@v1.33.4"), window).exits(0).stdout;
+    assert!(plan("Thu 22:00-22:10 UTC").contains("if steps or pods are slow, it closes"));
+    assert!(!plan("Thu 22:00-23:00 UTC").contains("if steps or pods are slow"));
+}
+
+#[test]
 fn a_playbook_that_needs_several_nights_keeps_its_exit_code_and_its_verdict_for_programs() {
-    let plan = Kup::new().with("app.kup", PLAYBOOK).run(&format!("plan {LINE} --json")).exits(0);
+    let plan = Kup::new().with("app.kup", PLAYBOOK).run("plan app.kup --sim 1+9@v1.33.4 --json").exits(0);
     assert_eq!(plan.says("does not fit: window daily").json()[0]["verdict"], "ready_with_warnings");
 }
 

@@ -58,11 +58,11 @@ fn workers_are_patched_and_rebooted_if_necessary_and_gpus_come_after_an_approval
     for script in ["", "--set script=patch.sh"] {
         let kup = kup();
         let line = format!("std/os-patch --sim mixed.toml {script}");
-        kup.run(&format!("plan {line}"))
+        kup.run(&format!("plan --steps {line}"))
             .exits(0)
             .prints("asks before the first work: The other workers are patched")
-            .prints("may ask once on the way")
-            .prints("0 changes, ");
+            .prints("it may ask once")
+            .prints("\n0 to ");
         let first = kup.run(&format!("run {line} --yes --json")).exits(3);
         let first = first.says("the playbook may ask once during the run, and `--yes` does not answer that");
         let changed = changes(&first);
@@ -129,7 +129,7 @@ fn patching_survives_a_locked_package_manager_a_lost_connection_and_a_reboot() {
 
 #[test]
 fn the_plan_shows_a_stage_without_nodes_in_its_place() {
-    let plan = Kup::new().run("plan std/os-patch --sim 1+1@v1.33.4").exits(0);
+    let plan = Kup::new().run("plan --steps std/os-patch --sim 1+1@v1.33.4").exits(0);
     plan.prints("\ngpu\n  no lanes\n\nvalidate\n");
 }
 

@@ -261,7 +261,7 @@ fn a_disruption_budget_blocks_no_run_that_drains_nothing() {
     let kup = Kup::new();
     for playbook in ["node-reboot", "workers-only"] {
         let line = format!("std/{playbook} --sim 1+2@v1.33.4 --fault F26@w1");
-        kup.run(&format!("plan {line}")).exits(0).prints("no node is drained");
+        kup.run(&format!("plan --steps {line}")).exits(0).prints("no node is drained");
         kup.run(&format!("run {line} --yes")).exits(0);
     }
     let line = "plan std/node-reboot --set always=true --sim 1+2@v1.33.4 --fault F26@w1";
@@ -313,7 +313,7 @@ fn way(ran: &Ran) -> Vec<String> {
 #[test]
 fn kubeadm_hops_upgrades_the_control_plane_through_every_minor_version() {
     let kup = Kup::new();
-    let plan = kup.run("plan std/kubeadm-hops --sim 3+3@v1.31.4 --set target=v1.34.2").exits(0);
+    let plan = kup.run("plan --steps std/kubeadm-hops --sim 3+3@v1.31.4 --set target=v1.34.2").exits(0);
     let plan =
         plan.prints("v1.31.4 -> v1.32.13").prints("v1.32.13 -> v1.33.13").prints("v1.33.13 -> v1.34.2");
     assert!(!plan.stderr.contains("risk"), "{}", plan.stderr);
@@ -399,7 +399,7 @@ fn pools_are_processed_one_after_another() {
     };
     let shape = format!("version = \"v1.33.4\"\ncontrol_plane = 1\n{}{}", pool("gpu", 1), pool("web", 2));
     let kup = Kup::new().with("pools.kup", POOLS).with("shape.toml", shape);
-    kup.run("plan pools.kup --sim shape.toml")
+    kup.run("plan --steps pools.kup --sim shape.toml")
         .exits(0)
         .prints("2 lanes, one at a time")
         .prints("run command \"echo gpu\"");

@@ -313,7 +313,7 @@ fn an_extension_and_a_base_playbook_can_come_from_a_package() {
     sh(&kup, "release v1.1").exits(0);
     ops(&kup, "kup add ../books@v1.1").exits(0);
     for playbook in ["std/kubeadm-patch --with lib/books/announce", "my.kup"] {
-        let line = format!("kup plan {playbook} --set target=v1.33.5 --sim 1+1@v1.33.4");
+        let line = format!("kup plan --steps {playbook} --set target=v1.33.5 --sim 1+1@v1.33.4");
         ops(&kup, &line).exits(0).prints("announce w1");
     }
 }

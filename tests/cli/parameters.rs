@@ -163,7 +163,7 @@ fn a_playbook_can_use_the_facts_of_simulated_nodes() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"big\"\ncount = 1\n\
                  labels = { size = \"xl\" }\ntaints = [\"a=b:NoSchedule\", \"c=d:NoExecute\"]\n";
     let kup = Kup::new().with("facts.kup", FACTS).with("shape.toml", shape);
-    let plan = kup.run("plan facts.kup --sim shape.toml").exits(0);
+    let plan = kup.run("plan --steps facts.kup --sim shape.toml").exits(0);
     plan.prints("\"echo big1 2\"").prints("\"echo stacked\"");
 }
 

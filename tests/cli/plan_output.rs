@@ -17,13 +17,12 @@ fn an_order_cannot_depend_on_the_result_of_an_earlier_step() {
 #[test]
 fn a_plan_says_how_long_it_takes_what_users_notice_and_how_to_go_back() {
     let plan = Kup::new().run(&format!("plan {MINOR}")).exits(0);
-    plan.prints("marks: `+` changes something; ")
-        .prints("\nworkers        about ")
-        .prints("\nwhole run ")
-        .prints("They do not include: download packages, download images.")
-        .prints("\nusers may notice:\n  pods on 5 nodes stop, and start again on other nodes\n")
+    plan.prints("\nduration: about ")
+        .prints("; workers about ")
+        .prints("not included: download packages, download images;")
+        .prints("\n  pods on 5 nodes stop, and start again on other nodes\n")
         .prints("the API server on 3 nodes may stop and start again\n")
-        .prints("way back: `kup rollback` undoes the changes until `kubeadm upgrade apply` starts on cp1, ")
+        .prints("until `kubeadm upgrade apply` starts on cp1 (less than 1m after the start): kup rollback")
         .says("preflight: ready with warnings: check etcd to=v1.34.2\n");
     let alone = Kup::new().run(&format!("plan {MINOR} 1+1@v1.33.4")).exits(0);
     alone.prints("meanwhile the API does not answer, because there is no other one");
@@ -76,8 +75,7 @@ stage renew {
 "#;
     // Each node takes more than two minutes, so the third one does not fit into the first window.
     let plan = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4").exits(0);
-    plan.prints("\nwhole run  about 7m\n")
-        .prints("With its maintenance windows, a run that starts now ends at Fri 2026-01-02 02:02 CET.");
+    plan.prints("\nduration: about 7m (").prints("for its window, and ends Fri 2026-01-02 02:02 CET, ");
     let request = Kup::new().with("p.kup", text).run("plan p.kup --sim 3+1@v1.33.4 --markdown");
     request
         .prints("| window | daily 02:00-02:03 Europe/Berlin for renew, opens Thu 2026-01-01 02:00 CET |\n");
@@ -87,32 +85,17 @@ stage renew {
 fn a_plan_as_markdown_fits_into_a_change_request() {
     let kup = Kup::new();
     let plan = kup.run(&format!("plan {MINOR} --markdown")).exits(0);
-    assert!(plan.stdout.starts_with("# Upgrade a kubeadm cluster by one minor version"), "{}", plan.stdout);
+    assert!(plan.stdout.starts_with("# 3+5@v1.33.4 (simulated): Kubernetes v1.33.4 to"), "{}", plan.stdout);
     let hash = kup.run(&format!("plan {MINOR} --json")).json()[0]["hash"].as_str().unwrap().to_string();
     plan.prints("| preflight | ready with warnings |\n")
-        .prints(&format!("| plan | `{}` |\n", &hash[..12]))
+        .prints(&format!(" --plan {}\n", &hash[..12]))
         .prints(&format!("The SHA-256 of the plan is {hash}.\n"))
+        .prints("| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n")
+        .prints("| parameters | target=v1.34.2 (--set) |\n")
+        .prints("| window | none, so changes start at once |\n")
         .prints("| stage | nodes | takes |\n| --- | --- | --- |\n")
         .prints("\n- check etcd to=v1.34.2: etcd 3.5.21 ")
-        .prints("\n## Way back\n\n`kup rollback` undoes the changes until ")
-        .prints(&format!("    kup run {MINOR} 3+5@v1.33.4 --plan {}\n", &hash[..12]))
         .prints("\n    preflight\n      check kubeadm upgrade\n");
-    let page = kup.run(&format!("plan {MINOR} --markdown")).stdout;
-    let (page, _) = page.split_once("\n# Appendix\n").unwrap();
-    assert!(page.lines().count() < 50, "{page}");
-    for piece in [
-        "| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n",
-        "| new version | v1.34.2 |\n",
-        "| parameters | target=v1.34.2 (--set) |\n",
-        "| backup | etcd snapshot",
-        "| window | none, so changes start at once |\n",
-        "; not included: download packages, download images |\n",
-        "## What users may notice\n\n- pods on 5 nodes stop",
-        "`--set way_back=7d`",
-        "## Open points\n\n- check etcd",
-    ] {
-        assert!(page.contains(piece), "`{piece}` is not in {page}");
-    }
     kup.run(&format!("plan {MINOR} --markdown --json")).exits(2);
     let blocked = kup.run(&format!("plan {MINOR} --markdown --fault F14@w3")).exits(4);
     blocked
@@ -148,7 +131,7 @@ fn a_plan_is_not_ready_if_a_check_fails_now_and_a_command_runs_before_it() {
     let first = kup.run(&format!("plan first.kup {fault}")).exits(4);
     first.says("preflight: not ready: check disruption budgets\n");
     // The command could fix the problem, so the run may start.
-    let later = kup.run(&format!("plan later.kup {fault}")).exits(0);
+    let later = kup.run(&format!("plan later.kup {fault} --steps")).exits(0);
     later
         .prints("? check disruption budgets  fails now, and runs again here\n")
         .says("fails now: check disruption budgets: budget default/stubborn-w1 allows 0 pods")
@@ -181,7 +164,7 @@ fn a_plan_and_a_run_say_when_and_where_a_way_back_ends() {
     let kup = Kup::new();
     let upgrade = "std/kubeadm-minor --sim 1+1@v1.33.4 --set target=v1.34.2";
     let planned = kup.run(&format!("plan {upgrade} --set way_back=7d")).exits(0);
-    planned.prints("until `kubeadm upgrade apply` starts on cp1, about 7d01h after the start");
+    planned.prints("until `kubeadm upgrade apply` starts again on cp1 (about 7d01h after the start");
     // Each simulated day of a run takes about one second.
     kup.run(&format!("run {upgrade} --set way_back=1h --yes")).exits(3);
     for command in ["status", "why", "report"] {
@@ -214,8 +197,6 @@ fn a_way_back_ends_at_the_first_of_the_steps_whose_order_only_the_run_decides() 
     ] {
         let kup = Kup::new().with("repair.kup", lanes(order, body)).with("a.sh", "true\n");
         let plan = kup.run("plan repair.kup --sim 3+1@v1.33.4").exits(0);
-        plan.prints(&format!(
-            "`kup rollback` undoes the changes until {until}, less than 1m after the start"
-        ));
+        plan.prints(&format!("until {until} (less than 1m after the start): kup rollback"));
     }
 }

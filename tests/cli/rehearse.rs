@@ -76,9 +76,7 @@ fn a_rehearsal_on_a_copy_predicts_how_long_the_next_real_run_takes() {
         let report = kup.run(&format!("{command} --json")).exits(0).json().remove(0);
         report["estimate"]["ms"].as_f64().unwrap()
     };
-    kup.run(command)
-        .exits(0)
-        .prints("\ntime on real machines, without faults: at least 6m (from a small test cluster");
+    kup.run(command).exits(0).prints("\nforecast of the plan, without faults: about ");
     let first = predicted();
 
     let job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: real };
@@ -94,7 +92,7 @@ fn a_rehearsal_on_a_copy_predicts_how_long_the_next_real_run_takes() {
     assert!(first < 0.5 * took, "the table does not know these pods: {first} ms, and it took {took} ms");
     let second = predicted();
     assert!((0.8..1.2).contains(&(second / took)), "predicted {second} ms, and it took {took} ms");
-    kup.run(command).exits(0).prints(&format!("(from run {run})"));
+    kup.run(command).exits(0).prints(&format!("come from run {run}"));
 }
 
 #[test]

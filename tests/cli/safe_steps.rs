@@ -143,7 +143,7 @@ fn a_copy_of_a_cluster_keeps_the_operator_of_a_budget() {
     let copy = kup.run("capture --sim first.toml").exits(0).prints("operator = \"longhorn.io\"");
     let kup = kup.with("c.toml", copy.stdout);
     let job = "std/node-reboot --set always=true --sim c.toml";
-    let plan = kup.run(&format!("plan {job}")).exits(0).prints("Longhorn removes it");
+    let plan = kup.run(&format!("plan --steps {job}")).exits(0).prints("Longhorn removes it");
     assert!(!plan.stdout.contains("kubectl patch"), "{}", plan.stdout);
     kup.run(&format!("run {job} --yes")).exits(0);
 }

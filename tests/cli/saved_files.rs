@@ -319,7 +319,7 @@ fn a_long_text_is_shown_by_its_beginning_and_its_size() {
     let text = format!("playbook \"p\"\nparam bundle: string\nstage a {{ {step} }}\n");
     let kup = Kup::new().with("p.kup", text).with("ca.crt", "-----BEGIN\n".repeat(20_000));
     let options = format!("p.kup {SIM} --set-file bundle=ca.crt");
-    kup.run(&format!("plan {options}")).prints("text=\"-----BEGIN\\n").prints("… (219 kB)");
+    kup.run(&format!("plan --steps {options}")).prints("text=\"-----BEGIN\\n").prints("… (219 kB)");
     let commands =
         [format!("plan {options}"), format!("plan {options} --markdown"), format!("run {options} --yes")];
     for command in commands.iter().map(String::as_str).chain(["status", "report"]) {

@@ -55,7 +55,7 @@ fn a_list_in_a_fleet_does_not_become_a_text() {
 #[test]
 fn the_version_of_a_package_is_its_release() {
     for command in ["upgrade --dry-run 1.34.2-1.1", "plan std/kubeadm-minor --set target=1.34.2-150500.1.1"] {
-        let ran = Kup::new().run(&format!("{command} --sim 1+1@1.33.4 --set soak=1.5h")).exits(0);
+        let ran = Kup::new().run(&format!("{command} --steps --sim 1+1@1.33.4 --set soak=1.5h")).exits(0);
         assert!(!ran.stdout.contains("v1.34.2-"), "{}", ran.stdout);
         ran.prints("version=v1.34.2").prints("soak=1h30m");
     }

@@ -51,11 +51,11 @@ fn actions(events: &[Value], kind: &str, node: &str) -> Vec<String> {
 #[test]
 fn the_plan_shows_both_branches_of_a_condition_as_possible_changes() {
     let kup = kup(PATCH);
-    let ran = kup.run("plan mend.kup --sim shape.toml").exits(0);
+    let ran = kup.run("plan --steps mend.kup --sim shape.toml").exits(0);
     ran.prints("    when now == \"Kubernetes v1.33.4\"\n      ~ drain")
-        .prints("~ run command \"mend '‹now›'\"")
+        .prints("~ run command \"mend '<now, known during the run>'\"")
         .prints("    when now == \"Kubernetes v1.33.4\" is false\n      ~ run command")
-        .prints("0 changes, 10 maybe,");
+        .prints("\n0 to 8 changes");
     let plan = kup.run("plan mend.kup --sim shape.toml --json").exits(0).json();
     assert_eq!((&plan[0]["maybe"], &plan[0]["wanted"]), (&Value::from(10), &Value::from(12)));
     assert_eq!(plan[0]["steps"][1]["maybe"], true);
@@ -109,7 +109,7 @@ stage holds {
 }
 "#;
     let kup = Kup::new().with("mend.kup", text);
-    kup.run("plan mend.kup --sim 1+3@v1.33.4").exits(0).prints("0 changes, 6 maybe, 4 to look,");
+    kup.run("plan mend.kup --sim 1+3@v1.33.4").exits(0).prints("\n0 to 6 changes");
     let ran = kup.run("run mend.kup --sim 1+3@v1.33.4 --yes").exits(0);
     ran.prints("w2 skipped drain: `held == \"nobody\"` is false").says("because nothing had to be changed");
 }
@@ -197,8 +197,8 @@ task judge (; version: string) script """ if version.contains("v1.33.4") { "old"
 #[test]
 fn tasks_and_scripts_return_values() {
     let kup = kup(TASKS);
-    let plan = kup.run("plan mend.kup --sim shape.toml").exits(0);
-    plan.prints("note text=\"‹text› on new1\"").prints("when verdict == \"old\"");
+    let plan = kup.run("plan --steps mend.kup --sim shape.toml").exits(0);
+    plan.prints("note text=\"<text, known during the run> on new1\"").prints("when verdict == \"old\"");
     let ran = kup.run("run mend.kup --sim shape.toml --yes --json").exits(0);
     let events = ran.json();
     let mended: Vec<&str> =

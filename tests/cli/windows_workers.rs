@@ -39,7 +39,7 @@ fn an_upgrade_includes_windows_workers_after_the_linux_workers() {
 fn other_upgrades_include_windows_workers_and_linux_playbooks_ignore_them() {
     let kup = Kup::new().with("shape.toml", shape("v1.33.4", "v1.33.4", "v1.33.4"));
     for (playbook, target) in [("kubeadm-hops", "v1.34.2"), ("kubeadm-patch", "v1.33.5")] {
-        let line = format!("plan std/{playbook} --sim shape.toml --set target={target}");
+        let line = format!("plan --steps std/{playbook} --sim shape.toml --set target={target}");
         kup.run(&line).prints("check windows nodes").prints("windows upgrade kubelet");
         kup.run(&format!("{line} --set windows=https://x")).says("does not find https://x/");
     }

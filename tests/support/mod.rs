@@ -125,6 +125,11 @@ impl Kup {
         self.run_args(&line.split_whitespace().collect::<Vec<_>>())
     }
 
+    /// Runs kup with arguments that are quoted as for a shell.
+    pub(crate) fn enter(&self, line: &str) -> Ran {
+        self.output(Command::new(binary()).args(shlex::split(line).expect("complete quotes")))
+    }
+
     pub(crate) fn run_args(&self, args: &[&str]) -> Ran {
         self.output(Command::new(binary()).args(args))
     }

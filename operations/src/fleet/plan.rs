@@ -17,10 +17,9 @@ use super::record::Record;
 use super::side_by_side;
 use crate::environment::Environment;
 use crate::options::RunOptions;
-use crate::plan::drains::forecast_drains;
+use crate::plan::forecast::forecast;
 use crate::plan::planning::{self, PlanRequest};
 use crate::plan::request::RunRequest;
-use crate::plan::timetable::Timetable;
 use crate::plan::verdict::Verdict;
 use crate::plan::{accept, params};
 use crate::prepare::rehearse;
@@ -154,11 +153,11 @@ impl Planner<'_> {
             let mut planned =
                 planned.map_err(|refusal| Error::new(Exit::Blocked, of_refusal(refusal).text))?;
             rehearse(shared, &environment, &mut planned);
-            forecast_drains(&mut planned).await;
+            forecast(&cx, &args, &mut planned).await;
             let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
             let verdict = Verdict::of_plan(&planned, &unsendable);
-            let verdict = verdict.with_windows(&cx, &args, &shared.program, &planned);
-            let takes = Timetable::new(&cx, &args, &planned).map(|times| times.whole);
+            let verdict = verdict.with_windows(&shared.program, &planned);
+            let takes = planned.times.as_ref().map(|times| times.whole);
             let nodes = planned.session.inventory.nodes.values();
             let versions = nodes.flat_map(|node| [&node.apiserver, &node.kubelet]).flatten();
             let versions: BTreeSet<&Version> = versions.collect();

@@ -4,6 +4,7 @@
 use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use dsl::diagnostic::Diagnostic;
 use dsl::program::{Effect, Kind, Program};
@@ -19,13 +20,15 @@ use runtime::driver;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
-use stdlib::drain_forecast::PlanForecast;
+use stdlib::drain_forecast::{Pace, PlanForecast};
 use stdlib::hosts::Host;
 use stdlib::inventory::{InventoryError, UnreachableNode};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
 use crate::library::access::needs_root;
+use crate::plan::estimate::{Durations, Estimate};
+use crate::plan::timetable::Timetable;
 use crate::plan::{accept, applications};
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
@@ -66,6 +69,12 @@ pub struct Planned {
     pub lost: Vec<UnreachableNode>,
     /// The forecast for its drains; empty until a command asks for it.
     pub drains: PlanForecast,
+    /// The durations of its steps, according to the forecast.
+    pub(crate) durations: Durations,
+    /// The times of its run, according to the forecast. `None` if it changes nothing.
+    pub times: Option<Timetable>,
+    /// Whether kup has rehearsed it.
+    pub is_rehearsed: bool,
     /// The notes and warnings of its rehearsal; empty until a command asks for it.
     pub rehearsed: Rehearsed,
     /// The session in which the plan can run. It has no run id yet.
@@ -84,6 +93,16 @@ impl Planned {
     /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
     pub fn hash(&self) -> &str {
         self.hash.get_or_init(|| plan::digest(&self.plan))
+    }
+
+    /// Estimates a run on this cluster. `plan` is this plan, or the same one with another batch.
+    pub(super) fn estimate(
+        &self,
+        plan: &Arc<Plan>,
+        pace: Pace,
+        time_of_day: Option<Duration>,
+    ) -> Option<Estimate> {
+        self.durations.estimate(plan, &self.session.inventory, self.drains.timeline(pace), pace, time_of_day)
     }
 
     /// Fails unless the hash of the plan begins with the digits of `--plan`.
@@ -167,6 +186,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         violations,
         lost,
         drains: PlanForecast::default(),
+        durations: Durations::default(),
+        times: None,
+        is_rehearsed: false,
         rehearsed: Rehearsed::default(),
         session,
         cluster: ClusterName::default(),

@@ -4,23 +4,23 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::window::Window;
 use engine::plan::{self, Plan, ScopeId, Step, Work};
 use indexmap::{IndexMap, IndexSet};
+use stdlib::drain_forecast::Pace;
 
-use crate::Context;
-use crate::options::RunOptions;
-use crate::plan::estimate::{Durations, about, rounded};
+use crate::plan::estimate::{ALLOWANCE, Estimate, about, rounded};
 use crate::plan::names;
 use crate::plan::planning::Planned;
+use crate::plan::windows::seconds;
 
 /// The estimated duration of a stage or of the whole run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Estimated {
     /// The duration in milliseconds, without the steps whose duration is unknown.
     pub time: u64,
-    /// Whether the durations of all steps are known.
+    /// Whether kup knows the durations of all steps that can take long.
     pub(crate) is_complete: bool,
 }
 
@@ -46,10 +46,48 @@ pub struct Timetable {
     pub unknown: Vec<String>,
     /// When the first change starts that cannot be undone, in milliseconds since the start of the run.
     pub no_return: Option<u64>,
-    /// When a run that starts now ends, if it needs maintenance windows.
-    pub ends: Option<String>,
-    /// Where the durations come from.
-    source: String,
+    /// The shortest and the longest duration. `None` if a step can take any time, such as a command.
+    pub range: Option<(u64, u64)>,
+    /// The part of the whole in which at least one step works.
+    pub work: u64,
+    /// The part in which the run only waits for pods. The rest are soak times.
+    pub for_pods: u64,
+    /// The times of a run that starts now, if it needs maintenance windows.
+    pub in_windows: Option<InWindows>,
+    /// The earlier run that has measured the durations of the steps.
+    earlier_run: Option<String>,
+}
+
+/// The times of a run that waits for maintenance windows.
+#[derive(Debug)]
+pub struct InWindows {
+    /// How long it waits for them, in milliseconds.
+    pub waits: u64,
+    /// The clock time at which it ends.
+    pub ends: String,
+    /// The same at the slow pace, if the duration has an upper limit.
+    pub ends_at_worst: Option<String>,
+    /// The window that closes too early, if this happens only at the slow pace.
+    pub(super) tight: Option<String>,
+}
+
+impl InWindows {
+    fn new(planned: &Planned, without_windows: &Estimate) -> Option<InWindows> {
+        let plan = &planned.plan;
+        let window = Window::parse(&plan.needed_windows().into_values().next()?).ok()?;
+        let now = planned.session.ports.clock.wall();
+        let estimate = |pace| planned.estimate(plan, pace, Some(now));
+        let clock = |end| window.local_time(seconds(now + Duration::from_millis(end)));
+        let usual = estimate(Pace::Usual)?;
+        let slow = estimate(Pace::Slow)?;
+        let tight = slow.closes_early(plan, now).filter(|_| usual.closes_early(plan, now).is_none());
+        Some(InWindows {
+            waits: usual.end.saturating_sub(without_windows.end),
+            ends: clock(usual.end),
+            ends_at_worst: usual.has_upper_limit(plan).then(|| clock(slow.end.max(usual.end))),
+            tight: tight.map(|(window, _)| window),
+        })
+    }
 }
 
 impl Estimated {
@@ -64,79 +102,104 @@ impl Estimated {
 }
 
 impl Timetable {
-    /// Returns whether the run needs a maintenance window.
-    pub fn has_windows(&self) -> bool {
-        self.ends.is_some()
-    }
-
-    /// Estimates the times of a plan. Returns `None` if the plan changes nothing, or if it cannot run to its end.
-    pub fn new(cx: &Context, args: &RunOptions, planned: &Planned) -> Option<Timetable> {
-        let Planned { plan, session, .. } = planned;
-        if !plan.has_work() {
-            return None;
-        }
-        let mut durations = Durations::of_last_run(cx, args, "");
-        durations.add_drains(&planned.plan, &planned.drains);
-        let estimate_from = |time_of_day| durations.estimate(plan, &session.inventory, time_of_day);
-        let estimate = estimate_from(None)?;
-        let ends = plan.needed_windows().into_values().next().and_then(|text| {
-            let window = Window::parse(&text).ok()?;
-            let now = session.ports.clock.wall();
-            let end = now + Duration::from_millis(estimate_from(Some(now))?.end);
-            Some(window.local_time(i64::try_from(end.as_secs()).ok()?))
-        });
-        let unknown: IndexSet<&str> =
-            estimate.unknown.iter().map(|id| plan.step(*id).action.as_str()).collect();
-        let open: HashSet<ScopeId> =
-            estimate.unknown.iter().filter_map(|id| plan.stage_of(plan.step(*id).scope)).collect();
+    /// Collects the times of a plan. `estimate` has the usual pace.
+    pub(super) fn new(planned: &Planned, estimate: &Estimate, other_paces: &[Estimate]) -> Timetable {
+        let plan = &planned.plan;
+        let is_complete = estimate.has_upper_limit(plan);
+        let ends = || other_paces.iter().chain([estimate]).map(|one| one.end);
+        // A step that only looks at the cluster ends at once, unless it waits for pods, and the forecast has that wait.
+        let counts =
+            |step: &&Step| step.can_change() || step.kind == Kind::Query || planned.drains.cluster.is_none();
+        let unknown_steps = || estimate.unknown.iter().map(|id| plan.step(*id)).filter(counts);
+        let unknown: IndexSet<&str> = unknown_steps().map(|step| step.action.as_str()).collect();
+        let open: HashSet<ScopeId> = unknown_steps().filter_map(|step| plan.stage_of(step.scope)).collect();
         let stages = nodes_of_stages(plan).into_iter().map(|(stage, nodes)| {
             let (from, to) = estimate.scopes.get(&stage).copied().unwrap_or_default();
             StageTime {
                 name: names::stage(plan, stage).unwrap_or_default().to_string(),
                 nodes: plan::names(&nodes.into_iter().collect::<Vec<&str>>()),
-                takes: Estimated { time: to - from, is_complete: !open.contains(&stage) },
+                takes: Estimated {
+                    time: to - from,
+                    is_complete: !open.contains(&stage) || (is_complete && to - from >= 60_000),
+                },
             }
         });
-        Some(Timetable {
+        Timetable {
             stages: stages.collect(),
-            whole: Estimated { time: estimate.end, is_complete: unknown.is_empty() },
+            whole: Estimated { time: estimate.end, is_complete },
             unknown: unknown.into_iter().map(str::to_string).collect(),
             no_return: estimate.no_return,
-            ends,
-            source: match &durations.earlier_run {
-                Some(run) => format!("run {run}"),
-                None => "a small test cluster, where pods stop quickly".to_string(),
-            },
-        })
-    }
-
-    /// Returns the duration of the run on real machines, for users of simulated ones.
-    pub fn on_real_machines(&self) -> String {
-        let whole = self.whole.text();
-        let source = &self.source;
-        let without = self.not_included();
-        format!("time on real machines, without faults: {whole} (from {source}{without})")
-    }
-
-    /// Names the verbs with an unknown duration, for the end of a sentence.
-    pub fn not_included(&self) -> String {
-        match self.unknown.as_slice() {
-            [] => String::new(),
-            verbs => format!("; not included: {}", verbs.join(", ")),
+            range: ends().min().zip(ends().max()).filter(|_| is_complete),
+            work: estimate.work,
+            for_pods: estimate.for_pods,
+            in_windows: InWindows::new(planned, estimate),
+            earlier_run: planned.durations.earlier_run.clone(),
         }
     }
 
-    /// Explains the times in sentences.
+    /// Returns the duration with its range: `about 46m (between 30m and 2h50m)`.
+    pub fn with_range(&self) -> String {
+        let range = match self.range {
+            Some((0..60_000, longest @ 60_000..)) => format!(" (at most {})", rounded(longest)),
+            Some((shortest, longest @ 60_000..)) => {
+                format!(" (between {} and {})", rounded(rounded_down(shortest)), rounded(longest))
+            }
+            Some(_) | None => String::new(),
+        };
+        self.whole.text() + &range
+    }
+
+    /// Returns the work apart from the waits, or `None` if the run hardly waits.
+    pub fn parts(&self) -> Option<String> {
+        let soak = self.whole.time - self.work - self.for_pods;
+        let waits = [(self.for_pods, "of waiting for pods"), (soak, "of soak time")].into_iter();
+        let waits = waits.filter(|(time, _)| *time >= 60_000);
+        let waits: Vec<String> =
+            waits.map(|(time, what)| format!("{} {what}", rounded(time - 30_000))).collect();
+        (!waits.is_empty()).then(|| format!("{} of work, {}", rounded(self.work), waits.join(", ")))
+    }
+
+    /// Names the verbs with an unknown duration.
+    pub fn not_included(&self) -> Option<String> {
+        let limit = self.range.map(|_| format!("; the upper limit allows {} for each", rounded(ALLOWANCE)));
+        let verbs = self.unknown.join(", ");
+        (!verbs.is_empty()).then(|| format!("not included: {verbs}{}", limit.unwrap_or_default()))
+    }
+
+    /// Describes the wait for maintenance windows.
+    pub fn wait_for_windows(&self) -> Option<String> {
+        let InWindows { waits, ends, ends_at_worst, .. } = self.in_windows.as_ref()?;
+        let waits = if *waits < 60_000 {
+            String::new()
+        } else {
+            format!("also waits {} for its window, and ", about(*waits))
+        };
+        let worst = ends_at_worst.as_ref().map(|worst| format!(", at worst {worst}")).unwrap_or_default();
+        Some(format!("a run that starts now {waits}ends {ends}{worst}"))
+    }
+
+    /// Names the earlier run that has measured the steps.
+    pub fn measured_by(&self) -> Option<String> {
+        self.earlier_run.as_ref().map(|run| format!("the times of the steps come from run {run}"))
+    }
+
+    /// Says where the times come from.
     pub fn explanation(&self) -> String {
-        let mut text = format!("These times are estimated from {}.", self.source);
-        if !self.unknown.is_empty() {
-            text.push_str(&format!(" They do not include: {}.", self.unknown.join(", ")));
-        }
-        if let Some(ends) = &self.ends {
-            text.push_str(&format!(" With its maintenance windows, a run that starts now ends at {ends}."));
-        }
-        text
+        format!(
+            "The times of the steps come from {}. The upper limit assumes slower steps, and that each pod uses its whole grace period.",
+            self.earlier_run.as_ref().map_or("a small test cluster".to_string(), |run| format!("run {run}"))
+        )
     }
+}
+
+/// Returns the longest time that is not above this one, and that [`rounded`] keeps.
+fn rounded_down(ms: u64) -> u64 {
+    let step = match ms / 60_000 {
+        0..60 => 60_000,
+        60..2880 => 300_000,
+        2880.. => 3_600_000,
+    };
+    ms - ms % step
 }
 
 /// Returns the stages with steps that run, each with the nodes of these steps.

@@ -1,32 +1,34 @@
 //! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
 
-use dsl::program::Program;
+use dsl::program::{OnFailure, Program};
 use engine::event::Failure;
 use engine::law::Violation;
 use engine::plan::{Plan, Step, StepId};
 use stdlib::inventory::UnreachableNode;
 
 use super::windows::{self, Overrun};
-use crate::Context;
-use crate::options::RunOptions;
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
 use crate::plan::{drain_problems, laws, logins, snapshots};
 use crate::record::summary::RunSummary;
+use crate::wording::count;
 
 /// A reason for the verdict.
-#[derive(Debug, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Reason {
     /// The step, the law or the message that it is about.
     pub about: String,
     /// What was found.
     pub text: String,
+    /// What to do about it. Empty if the text says so, or if kup does not know.
+    pub fix: String,
 }
 
 impl Reason {
-    /// Returns what it is about, and its text.
+    /// Returns what it is about, its text, and what to do.
     pub fn line(&self) -> String {
-        format!("{}: {}", self.about, self.text)
+        let fix = if self.fix.is_empty() { String::new() } else { format!(". To do: {}", self.fix) };
+        format!("{}: {}{fix}", self.about, self.text)
     }
 }
 
@@ -55,11 +57,12 @@ impl Verdict {
         let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
         let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
             violations.iter().partition(|violation| laws::forbids_run(violation.law));
-        let passed = plan.ids().map(|id| (id, plan.step(id).work.warnings()));
         let mut verdict = Verdict { fails_now: fails_now.len(), ..Verdict::default() };
         verdict.warnings.extend(fails_now.iter().map(runs_again));
-        verdict.warnings.extend(warnings(plan, passed));
-        verdict.blockers.extend(blockers.iter().map(failed));
+        verdict.warnings.extend(warnings_of_checks(plan));
+        let with_hint =
+            |blocker: &(StepId, Failure)| Reason { fix: blocker.1.hint.clone(), ..failed(blocker) };
+        verdict.blockers.extend(blockers.iter().map(with_hint));
         verdict.blockers.extend(forbidding.into_iter().map(broken));
         verdict.warnings.extend(risks.iter().map(failed));
         verdict.warnings.extend(other.into_iter().map(broken));
@@ -71,21 +74,14 @@ impl Verdict {
         verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
         verdict.warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
         verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
-        let drains = drain_problems::warnings(&planned.drains).into_iter();
-        verdict.warnings.extend(drains.map(|(about, why)| reason(about, &why)));
+        verdict.warnings.extend(warnings_of_forecast(planned));
         verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
         verdict
     }
 
     /// Adds whether the changes of a run that starts now fit into its maintenance windows.
-    pub fn with_windows(
-        mut self,
-        cx: &Context,
-        args: &RunOptions,
-        program: &Program,
-        planned: &Planned,
-    ) -> Verdict {
-        self.overrun = windows::overrun(cx, args, program, planned);
+    pub fn with_windows(mut self, program: &Program, planned: &Planned) -> Verdict {
+        self.overrun = windows::overrun(program, planned);
         let warning = |overrun: &Overrun| reason(format!("window {}", overrun.window), &overrun.text);
         self.warnings.extend(self.overrun.as_ref().map(warning));
         self
@@ -135,8 +131,46 @@ pub fn lost_node(lost: &UnreachableNode) -> String {
     format!("the plan does not need this node, and kup cannot reach it: {}", lost.reason)
 }
 
-fn reason(about: String, text: &str) -> Reason {
-    Reason { about, text: text.to_string() }
+/// Returns the warnings of the checks that have passed.
+pub fn warnings_of_checks(plan: &Plan) -> Vec<Reason> {
+    warnings(plan, plan.ids().map(|id| (id, plan.step(id).work.warnings())))
+}
+
+/// Returns what will or can go wrong during the run, the worst first.
+pub fn warnings_of_forecast(planned: &Planned) -> Vec<Reason> {
+    let mut all = drain_problems::warnings(&planned.drains);
+    let tight = planned.times.as_ref().and_then(|times| times.in_windows.as_ref()?.tight.as_ref());
+    all.extend(tight.map(|window| Reason {
+        about: format!("window {window}"),
+        text: "if steps or pods are slow, it closes before the changes are done".to_string(),
+        fix: "use a longer window or a larger `batch`, or reserve the next window too".to_string(),
+    }));
+    all.extend(small_batch(planned));
+    all
+}
+
+/// Warns if the run pauses before as many workers have failed as the playbook allows.
+fn small_batch(planned: &Planned) -> Option<Reason> {
+    let Planned { plan, session, .. } = planned;
+    let OnFailure::Continue(allowed) = plan.on_failure else { return None };
+    let is_worker = |node: &str| session.inventory.nodes.get(node).is_some_and(|node| node.is_worker());
+    let drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
+    let drains = drains.filter(|step| step.node.as_deref().is_some_and(is_worker));
+    let eaches = drains.filter_map(|step| plan.lanes(plan.each_of(plan.lane_of(step.scope)?)?));
+    let largest =
+        eaches.filter_map(|each| each.batches.iter().max().filter(|size| **size < each.lanes.len())).min()?;
+    (*largest <= allowed as usize).then(|| Reason {
+        about: "failures".to_string(),
+        text: format!(
+            "the playbook allows {}, but the run pauses as soon as it has {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
+            count(allowed as usize, "failed worker")
+        ),
+        fix: format!("use a `batch` of {} or more, if the applications can spare so many nodes", allowed + 1),
+    })
+}
+
+pub(super) fn reason(about: String, text: &str) -> Reason {
+    Reason { about, text: text.to_string(), fix: String::new() }
 }
 
 /// Returns the warnings of passed checks.

@@ -9,10 +9,9 @@ use dsl::value::{Batch, BatchSize, Value};
 use dsl::window::Window;
 use engine::plan::{self, Gate, Plan, StepId};
 use indexmap::IndexSet;
+use stdlib::drain_forecast::Pace;
 
-use crate::Context;
-use crate::options::RunOptions;
-use crate::plan::estimate::{Durations, about};
+use crate::plan::estimate::{Estimate, about};
 use crate::plan::names::stage;
 use crate::plan::planning::Planned;
 
@@ -77,33 +76,19 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
     notes
 }
 
-/// Estimates runs of a plan.
-struct Forecast<'p> {
-    planned: &'p Planned,
-    durations: Durations,
-}
-
 /// Returns why the changes of a run that starts now do not fit into a window, or `None` if they fit.
-pub(super) fn overrun(
-    cx: &Context,
-    args: &RunOptions,
-    program: &Program,
-    planned: &Planned,
-) -> Option<Overrun> {
+pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
     let plan = &planned.plan;
     if plan.windows.is_empty() {
         return None;
     }
-    let mut durations = Durations::of_last_run(cx, args, "");
-    durations.add_drains(&planned.plan, &planned.drains);
-    let forecast = Forecast { planned, durations };
     let now = planned.session.ports.clock.wall();
-    let (text, closes) = forecast.closes_early(plan, now)?;
+    let (text, closes) = planned.closes_early(plan, now)?;
     let window = Window::parse(&text).ok()?;
     let next = Duration::from_secs(window.at(closes).until.unsigned_abs());
-    let help = if window.at(seconds(now)).open && forecast.closes_early(plan, next).is_none() {
+    let help = if window.at(seconds(now)).open && planned.closes_early(plan, next).is_none() {
         "it fits if you start the run after that time".to_string()
-    } else if let Some(batch) = forecast.batch_that_fits(program, now) {
+    } else if let Some(batch) = planned.batch_that_fits(program, now) {
         format!("it fits with `--set batch={batch}`")
     } else {
         "it needs a longer window".to_string()
@@ -119,16 +104,15 @@ pub(super) fn overrun(
     })
 }
 
-impl Forecast<'_> {
+impl Estimate {
     /// Returns the first window that closes before its changes are done, and when. `start` is the time since the Unix epoch.
-    fn closes_early(&self, plan: &Arc<Plan>, start: Duration) -> Option<(String, i64)> {
-        let estimate = self.durations.estimate(plan, &self.planned.session.inventory, Some(start))?;
+    pub(super) fn closes_early(&self, plan: &Plan, start: Duration) -> Option<(String, i64)> {
         let clock = |at: u64| seconds(start + Duration::from_millis(at));
-        let changes = estimate
+        let changes = self
             .changes
             .iter()
-            .filter_map(|(at, id)| Some((*at, *estimate.ends.get(id)?, plan.window_at(Gate::Step(*id))?)));
-        let waits = estimate.waits.iter().filter_map(|(at, gate)| Some((*at, *at, plan.window_at(*gate)?)));
+            .filter_map(|(at, id)| Some((*at, *self.ends.get(id)?, plan.window_at(Gate::Step(*id))?)));
+        let waits = self.waits.iter().filter_map(|(at, gate)| Some((*at, *at, plan.window_at(*gate)?)));
         let mut work: Vec<(u64, u64, &String)> = changes.chain(waits).collect();
         work.sort_unstable();
         // For each window in use: when it closes, and when its last change has ended.
@@ -148,11 +132,19 @@ impl Forecast<'_> {
         }
         None
     }
+}
+
+impl Planned {
+    /// Returns the first window that closes too early at the usual pace, and when.
+    fn closes_early(&self, plan: &Arc<Plan>, start: Duration) -> Option<(String, i64)> {
+        let estimate = self.estimate(plan, Pace::Usual, Some(start))?;
+        estimate.closes_early(plan, start)
+    }
 
     /// Returns the smallest value of the parameter `batch` with which the changes fit. It is a percentage, because that also
     /// protects small pools.
     fn batch_that_fits(&self, program: &Program, now: Duration) -> Option<Value> {
-        let Planned { plan, session, .. } = self.planned;
+        let Planned { plan, session, .. } = self;
         let at =
             plan.params.get_index_of("batch").filter(|at| matches!(plan.params[*at], Value::Batch(_)))?;
         let fits = |batch: &Value| {

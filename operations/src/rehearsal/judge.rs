@@ -50,6 +50,7 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
     match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
         Ok((violations, Rehearsed { notes, warnings, unjudged })) => {
+            planned.is_rehearsed = true;
             planned.violations.extend(violations);
             planned.rehearsed.notes = notes;
             planned.rehearsed.warnings.extend(warnings);

@@ -15,6 +15,7 @@ pub mod playbook_test;
 mod tests;
 mod witness;
 
+use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -119,6 +120,8 @@ pub struct Rehearsal {
     pub worst: Option<Shortage>,
     /// The applications with several replicas that have lost their last ready one.
     pub outages: Vec<String>,
+    /// The lowest number of ready replicas of each application that has lacked some.
+    pub lowest: BTreeMap<String, u64>,
 }
 
 impl Rehearsal {
@@ -219,6 +222,7 @@ impl Rehearsals<'_> {
             broken: Vec::new(),
             worst: None,
             outages: Vec::new(),
+            lowest: BTreeMap::new(),
         })
     }
 
@@ -255,7 +259,17 @@ impl Rehearsals<'_> {
                 }
             };
             let worst = availability.worst();
-            Rehearsal { seed, faults, end, reason, time, broken, worst, outages: availability.stopped() }
+            Rehearsal {
+                seed,
+                faults,
+                end,
+                reason,
+                time,
+                broken,
+                worst,
+                outages: availability.stopped(),
+                lowest: availability.lowest(),
+            }
         })
     }
 }

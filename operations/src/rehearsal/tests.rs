@@ -14,7 +14,7 @@ use super::{Build, End, Rehearsals, Start};
 use crate::environment::Environment;
 use crate::library::shipped;
 use crate::options::RunOptions;
-use crate::plan::drains::drains_for_estimate;
+use crate::plan::forecast::forecast_rehearsal;
 use crate::plan::planning::Planned;
 use crate::plan::request::RunRequest;
 
@@ -72,9 +72,11 @@ impl Job {
 }
 
 /// Returns how many drains the estimate of a rehearsal forecasts.
-fn drains(start: &Start, planned: &Planned) -> usize {
-    let forecast = async { drains_for_estimate(planned, &start.cluster.ports()).await };
-    sim::runtime().block_on(forecast).drains.len()
+fn drains(start: &Start, planned: &mut Planned) -> usize {
+    let cx = crate::testing::context();
+    let args = RunOptions::default();
+    sim::runtime().block_on(async { forecast_rehearsal(&cx, &args, planned, &start.cluster.ports()).await });
+    planned.drains.drains.len()
 }
 
 #[test]
@@ -83,8 +85,8 @@ fn a_rehearsal_is_the_same_on_a_cluster_that_was_started_and_read_before() {
         let expected = rehearsals.rehearse(0, Vec::new());
         assert_eq!(expected.end, End::Finished);
         let (start, planned) = rehearsals.start(0, Vec::new());
-        let planned = planned.unwrap();
-        assert_eq!(drains(&start, &planned), 5);
+        let mut planned = planned.unwrap();
+        assert_eq!(drains(&start, &mut planned), 5);
         *rehearsals.ready.lock().unwrap() = Some((start, planned));
         let other = rehearsals.rehearse(1, Vec::new());
         assert_eq!(other.seed, 1);
@@ -101,6 +103,6 @@ fn the_estimate_of_a_large_cluster_needs_no_list_of_all_pods() {
         let mut planned = planned.unwrap();
         let others = (0..1000).map(|number| (number.to_string(), Node::default()));
         Arc::make_mut(&mut planned.session.inventory).nodes.extend(others);
-        assert_eq!(drains(&start, &planned), 0);
+        assert_eq!(drains(&start, &mut planned), 0);
     });
 }

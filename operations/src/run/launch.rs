@@ -43,7 +43,7 @@ pub async fn start(
 ) -> Result<Exit> {
     let environment = &request.environment;
     let digest = planned.hash().to_string();
-    let Planned { plan, session, cluster: name, .. } = planned;
+    let Planned { plan, session, cluster: name, durations, .. } = planned;
     must_have_secrets(&session.secrets, &plan, environment).await?;
     let notify = read_notify(&cx.global, environment, &session.secrets).await?;
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -59,6 +59,7 @@ pub async fn start(
         let folder = store.create(&id)?;
         (lock(folder.path()).await?, folder)
     };
+    durations.save(&folder);
     let stored = StoredPlan {
         digest,
         playbook_digest: own_digest(&request.sources),

@@ -5,7 +5,7 @@ use dsl::written::Release;
 use jiff::civil::Date;
 use operations::environment::Environment;
 use operations::options::RunOptions;
-use operations::plan::drains::forecast_drains;
+use operations::plan::forecast::forecast;
 use operations::plan::params::today;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{Reason, Verdict};
@@ -138,9 +138,8 @@ impl Row {
         }
         let planned = request.plan_with(ports, &given).await;
         let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
-        forecast_drains(&mut planned).await;
-        let verdict =
-            Verdict::of_plan(&planned, &[]).with_windows(&cli.context, args, &request.program, &planned);
+        forecast(&cli.context, args, &mut planned).await;
+        let verdict = Verdict::of_plan(&planned, &[]).with_windows(&request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
         self.reasons = reasons.iter().map(Reason::line).collect();
         self.verdict = verdict.word();

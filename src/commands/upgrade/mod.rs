@@ -25,7 +25,7 @@ type Options = Vec<(&'static str, String)>;
 
 /// Upgrades the cluster, or lists its possible versions.
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
-    let UpgradeArgs { window, failures, way_back, dry_run, markdown, run } = args;
+    let UpgradeArgs { window, failures, way_back, dry_run, form, run } = args;
     let mut command = NewRun::from(run);
     let options = [("window", window), ("failures", failures.map(|n| n.to_string())), ("way_back", way_back)];
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
@@ -37,7 +37,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     }
     let Some(version) = command.args.file.take() else {
         // An empty variable in a script must not look like a finished upgrade.
-        if command.yes || markdown || command.key.is_some() || command.plan.is_some() {
+        if command.yes || form.markdown || form.steps || command.key.is_some() || command.plan.is_some() {
             return Err(Error::usage("no version was given").hint("`kup upgrade` lists the versions"));
         }
         return list::list(cli, &command.args, &options);
@@ -56,9 +56,9 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     ended.or(target.warning).iter().for_each(|warning| cli.console.warn(warning));
     let same_as = |line: &str| cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
     let plan_line = command.args.command("plan", &cli.context.global);
-    if dry_run || markdown {
-        same_as(&format!("{plan_line}{}", if markdown { " --markdown" } else { "" }));
-        return plan::plan(cli, &command.args, markdown, false);
+    if dry_run || form.markdown || form.steps {
+        same_as(&format!("{plan_line}{}", form.words()));
+        return plan::plan(cli, &command.args, &form, false);
     }
     same_as(&run_line(cli, &command));
     let with_dry_run = RunOptions { file: Some(version), ..command.args.clone() };
@@ -87,6 +87,7 @@ fn with_target(args: &RunOptions, target: &Target, options: &Options) -> Result<
 /// Returns the `kup run` command with all its options.
 fn run_line(cli: &Cli, command: &NewRun) -> String {
     let mut line = command.args.command("run", &cli.context.global);
+    line.extend(command.forecast.as_ref().map(|forecast| format!(" --forecast {forecast}")));
     for (option, value) in
         [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)]
     {

@@ -1,13 +1,91 @@
 //! What the users of a cluster may notice during a run.
 
 use dsl::program::Effect;
+use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
 use engine::plan::{Plan, Step};
 use indexmap::IndexSet;
-use operations::plan::drains::nodes_without_pods;
+use operations::one_line;
+use operations::plan::estimate::{about, rounded};
+use operations::plan::forecast::nodes_without_pods;
 use operations::plan::planning::Planned;
+use operations::plan::verdict::Reason;
+use operations::wording::{count, first_of};
+use stdlib::drain_forecast::Impact;
+
+use crate::report::table::table;
+
+/// The headings for [`row`].
+pub(super) const COLUMNS: [&str; 4] = ["application", "fewest ready pods", "in total for", "first at"];
+
+/// Describes the impact on an application.
+pub(super) fn row(impact: &Impact) -> [String; 4] {
+    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest } = impact;
+    let ready = match (at_worst, at_best) {
+        (0, 0) => format!("0 of {before}: down"),
+        _ if at_worst == at_best => format!("{at_worst} of {before}"),
+        _ => format!("{at_worst} to {at_best} of {before}, likely {lowest}"),
+    };
+    let time = if *stays { "longer than the run".to_string() } else { about(*ms) };
+    [one_line(application), ready, time, format!("{}, after {}", one_line(node), rounded(*at))]
+}
+
+/// Returns a table of the applications that suffer most.
+pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
+    if all.is_empty() {
+        return Vec::new();
+    }
+    let (shown, more) = all.split_at(most.min(all.len()));
+    let rows: Vec<[String; 4]> =
+        [COLUMNS.map(String::from)].into_iter().chain(shown.iter().map(row)).collect();
+    let mut lines: Vec<String> = table(&rows).lines().map(str::to_string).collect();
+    if !more.is_empty() {
+        let down = more.iter().filter(|app| app.at_worst == 0).count();
+        let down = if down == 0 { "none".to_string() } else { down.to_string() };
+        lines.push(format!(
+            "{}, {down} of them down; `kup plan --steps` shows all",
+            count(more.len(), "more application")
+        ));
+    }
+    lines
+}
+
+/// Returns the open point for applications that stop because they have only one pod.
+pub(super) fn single_replicas(planned: &Planned) -> Option<Reason> {
+    let single = planned.drains.applications.iter().filter(|app| app.before == 1);
+    let names: Vec<String> = single.map(|app| app.application.clone()).collect();
+    let has_no_surge = planned.plan.params.get("surge") == Some(&Value::Bool(false));
+    let surge =
+        if has_no_surge { ". For a Deployment, `--set surge=true` starts the new pod first" } else { "" };
+    (!names.is_empty()).then(|| Reason {
+        about: first_of(&names),
+        text: "down while the only pod moves".to_string(),
+        fix: format!("tell the owners, or add a replica{surge}"),
+    })
+}
+
+/// Returns whether the API does not answer at some time.
+pub(super) fn stops_the_api(planned: &Planned) -> bool {
+    !restarted_servers(planned).is_empty() && !outage_of_api(&planned.session.inventory).is_empty()
+}
+
+/// Returns the nodes whose API server may restart.
+fn restarted_servers(planned: &Planned) -> Vec<&str> {
+    let plan = &planned.plan;
+    let inventory = &planned.session.inventory;
+    let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
+    // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
+    // restarts the API server.
+    nodes_with_step(plan, |step, node| {
+        let ensures = |name| step.ensures.iter().any(|claim| claim.is(name, node));
+        step.effect == Effect::DisruptsNode
+            && is_control_plane(node)
+            && !step.prepares
+            && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
+    })
+}
 
 /// Returns one sentence for each kind of interruption. An empty list does not mean that there is none, because kup
 /// does not know what commands do.
@@ -15,19 +93,10 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
     let plan = &planned.plan;
     let inventory = &planned.session.inventory;
     let empty = nodes_without_pods(&planned.drains);
-    let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
     let drained = nodes_with_step(plan, |step, node| {
         !empty.contains(node) && step.ensures.iter().any(|claim| claim.is(Name::Drained, node))
     });
-    // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
-    // restarts the API server.
-    let servers = nodes_with_step(plan, |step, node| {
-        let ensures = |name| step.ensures.iter().any(|claim| claim.is(name, node));
-        step.effect == Effect::DisruptsNode
-            && is_control_plane(node)
-            && !step.prepares
-            && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
-    });
+    let servers = restarted_servers(planned);
     let undrained = nodes_with_step(plan, |step, _| step.changes() && step.allows(Law::DrainFirst));
     let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();

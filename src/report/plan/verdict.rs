@@ -1,9 +1,10 @@
-//! The line with the verdict of the checks.
+//! The verdict of the checks and its reasons, for people.
 
-use indexmap::IndexSet;
+use indexmap::{IndexMap, IndexSet};
 use operations::one_line;
 use operations::plan::laws;
-use operations::plan::verdict::Verdict;
+use operations::plan::verdict::{Reason, Verdict};
+use operations::wording::first_of;
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
 
@@ -12,12 +13,12 @@ const NAMED: usize = 3;
 
 /// Returns the verdict with the checks that are responsible for it, on one line.
 pub(crate) fn verdict_line(verdict: &Verdict) -> String {
-    let (color, reasons) = match (verdict.is_blocked(), verdict.fails_now, verdict.warnings.is_empty()) {
-        (true, _, _) => (RED, &verdict.blockers[..]),
-        (false, ..) if verdict.overrun.is_some() => (RED, &verdict.warnings[verdict.warnings.len() - 1..]),
-        (false, 0, true) => (GREEN, &verdict.warnings[..]),
-        (false, 0, false) => (YELLOW, &verdict.warnings[..]),
-        (false, failing, _) => (YELLOW, &verdict.warnings[..failing]),
+    let color = color(verdict);
+    let reasons = match verdict.fails_now {
+        _ if verdict.is_blocked() => &verdict.blockers[..],
+        _ if verdict.overrun.is_some() => &verdict.warnings[verdict.warnings.len() - 1..],
+        0 => &verdict.warnings[..],
+        failing => &verdict.warnings[..failing],
     };
     let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
     let names = laws::shortened(names.into_iter(), NAMED);
@@ -25,14 +26,35 @@ pub(crate) fn verdict_line(verdict: &Verdict) -> String {
     format!("preflight: {color}{}{RESET}{because}{names}", verdict.text())
 }
 
+/// Returns the color of a verdict.
+pub(super) fn color(verdict: &Verdict) -> &'static str {
+    match verdict.warnings.is_empty() {
+        _ if verdict.is_blocked() || verdict.overrun.is_some() => RED,
+        true => GREEN,
+        false => YELLOW,
+    }
+}
+
+/// Returns one reason for all that differ only in what they are about.
+pub(super) fn alike(reasons: &[Reason]) -> Vec<Reason> {
+    let mut subjects: IndexMap<(&str, &str), IndexSet<String>> = IndexMap::new();
+    for reason in reasons {
+        subjects.entry((&reason.text, &reason.fix)).or_default().insert(reason.about.clone());
+    }
+    let join = |((text, fix), all): ((&str, &str), IndexSet<String>)| Reason {
+        about: first_of(&Vec::from_iter(all)),
+        text: text.to_string(),
+        fix: fix.to_string(),
+    };
+    subjects.into_iter().map(join).collect()
+}
+
 #[cfg(test)]
 mod tests {
-    use operations::plan::verdict::Reason;
-
     use super::*;
 
     fn of(names: &[&str]) -> Vec<Reason> {
-        names.iter().map(|name| Reason { about: name.to_string(), text: "because".to_string() }).collect()
+        names.iter().map(|name| Reason { about: name.to_string(), ..Reason::default() }).collect()
     }
 
     #[test]

@@ -16,7 +16,7 @@ pub(crate) struct Controller {
     pub(super) is_deleted: bool,
     pub(crate) is_ignored: bool,
     /// Its `minReadySeconds`.
-    pub(super) min_ready: Duration,
+    pub(crate) min_ready: Duration,
     /// The value of its annotation [`SURGE`].
     pub(super) surge: Option<bool>,
     /// Whether a rolling restart would start a new pod first.

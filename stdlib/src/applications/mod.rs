@@ -35,6 +35,7 @@ pub(crate) use self::controller::Controller;
 use self::pods::Pods;
 pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE};
 use self::waiting::Wait;
+pub(crate) use self::waiting::startup_allowance;
 pub(crate) use self::workloads::allowance;
 use crate::verb::*;
 

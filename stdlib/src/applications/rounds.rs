@@ -9,7 +9,7 @@ use super::{State, Watch};
 use crate::verb::*;
 
 /// How long the last pod stays although its replacement finds no node. The scheduler may only need another try.
-const NO_NODE: Duration = Duration::from_secs(30);
+pub(crate) const NO_NODE: Duration = Duration::from_secs(30);
 
 /// How long a pod stays, other than the last one, if the controller creates no replacement. An operator may wait for the node.
 const NO_POD: Duration = Duration::from_secs(60);

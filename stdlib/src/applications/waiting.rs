@@ -190,7 +190,7 @@ impl Watch {
 }
 
 /// Returns how long the startup probes of a pod let it start.
-fn startup_allowance(pod: &Pod) -> Duration {
+pub(crate) fn startup_allowance(pod: &Pod) -> Duration {
     let seconds = |container: &Container| {
         let probe = container.startup_probe.as_ref()?;
         let tries =

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
 use crate::api;
-use crate::applications::IGNORED;
+use crate::applications::{IGNORED, startup_allowance};
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
@@ -123,6 +123,14 @@ pub(super) struct App {
     pub(super) surges: bool,
     /// How many seconds a pod needs until it is Ready, as measured with the fastest one.
     pub(super) start: Option<u64>,
+    /// How long its startup probes let a pod start, in milliseconds.
+    pub(super) start_allowed: u64,
+    /// Its `minReadySeconds`, in milliseconds.
+    pub(super) min_ready: u64,
+    /// The longest grace period of its pods, in seconds.
+    pub(super) grace: u64,
+    /// Whether a rule, a volume or their size keeps its pods from meeting on a node.
+    pub(super) is_apart: bool,
     /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
     selected: Option<(Labels, Vec<usize>)>,
 }
@@ -220,6 +228,7 @@ impl Cluster {
         let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
         let state = &mut self.apps[app];
         state.has_budget |= has_budget;
+        state.start_allowed = startup_allowance(pod).as_millis() as u64;
         state.is_ignored |= api::annotation(&pod.metadata, IGNORED.0) == Some(IGNORED.1);
         state.moves =
             !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
@@ -267,6 +276,9 @@ impl Cluster {
     pub(super) fn connect(&mut self) {
         for pod in &mut self.pods {
             self.placement.connect(&mut pod.demand, &pod.namespace, &pod.labels);
+            let app = &mut self.apps[pod.app];
+            app.grace = app.grace.max(pod.grace);
+            app.is_apart = self.placement.keeps_apart(&pod.demand, pod.node);
         }
         for pod in 0..self.pods.len() {
             if let Some(node) = self.pods[pod].node.take() {

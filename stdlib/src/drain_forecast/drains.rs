@@ -441,9 +441,7 @@ impl Progress {
         }
         if forecast.ms > options.timeout {
             let minutes = options.timeout / 60_000;
-            texts.push(format!(
-                "it takes longer than its timeout, so the run pauses after {minutes}m; `kup resume` continues it"
-            ));
+            texts.push(format!("it can take longer than its timeout of {minutes}m"));
         }
         forecast.verdict = if texts.is_empty() { DrainVerdict::Ok } else { DrainVerdict::Slow };
         forecast.causes = texts.into_iter().map(|text| Cause { text, ..Cause::default() }).collect();

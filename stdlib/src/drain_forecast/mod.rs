@@ -1,27 +1,30 @@
-//! Forecasts the drains of a plan: which of them finish, how long they take, what blocks the others, and which applications are
-//! short of pods meanwhile. The forecast only reads the cluster once. It then evicts the pods in a model, in the order of the
-//! plan, with the rules of the API server and the scheduler.
+//! Forecasts the drains of a plan. The forecast only reads the cluster once. It then evicts the pods in a model, with the rules of
+//! the API server and the scheduler, and answers two questions:
 //!
 //! ```text
-//!   objects of the API -> Cluster --.
-//!                                    +--> DrainForecast for each drain
-//!   steps of the plan --> Turns ----'
+//!   drains.rs   Can each drain finish, and which change of a budget helps?   -> DrainForecast for each drain
+//!   timeline/   What happens when, if the run takes its course?              -> durations, Impact, Danger
 //! ```
 
 mod batches;
 mod budget;
 mod changes;
 mod cluster;
+mod dangers;
 mod drains;
+mod impact;
 mod order;
 mod owners;
+mod pace;
 mod placement;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod waits;
 mod warnings;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
@@ -41,8 +44,12 @@ use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
 pub use self::cluster::Cluster;
+pub use self::dangers::{Danger, DangerKind};
+pub use self::impact::Impact;
 pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
+pub use self::pace::Pace;
+pub use self::timeline::{Seen, Timeline};
 pub use crate::scheduling::budget_index::BudgetIndex;
 
 /// The parameter of the playbooks that names the first workers.
@@ -78,9 +85,33 @@ pub struct DrainStep {
     pub leaves: bool,
 }
 
+impl DrainStep {
+    /// Reads the options of a step that drains a node which comes back.
+    fn of(step: &Step) -> DrainStep {
+        // The command of a user has its own options, and probably evicts all pods.
+        let deletes = |option: &str| {
+            step.action != "drain" || step.args.get(option) == Some(&Value::Word("delete".to_string()))
+        };
+        DrainStep {
+            step: step.key.clone(),
+            emptydir: deletes("emptydir"),
+            unmanaged: deletes("unmanaged"),
+            grace: drain::grace(&step.args),
+            timeout: step.timeout,
+            leaves: false,
+        }
+    }
+}
+
 /// The forecast for all drains of a plan.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default)]
 pub struct PlanForecast {
+    /// The cluster before the run, with connected pods. `None` if the plan drains no node, or if kup cannot read the pods.
+    pub cluster: Option<Arc<Cluster>>,
+    /// The applications that lose pods, the worst one first.
+    pub applications: Vec<Impact>,
+    /// The pauses and the losses of data, the worst one first.
+    pub dangers: Vec<Danger>,
     /// The drains in the order of the run.
     pub drains: Vec<DrainForecast>,
     /// An order that disrupts less, if the playbook lets the user choose it.
@@ -91,6 +122,20 @@ pub struct PlanForecast {
     pub unknown: Vec<String>,
     /// What else can disturb the drains.
     pub warnings: Vec<String>,
+}
+
+impl PlanForecast {
+    /// Begins a timeline of the run.
+    pub fn timeline(&self, pace: Pace) -> Option<Timeline> {
+        Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
+    }
+
+    /// Adds the applications and the dangers. `all` has a timeline for each pace, the usual one first.
+    pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, all: &[&Seen]) {
+        let Some(cluster) = &self.cluster else { return };
+        self.applications = impact::of_all(cluster, all);
+        self.dangers = dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers();
+    }
 }
 
 /// The forecast for one drain.
@@ -208,8 +253,10 @@ pub async fn of_plan(
     let drains = cluster.clone().forecast(&turns);
     let stopped = stopped_by_batches(&cluster, &turns, &drains);
     let warnings = warnings::all(kube, plan, &cluster, &drains).await;
-    let order = has_choice.then(|| order::better(cluster, inventory, &turns, &drains)).flatten();
-    PlanForecast { drains, order, stopped, unknown, warnings }
+    let order = has_choice.then(|| order::better(&cluster, inventory, &turns, &drains)).flatten();
+    cluster.connect();
+    let cluster = Some(Arc::new(cluster));
+    PlanForecast { cluster, drains, order, stopped, unknown, warnings, ..PlanForecast::default() }
 }
 
 /// Lets the forecast of a cluster follow the settings `health` and `surge`, and the annotations of its controllers.
@@ -337,24 +384,17 @@ fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
     let turn = |(at, id): &(u64, StepId)| {
         let step = plan.step(*id);
         if let Some(node) = Name::Drained.subject_in(&step.ensures) {
-            // The command of a user has its own options, and probably evicts all pods.
-            let deletes = |option: &str| {
-                step.action != "drain" || step.args.get(option) == Some(&Value::Word("delete".to_string()))
-            };
-            let drain = DrainStep {
-                step: step.key.clone(),
-                emptydir: deletes("emptydir"),
-                unmanaged: deletes("unmanaged"),
-                grace: drain::grace(&step.args),
-                timeout: step.timeout,
-                leaves: leaving.contains(node),
-            };
+            let drain = DrainStep { leaves: leaving.contains(node), ..DrainStep::of(step) };
             return Some(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
         }
-        // A deleted node returns when its host joins again.
-        let back = Name::Drained.subject_in(&step.ends).filter(|_| !Name::Deleted.is_in(&step.ensures));
-        let node = back.or_else(|| Name::Deleted.subject_in(&step.follows))?;
-        Some(Turn { at: *at, node: node.to_string(), drain: None, is_new: back.is_none() })
+        let (node, is_new) = returned_node(step)?;
+        Some(Turn { at: *at, node: node.to_string(), drain: None, is_new })
     };
     started.iter().filter_map(turn).collect()
+}
+
+/// Returns the node that a step returns to service, and whether it is a new one. A deleted node returns when its host joins again.
+fn returned_node(step: &Step) -> Option<(&str, bool)> {
+    let back = Name::Drained.subject_in(&step.ends).filter(|_| !Name::Deleted.is_in(&step.ensures));
+    Some((back.or_else(|| Name::Deleted.subject_in(&step.follows))?, back.is_none()))
 }

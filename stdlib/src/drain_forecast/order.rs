@@ -50,7 +50,7 @@ fn lasting_shortages(drain: &DrainForecast) -> usize {
 
 /// Returns a better order than that of `turns`, if there is one. `planned` is their forecast for this cluster.
 pub(super) fn better(
-    cluster: Cluster,
+    cluster: &Cluster,
     inventory: &Inventory,
     turns: &[Turn],
     planned: &[DrainForecast],
@@ -82,7 +82,7 @@ pub(super) fn better(
         let node = others.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
         Turn { node, ..turn.clone() }
     });
-    let then = Disruption::of(&cluster.forecast(&moved.collect::<Vec<Turn>>()));
+    let then = Disruption::of(&cluster.clone().forecast(&moved.collect::<Vec<Turn>>()));
     let first = first.into_iter().map(str::to_string).collect();
     (then < before).then_some(BetterOrder { first, planned: before, then })
 }

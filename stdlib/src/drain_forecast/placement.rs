@@ -126,6 +126,27 @@ impl Placement {
         self.nodes.get_index_of(name)
     }
 
+    /// Returns the name of a node.
+    pub(super) fn name(&self, node: usize) -> &str {
+        api::name(&self.nodes[node].object.metadata)
+    }
+
+    /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
+    pub(super) fn keeps_apart(&self, demand: &Demand, node: Option<usize>) -> bool {
+        let repels = |rule: &Rule| matches!(rule.kind, RuleKind::Apart) && demand.terms.contains(&rule.term);
+        let fills = |node: usize| {
+            demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
+        };
+        self.node_sets[demand.node_set].len() < 2
+            || demand.rules.iter().any(repels)
+            || node.is_some_and(fills)
+    }
+
+    /// Returns whether a pod may use a node, whether it has room or not.
+    pub(super) fn may_use(&self, demand: &Demand, node: usize) -> bool {
+        self.node_sets[demand.node_set].binary_search(&node).is_ok()
+    }
+
     /// Returns what a pod needs. `volumes` are the nodes from which its volumes can be reached.
     pub(super) fn demand(
         &mut self,
@@ -251,8 +272,7 @@ impl Placement {
 
     /// Returns whether one node can take a pod.
     pub(super) fn fits(&self, demand: &Demand, node: usize) -> bool {
-        self.node_sets[demand.node_set].binary_search(&node).is_ok()
-            && self.takes(demand, &self.least_pods(demand), node)
+        self.may_use(demand, node) && self.takes(demand, &self.least_pods(demand), node)
     }
 
     /// Returns why no node can take a pod.

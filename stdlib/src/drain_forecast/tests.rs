@@ -569,7 +569,7 @@ fn better_order(table: &Table) -> Option<BetterOrder> {
     let inventory = Inventory { nodes, ..Inventory::default() };
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };
     let turns = turns_of(&[&["w1"], &["w2"], &["w3"]], &drain);
-    order::better(table.cluster(), &inventory, &turns, &table.cluster().forecast(&turns))
+    order::better(&table.cluster(), &inventory, &turns, &table.cluster().forecast(&turns))
 }
 
 #[test]
@@ -708,7 +708,7 @@ fn a_drain_waits_for_the_pods_of_the_one_before_it() {
     for drain in &slow[1..] {
         assert_eq!(drain.verdict, DrainVerdict::Slow);
         assert!(drain.ms > 900_000, "{drain:?}");
-        assert!(drain.causes[1].text.starts_with("it takes longer than its timeout"), "{drain:?}");
+        assert!(drain.causes[1].text.starts_with("it can take longer than its timeout"), "{drain:?}");
     }
 }
 

@@ -12,10 +12,26 @@ pub(super) const SETTLE_MS: u64 = SETTLE.as_millis() as u64;
 
 impl App {
     /// Returns how many ready pods it keeps during drains, or `None` if only a disruption budget limits them.
-    fn floor(&self) -> Option<usize> {
+    pub(super) fn floor(&self) -> Option<usize> {
         let spare = allowance(!self.is_stateful, self.need as u32) as usize;
         (self.is_awaited && self.need > 0)
             .then(|| if self.has_budget { 1 } else { self.need.saturating_sub(spare).max(1) })
+    }
+
+    /// Returns whether the drain of a node with `own` of its `ready` pods can begin. Other drains will take `reserved` of them.
+    pub(super) fn can_spare(&self, ready: usize, reserved: usize, own: usize) -> bool {
+        let has_enough = |floor| (reserved == 0 && ready >= self.need) || ready >= floor + reserved + own;
+        self.has_budget || self.floor().is_none_or(has_enough)
+    }
+
+    /// Returns how long a pod needs until it is Ready, in milliseconds.
+    pub(super) fn start_ms(&self) -> u64 {
+        self.start.unwrap_or_default() * 1000
+    }
+
+    /// Returns how long a new pod must be Ready before it counts, in milliseconds.
+    pub(super) fn settle(&self) -> u64 {
+        self.min_ready.max(SETTLE_MS)
     }
 }
 
@@ -32,6 +48,7 @@ impl Cluster {
             let controller = controllers.get(&app.name);
             app.is_awaited =
                 waits && !app.is_ignored && controller.is_none_or(|controller| !controller.is_ignored);
+            app.min_ready = controller.map_or(0, |controller| controller.min_ready.as_millis() as u64);
             app.surges = !app.is_stateful && controller.is_some_and(|controller| controller.surges(surge));
         }
     }
@@ -44,7 +61,7 @@ impl Cluster {
     }
 
     /// Counts the ready pods of each application among some pods.
-    fn ready_by_app(&self, pods: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
+    pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
         let mut counts = BTreeMap::new();
         for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
             *counts.entry(pod.app).or_default() += 1;
@@ -72,9 +89,7 @@ impl Progress {
             let must_wait = |(app, own): &(&usize, &usize)| {
                 let reserved = reserved.get(*app).copied().unwrap_or(0);
                 let app = &self.cluster.apps[**app];
-                let can_spare =
-                    |floor| (reserved == 0 && app.ready >= app.need) || app.ready >= floor + reserved + **own;
-                !app.has_budget && !app.floor().is_none_or(can_spare)
+                !app.can_spare(app.ready, reserved, **own)
             };
             match own.iter().find(must_wait) {
                 Some((app, _)) => self.active[at].awaited = Some(*app),

@@ -230,15 +230,19 @@ pub async fn is_copied(here: &Host, path: &str) -> Result<bool> {
     Ok(hash(here, path).await.is_ok_and(|found| found == known))
 }
 
-/// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file. The
-/// name contains the step: a run may save a snapshot before each minor release, and must not confuse them.
+/// Returns the path of this step's snapshot on the local machine, without the ending of an encrypted file.
 pub fn target(cx: &Context) -> Result<PathBuf> {
-    let host = Host::of(cx)?;
-    let cluster = if cx.inventory.cluster.is_empty() { "hosts" } else { &cx.inventory.cluster };
-    let plain = |c: char| if c.is_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };
-    let step: String = cx.key.chars().map(plain).collect();
-    let file = format!("{cluster}-{}-{}-{step}.db", cx.run_id, host.name);
+    let file = file_name(&cx.inventory, &cx.run_id, &Host::of(cx)?.name, &cx.key);
     Ok(args::path(cx, "into")?.join(file))
+}
+
+/// Returns the name of a snapshot. It contains the step: a run may save a snapshot before each minor release, and must not
+/// confuse them.
+pub fn file_name(inventory: &Inventory, run: &str, host: &str, step: &str) -> String {
+    let cluster = if inventory.cluster.is_empty() { "hosts" } else { &inventory.cluster };
+    let plain = |c: char| if c.is_alphanumeric() || matches!(c, '.' | '_') { c } else { '-' };
+    let step: String = step.chars().map(plain).collect();
+    format!("{cluster}-{run}-{host}-{step}.db")
 }
 
 /// Returns the SHA-256 hash of a file, computed on its host.

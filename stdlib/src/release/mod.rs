@@ -65,13 +65,18 @@ pub(crate) struct Table {
     release: Vec<Release>,
 }
 
+/// Returns the last day on which the Kubernetes project supports a minor release.
+pub fn end_of_support(minor: Minor) -> Option<Date> {
+    RELEASES.of(minor)?.eol
+}
+
 /// The table of minor releases.
 pub(crate) static RELEASES: DatedTable<Table> = table!("versions.toml");
 
 /// Returns the last day on which the Kubernetes project supported a minor release, if this day is over.
 pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
     // A day before the date of the table can only come from a wrong clock.
-    RELEASES.of(minor)?.eol.filter(|eol| *eol < today.max(RELEASES.known_until))
+    end_of_support(minor).filter(|eol| *eol < today.max(RELEASES.known_until))
 }
 
 impl Table {

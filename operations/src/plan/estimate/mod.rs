@@ -1,21 +1,23 @@
-//! Estimates how long a run takes. The scheduler of the run continues in virtual time until the run ends, so batches,
-//! canaries and maintenance windows count as in the run itself. Each step takes as long as others with the same verb.
+//! Estimates how long a run takes. Each step takes as long as others with the same verb, and also waits for its pods.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+mod estimator;
+
+use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use dsl::program::{Effect, Kind};
 use dsl::value::Value;
-use engine::check::Check;
-use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
-use engine::plan::{self, Gate, Plan, ScopeId, ScopeKind, Step, StepId, Takes, Undo};
-use engine::scheduler::{Input, Operation, Scheduler};
-use runtime::driver::Windows;
+use engine::plan::{self, Plan, Step, Takes};
+use engine::scheduler::Scheduler;
 use runtime::journal::RunDir;
+use stdlib::drain_forecast::{Pace, Timeline};
 
+pub(crate) use self::estimator::ALLOWANCE;
+pub use self::estimator::Estimate;
+use self::estimator::Estimator;
 use crate::Context;
 use crate::options::RunOptions;
 use crate::options::stored::{is_run_of, load_run_options};
@@ -27,11 +29,11 @@ use crate::wording::without_node;
 /// The number of earlier runs among which kup looks for one with the same playbook.
 const MAX_EARLIER_RUNS: usize = 20;
 
-/// The remaining time is unknown if this is so for more than this fraction (1/5) of the remaining steps.
-const UNKNOWN_FRACTION: usize = 5;
+/// The file in the folder of a run with the waits for pods that its forecast expected.
+const DELAYS_FILE: &str = "delays.json";
 
-/// A run that would take longer than this, in milliseconds, has no estimate: 400 days.
-const MAX_DURATION: u64 = 400 * 24 * 60 * 60 * 1000;
+/// How long a drain needs for its requests, in milliseconds. The time in its header also has the wait for pods.
+const DRAIN_REQUESTS: u64 = 2_000;
 
 /// The durations in the headers of all verbs, for the stored plans of older versions. Other plans contain them, because it
 /// takes time to check all modules.
@@ -48,10 +50,8 @@ pub struct Durations {
     measured: HashMap<(String, bool), (u64, u64)>,
     /// The earlier run that has measured them, if any.
     pub(crate) earlier_run: Option<String>,
-    /// The steps that take longer than usual, by key, with their durations in milliseconds.
-    pub(crate) slow: HashMap<String, u64>,
-    /// How long steps also wait for applications, by key, in milliseconds. Their timeout does not run meanwhile.
-    pub(crate) waits: HashMap<String, u64>,
+    /// How long steps wait for pods according to the forecast, by key, in milliseconds.
+    pub(crate) delays: HashMap<String, u64>,
 }
 
 impl Durations {
@@ -71,7 +71,9 @@ impl Durations {
             let summary = saved.summary();
             // A run that has changed nothing only shows how long its checks took.
             if summary.steps.values().any(|step| step.result == StepResult::Changed) {
+                durations.delays = saved.folder.read_json(DELAYS_FILE).unwrap_or_default();
                 durations.measure(&saved.stored.plan, &saved.stored.inventory, summary);
+                durations.delays.clear();
                 durations.earlier_run = Some(saved.folder.run().to_string());
             }
         }
@@ -81,10 +83,22 @@ impl Durations {
     /// Returns what was known about the steps of a stored run when it started.
     pub fn before(cx: &Context, folder: &RunDir) -> Durations {
         let args = load_run_options(folder);
-        args.map_or_else(Durations::default, |args| Durations::of_last_run(cx, &args, folder.run()))
+        let known =
+            args.map_or_else(Durations::default, |args| Durations::of_last_run(cx, &args, folder.run()));
+        // Packed runs and those of older versions have no such file.
+        Durations { delays: folder.read_json(DELAYS_FILE).unwrap_or_default(), ..known }
     }
 
-    /// Adds the durations of the steps that a run has completed.
+    /// Stores the waits for pods, so that the time left continues the forecast. An error only makes that time less exact.
+    pub(crate) fn save(&self, folder: &RunDir) {
+        if !self.delays.is_empty()
+            && let Err(error) = folder.write_json(DELAYS_FILE, &self.delays)
+        {
+            tracing::warn!(%error, "the forecast of the run was not saved");
+        }
+    }
+
+    /// Adds the durations of the steps that a run has completed, without the waits for pods that its forecast expected.
     pub(crate) fn measure(&mut self, plan: &Plan, inventory: &Inventory, run: &RunSummary) {
         for (id, summary) in &run.steps {
             let step = plan.step(*id);
@@ -93,7 +107,8 @@ impl Durations {
             if has_read || summary.result == StepResult::Changed {
                 let (count, total) = self.measured.entry(kind(inventory, step)).or_default();
                 *count += 1;
-                *total += summary.time(Activity::Running, run.end);
+                let expected = self.delays.get(&step.key).copied().unwrap_or(0);
+                *total += summary.time(Activity::Running, run.end).saturating_sub(expected);
             }
         }
     }
@@ -103,20 +118,19 @@ impl Durations {
         &self,
         plan: &Arc<Plan>,
         inventory: &Inventory,
+        timeline: Option<Timeline>,
+        pace: Pace,
         time_of_day: Option<Duration>,
     ) -> Option<Estimate> {
         let scheduler = new_run(plan);
         let summary = &RunSummary::default();
-        Estimator { scheduler, summary, inventory, durations: self, now: 0 }.estimate(time_of_day)
+        Estimator { scheduler, summary, inventory, durations: self, now: 0, pace, timeline }
+            .estimate(time_of_day)
     }
 
-    /// Returns the duration of a step in milliseconds, or `None` if it is unknown.
-    fn of(&self, plan: &Plan, inventory: &Inventory, step: &Step) -> Option<u64> {
-        self.usual(plan, inventory, step).max(self.slow.get(&step.key).copied())
-    }
-
-    /// Returns the typical duration of steps like this one.
-    fn usual(&self, plan: &Plan, inventory: &Inventory, step: &Step) -> Option<u64> {
+    /// Returns the typical duration of a step in milliseconds, or `None` if it is unknown. `has_delay` means that its wait for pods
+    /// counts separately.
+    fn of(&self, plan: &Plan, inventory: &Inventory, step: &Step, has_delay: bool) -> Option<u64> {
         if step.kind == Kind::Soak
             && let Some(Value::Duration(time)) = step.args.get("time")
         {
@@ -127,6 +141,9 @@ impl Durations {
             && let Some((count, total)) = self.measured.get(&kind(inventory, step))
         {
             return Some(total / count);
+        }
+        if has_delay && step.kind == Kind::Drain {
+            return Some(DRAIN_REQUESTS);
         }
         let verbs = if plan.takes.is_empty() { &SHIPPED } else { &plan.takes };
         let of_role = |takes: &Takes| {
@@ -164,149 +181,6 @@ fn new_run(plan: &Arc<Plan>) -> Scheduler {
     Scheduler::new(plan, 0)
 }
 
-/// Everything that is needed to estimate a run.
-struct Estimator<'r> {
-    /// The run in its current state. The estimate continues it.
-    scheduler: Scheduler,
-    /// The events of the run so far.
-    summary: &'r RunSummary,
-    /// The nodes of the run.
-    inventory: &'r Inventory,
-    /// The durations of steps.
-    durations: &'r Durations,
-    /// The current time of the run, in milliseconds since its start.
-    now: u64,
-}
-
-/// How a run will probably continue. All times are in milliseconds since its start.
-#[derive(Debug, Default)]
-pub struct Estimate {
-    /// When the run ends.
-    pub end: u64,
-    /// When each scope starts and ends.
-    pub(crate) scopes: HashMap<ScopeId, (u64, u64)>,
-    /// The steps that change something, with the times at which they start.
-    pub changes: Vec<(u64, StepId)>,
-    /// When each change ends.
-    pub ends: HashMap<StepId, u64>,
-    /// The gates that wait for their maintenance window, with the times at which they start to wait.
-    pub waits: Vec<(u64, Gate)>,
-    /// When the first change starts that cannot be undone.
-    pub no_return: Option<u64>,
-    /// The steps with an unknown duration. They count as if they took no time.
-    pub unknown: Vec<StepId>,
-    /// The number of steps that run.
-    steps: usize,
-}
-
-impl Estimate {
-    /// Returns how long the run still takes, unless the duration of too many steps is unknown.
-    pub(crate) fn left(&self, now: u64) -> Option<u64> {
-        (self.unknown.len() * UNKNOWN_FRACTION <= self.steps).then(|| self.end.saturating_sub(now))
-    }
-
-    /// Adds an event. Returns the answer if it asks for an approval.
-    fn add(&mut self, plan: &Plan, now: u64, event: Event) -> Option<Input> {
-        if let Event::ScopeOpened { scope } | Event::ScopeClosed { scope } = event {
-            self.scopes.entry(scope).or_insert((now, now)).1 = now;
-        }
-        if let Event::WorkFound { step, .. } = event
-            && plan.step(step).changes()
-        {
-            self.changes.push((now, step));
-            if matches!(plan.step(step).undo, Undo::OneWay(_)) {
-                self.no_return.get_or_insert(now);
-            }
-        }
-        if let Event::StepDone { step, changed: true, .. } = event {
-            self.ends.insert(step, now);
-        }
-        if let Event::WindowAwaited { gate, .. } = event {
-            self.waits.push((now, gate));
-        }
-        let Event::ApprovalAsked { gate, .. } = event else { return None };
-        Some(Input::Approval { gate, yes: true, by: String::new(), when: String::new(), why: String::new() })
-    }
-}
-
-impl Estimator<'_> {
-    /// Estimates the rest of the run, as if all approvals were given at once, every `when` found work, and failed steps
-    /// were retried. `time_of_day` is the time since the Unix epoch; without it, all maintenance windows are open.
-    /// Returns `None` if the run cannot end.
-    fn estimate(mut self, time_of_day: Option<Duration>) -> Option<Estimate> {
-        let plan = self.scheduler.plan().clone();
-        self.scheduler.set_attended();
-        for id in plan.scope_ids() {
-            let is_open = self.scheduler.state().scope(id).runs.is_none();
-            if is_open && matches!(plan.scope(id).kind, ScopeKind::When(_)) {
-                let decided = Event::WhenDecided { scope: id, done: true, reason: String::new() };
-                self.scheduler.apply(self.now, &decided);
-            }
-        }
-        let mut windows = Windows::of(&plan);
-        if time_of_day.is_none() {
-            for window in plan.windows.values().cloned().collect::<BTreeSet<String>>() {
-                self.scheduler.handle(self.now, Input::Window { window, open: true, until: String::new() });
-            }
-        }
-        let mut estimate = Estimate::default();
-        let mut inputs = VecDeque::from([Input::StartRun { by: String::new(), why: String::new() }]);
-        // The answers of the running steps, by the time at which they arrive.
-        let mut answers: BTreeMap<(u64, StepId), Input> = BTreeMap::new();
-        let mut now = self.now;
-        while now - self.now < MAX_DURATION {
-            let clock = time_of_day.map(|start| start + Duration::from_millis(now - self.now));
-            if let Some(clock) = clock {
-                windows.tell(&mut self.scheduler, now, clock);
-            }
-            while let Some(input) = inputs.pop_front() {
-                self.scheduler.handle(now, input);
-                while let Some(event) = self.scheduler.poll_event() {
-                    if let Event::RunFinished { outcome } = event {
-                        estimate.end = now;
-                        return (outcome == Outcome::Done).then_some(estimate);
-                    }
-                    inputs.extend(estimate.add(&plan, now, event));
-                }
-                while let Some(operation) = self.scheduler.poll_operation() {
-                    let Some(answer) = answer(&plan, operation) else { continue };
-                    if let Input::Probed(step, _, Check::Done(_)) | Input::Done(step, ..) = answer {
-                        answers.insert((now + self.rest_of(step, &mut estimate), step), answer);
-                    } else {
-                        inputs.push_back(answer);
-                    }
-                }
-            }
-            let answer = answers.first_key_value().map(|((at, _), _)| *at);
-            let clock = clock.filter(|_| self.scheduler.awaits_a_window());
-            let window = clock.map(|clock| now + 1 + windows.rest(clock).as_millis() as u64);
-            now = now.max([answer, self.scheduler.poll_timeout(), window].into_iter().flatten().min()?);
-            let answer = answers.first_entry().filter(|entry| entry.key().0 <= now);
-            inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
-        }
-        None
-    }
-
-    /// Returns how long a step takes from now on. A step that is running has used some of its time.
-    fn rest_of(&self, id: StepId, estimate: &mut Estimate) -> u64 {
-        let step = self.scheduler.plan().step(id);
-        if step.was_done() {
-            return 0;
-        }
-        estimate.steps += 1;
-        let Some(duration) = self.durations.of(self.scheduler.plan(), self.inventory, step) else {
-            estimate.unknown.push(id);
-            return 0;
-        };
-        let started = self.summary.steps.get(&id).and_then(|step| step.active_since);
-        let gone = started.map_or(0, |started| self.now.saturating_sub(started));
-        // The durations of an earlier run include its waits.
-        let waits = self.durations.waits.get(&step.key).filter(|_| self.durations.earlier_run.is_none());
-        let timeout = if step.recovered_node().is_some() { u64::MAX } else { step.timeout };
-        duration.saturating_sub(gone).min(timeout) + waits.copied().unwrap_or(0)
-    }
-}
-
 /// Estimates how long a run still takes, in milliseconds. `durations` contains those that were known when it started.
 /// Returns `None` if too little is known.
 pub fn time_left(
@@ -319,32 +193,16 @@ pub fn time_left(
 ) -> Option<u64> {
     durations.measure(scheduler.plan(), inventory, summary);
     let scheduler = scheduler.clone();
-    let estimator = Estimator { scheduler, summary, inventory, durations: &durations, now };
+    let estimator = Estimator {
+        scheduler,
+        summary,
+        inventory,
+        durations: &durations,
+        now,
+        pace: Pace::Usual,
+        timeline: None,
+    };
     estimator.estimate(time_of_day)?.left(now)
-}
-
-/// Returns the answer to an operation if all goes well.
-fn answer(plan: &Plan, operation: Operation) -> Option<Input> {
-    Some(match operation {
-        // A change finds its work at once.
-        Operation::Probe(step, attempt) if plan.step(step).changes() => Input::Probed(
-            step,
-            attempt,
-            Check::Needs { current: String::new(), desired: String::new(), undo_state: Value::None },
-        ),
-        Operation::Probe(step, attempt) => Input::Probed(step, attempt, Check::Done("".into())),
-        Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
-            Input::Done(step, attempt, Value::None.into())
-        }
-        Operation::DrainAgain { step, attempt, .. } => Input::DrainedAgain(step, attempt),
-        Operation::Undo { step, attempt, .. } => Input::Undone(step, attempt, Ok(())),
-        // Without an answer of the API, no step waits because of a law.
-        Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(None),
-        Operation::AskAboutLane(lane) => Input::LaneAnswered(lane, Ok(false)),
-        Operation::ChooseLane(lanes) => Input::LaneChosen(*lanes.first()?),
-        Operation::Hook { fired, .. } => Input::HookEnded(fired, HookEnd::Passed(String::new())),
-        Operation::Cancel(..) | Operation::Clean { .. } => return None,
-    })
 }
 
 /// Formats an estimated duration in milliseconds: `about 5m`.
@@ -354,7 +212,7 @@ pub fn about(ms: u64) -> String {
 
 /// Rounds a duration up: to minutes, from one hour on to steps of five minutes, and from two days on to hours. Seconds would
 /// promise more than an estimate can know.
-pub(super) fn rounded(ms: u64) -> String {
+pub fn rounded(ms: u64) -> String {
     match ms.div_ceil(60_000) {
         minutes @ 0..60 => format!("{minutes}m"),
         minutes @ 2880.. => {

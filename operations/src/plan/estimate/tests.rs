@@ -1,7 +1,9 @@
 //! Tests of the estimate. Other tests also use `planned`.
 
+use engine::event::Event;
 use engine::inventory::Node;
 use engine::params;
+use engine::scheduler::Input;
 use indexmap::IndexMap;
 
 use super::*;
@@ -28,7 +30,7 @@ pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, Dura
 
 fn estimate(text: &str, workers: usize, time_of_day: Option<Duration>) -> Estimate {
     let (plan, inventory, durations) = planned(text, workers);
-    durations.estimate(&plan, &inventory, time_of_day).unwrap()
+    durations.estimate(&plan, &inventory, None, Pace::Usual, time_of_day).unwrap()
 }
 
 #[test]
@@ -97,6 +99,8 @@ fn a_running_step_counts_with_the_rest_of_its_time() {
         inventory: &inventory,
         durations: &durations,
         now: MINUTE / 4,
+        pace: Pace::Usual,
+        timeline: None,
     };
     assert_eq!(estimator.estimate(None).unwrap().end, 2 * MINUTE);
 }
@@ -107,14 +111,14 @@ fn steps_are_as_long_as_those_of_other_nodes_with_the_same_role() {
     let (plan, inventory, _) = planned(text, 2);
     let of = |node: &str| plan.steps.iter().find(|step| step.node.as_deref() == Some(node)).unwrap();
     let mut durations = Durations::default();
-    assert_eq!(durations.of(&plan, &inventory, of("w1")), Some(23_000), "as in the header");
+    assert_eq!(durations.of(&plan, &inventory, of("w1"), false), Some(23_000), "as in the header");
     let step = plan.ids().find(|id| plan.step(*id) == of("w1")).unwrap();
     let events = [
         (0, Event::AttemptStarted { step, attempt: 1 }),
         (MINUTE, Event::StepDone { step, attempt: 1, changed: true, value: Value::None, warnings: None }),
     ];
     durations.measure(&plan, &inventory, &RunSummary::of(&plan, &events));
-    let known = ["w1", "w2", "cp1"].map(|node| durations.of(&plan, &inventory, of(node)));
+    let known = ["w1", "w2", "cp1"].map(|node| durations.of(&plan, &inventory, of(node), false));
     assert_eq!(known, [Some(MINUTE), Some(MINUTE), Some(7_000)]);
 }
 
@@ -123,7 +127,7 @@ fn a_plan_of_an_older_version_has_the_durations_of_the_headers() {
     let (plan, inventory, _) = planned("playbook \"p\"\nstage s { each node in nodes { drain } }\n", 1);
     let old = Plan { takes: BTreeMap::new(), ..Plan::clone(&plan) };
     let times: Vec<_> =
-        old.steps.iter().map(|step| Durations::default().of(&old, &inventory, step)).collect();
+        old.steps.iter().map(|step| Durations::default().of(&old, &inventory, step, false)).collect();
     assert_eq!(times, [Some(7_000), Some(23_000)]);
     assert_eq!(SHIPPED["kubeadm upgrade node"].on_control_plane, 177_000);
 }

@@ -1,0 +1,93 @@
+//! The one forecast of a run: its duration, its impact on each application, and its dangers. The plan, the change request, the
+//! rehearsal and the time left of a run all read it from [`Planned`].
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use engine::event::Failure;
+use runtime::port::Ports;
+use runtime::readonly::read_only;
+use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
+
+use crate::Context;
+use crate::options::RunOptions;
+use crate::plan::estimate::{Durations, Estimate};
+use crate::plan::planning::Planned;
+use crate::plan::timetable::Timetable;
+
+/// Adds the forecast to a plan. An application that a batch stops blocks the run, unless a person has accepted this.
+pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
+    planned.drains = drains_of(planned, &planned.session.ports).await;
+    for (key, finding) in &planned.drains.stopped {
+        match planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name()) {
+            Some(place) => Arc::make_mut(&mut planned.plan).accepted[place].found = true,
+            None => {
+                let step = planned.plan.ids().find(|id| planned.plan.step(*id).key == *key);
+                planned.blockers.extend(step.map(|step| (step, Failure::of(vec![finding.clone()]))));
+            }
+        }
+    }
+    play_through(planned, Durations::of_last_run(cx, args, ""));
+}
+
+/// Adds the forecast to the plan of a rehearsal. In a large cluster, kup would have to list all pods only for this, so it treats
+/// all drains as usual ones.
+pub async fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut Planned, ports: &Ports) {
+    if !planned.session.is_large_run() {
+        planned.drains = drains_of(planned, ports).await;
+    }
+    // Earlier runs on real machines show how long this one will take on them.
+    play_through(planned, Durations::of_last_run(cx, &RunOptions { sim: None, ..args.clone() }, ""));
+}
+
+/// Reads the cluster, and finds out whether each drain can finish, in the order in which the scheduler would start them.
+async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
+    let Planned { plan, session, .. } = planned;
+    if !plan.steps.iter().any(|step| step.changes() && step.drains()) {
+        return PlanForecast::default();
+    }
+    let inventory = &session.inventory;
+    let Some(estimate) = Durations::default().estimate(plan, inventory, None, Pace::Usual, None) else {
+        let unknown = vec!["the order of the steps is unknown".into()];
+        return PlanForecast { unknown, ..PlanForecast::default() };
+    };
+    drain_forecast::of_plan(&read_only(ports.clone()), inventory, plan, &estimate.changes).await
+}
+
+/// Plays the run through at each pace, and adds its times, its impact and its dangers to the plan.
+fn play_through(planned: &mut Planned, durations: Durations) {
+    planned.durations = durations;
+    if !planned.plan.has_work() {
+        return;
+    }
+    let has_pods = planned.drains.cluster.is_some();
+    let Some(usual) = planned.estimate(&planned.plan, Pace::Usual, None) else {
+        planned
+            .drains
+            .unknown
+            .extend(has_pods.then(|| "kup cannot play this run through to its end".to_string()));
+        return;
+    };
+    let paces =
+        [Pace::Fast, Pace::Slow].into_iter().filter(|_| has_pods || usual.has_upper_limit(&planned.plan));
+    let others: Vec<Estimate> =
+        paces.filter_map(|pace| planned.estimate(&planned.plan, pace, None)).collect();
+    let seen: Vec<&Seen> = [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
+    planned.drains.conclude(&planned.plan, &planned.session.inventory, &seen);
+    let key = |id| planned.plan.step(id).key.as_str();
+    let drains = usual.changes.iter().filter(|(_, id)| planned.plan.step(*id).drains());
+    let starts: HashMap<&str, u64> = drains.map(|(at, id)| (key(*id), *at)).collect();
+    for drain in &mut planned.drains.drains {
+        drain.at = starts.get(drain.step.as_str()).copied().unwrap_or(drain.at);
+    }
+    planned.durations.delays = usual.delays.iter().map(|(id, time)| (key(*id).to_string(), *time)).collect();
+    planned.times = Some(Timetable::new(planned, &usual, &others));
+}
+
+/// Returns the nodes whose drains evict no pod.
+pub fn nodes_without_pods(forecast: &PlanForecast) -> HashSet<&str> {
+    let has_pods = |drain: &&DrainForecast| drain.pods > 0 || drain.verdict != DrainVerdict::Ok;
+    let used: HashSet<&str> =
+        forecast.drains.iter().filter(has_pods).map(|drain| drain.node.as_str()).collect();
+    forecast.drains.iter().map(|drain| drain.node.as_str()).filter(|node| !used.contains(node)).collect()
+}

@@ -1,0 +1,58 @@
+//! The arguments that choose how a plan is shown.
+
+use operations::shell_word;
+
+use crate::report::plan::People;
+
+/// The form of a plan.
+#[derive(Clone, Debug, clap::Args)]
+pub(crate) struct PlanForm {
+    /// Only shows the plan, with each step, application and warning.
+    #[arg(long, conflicts_with = "markdown")]
+    pub(crate) steps: bool,
+    /// Only shows the plan, as a change request in Markdown.
+    #[arg(long, conflicts_with = "json")]
+    pub(crate) markdown: bool,
+    /// The ticket of the change request.
+    #[arg(long, value_name = "TEXT", requires = "markdown")]
+    ticket: Option<String>,
+    /// The person who carries out the change.
+    #[arg(long, value_name = "TEXT", requires = "markdown")]
+    owner: Option<String>,
+    /// The person or board that approves the change.
+    #[arg(long, value_name = "TEXT", requires = "markdown")]
+    approver: Option<String>,
+    /// The person on call during the change.
+    #[arg(long, value_name = "TEXT", requires = "markdown")]
+    on_call: Option<String>,
+    /// Why the change is needed now.
+    #[arg(long, value_name = "TEXT", requires = "markdown")]
+    reason: Option<String>,
+}
+
+impl PlanForm {
+    /// Returns the people of the change request.
+    pub(crate) fn people(&self) -> People {
+        let PlanForm { ticket, owner, approver, on_call, reason, steps: _, markdown: _ } = self.clone();
+        People { ticket, owner, approver, on_call, reason }
+    }
+
+    /// Returns the options, each after a space.
+    pub(crate) fn words(&self) -> String {
+        let PlanForm { steps, markdown, ticket, owner, approver, on_call, reason } = self;
+        let flags = [(steps, " --steps"), (markdown, " --markdown")];
+        let mut words: String =
+            flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
+        let texts = [
+            ("ticket", ticket),
+            ("owner", owner),
+            ("approver", approver),
+            ("on-call", on_call),
+            ("reason", reason),
+        ];
+        for (option, text) in texts {
+            words.extend(text.as_ref().map(|text| format!(" --{option} {}", shell_word(text))));
+        }
+        words
+    }
+}

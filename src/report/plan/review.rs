@@ -1,0 +1,189 @@
+//! A plan on one screen: the verdict and what to do about it; the impact, the duration and the way back; and then one block for each
+//! kind of node.
+
+use dsl::value::Value;
+use engine::finding::Accepted;
+use engine::plan::{self, Work};
+use indexmap::IndexSet;
+use operations::plan::verdict::{warnings_of_checks, warnings_of_forecast};
+use operations::plan::way_back::RUN;
+use operations::plan::{drain_problems, laws};
+use operations::wording::{count, first_of};
+use operations::{one_line, printable};
+
+use super::impact::{application_lines, interruptions};
+use super::node_kinds::NodeKind;
+use super::verdict::{alike, color};
+use super::{PlanView, node_kinds};
+use crate::style::{BOLD, CYAN, RESET};
+
+/// How many warnings and applications the screen has, unless the user asks for all steps.
+const SHOWN: usize = 6;
+
+/// The width at which a list continues on the next line.
+const WIDTH: usize = 110;
+
+impl PlanView<'_> {
+    /// Returns the title, the verdict and the warnings. The findings that block the run follow on stderr.
+    pub(crate) fn verdict_and_warnings(&self, is_whole: bool) -> String {
+        let plan = &self.planned.plan;
+        let mut lines = vec![format!("plan: {}", one_line(&plan.title))];
+        lines.extend(self.status().map(printable).map(|status| status.to_string()));
+        lines.extend(self.choices().iter().map(|line| format!("  {}", one_line(line))));
+        lines.push(format!("\n{BOLD}verdict{RESET}: {}{}{RESET}", color(self.verdict), self.verdict.text()));
+        let warnings = alike(&[warnings_of_forecast(self.planned), warnings_of_checks(plan)].concat());
+        let most = if is_whole { usize::MAX } else { SHOWN };
+        for warning in warnings.iter().take(most) {
+            lines.push(format!("  - {}: {}", one_line(&warning.about), one_line(&warning.text)));
+            lines.extend(
+                (!warning.fix.is_empty())
+                    .then(|| format!("    {CYAN}to do{RESET}: {}", one_line(&warning.fix))),
+            );
+        }
+        if warnings.len() > most {
+            lines.push(format!(
+                "  - {}; `kup plan --steps` shows all",
+                count(warnings.len() - most, "more warning")
+            ));
+        }
+        lines.extend(
+            laws::notes(plan, &self.request.sources).iter().map(|note| format!("  - {}", one_line(note))),
+        );
+        lines.join("\n")
+    }
+
+    /// Returns the rest of the screen. With `is_whole`, each step replaces the kinds of nodes.
+    pub(crate) fn review(&self, is_whole: bool) -> String {
+        let planned = self.planned;
+        let mut impact =
+            application_lines(&planned.drains.applications, if is_whole { usize::MAX } else { SHOWN });
+        impact.extend(interruptions(planned));
+        impact.extend(planned.drains.order.as_ref().map(drain_problems::order_line));
+        let mut blocks = Vec::from_iter((!impact.is_empty()).then(|| block("impact", "", &impact)));
+        blocks.extend(self.duration(is_whole));
+        blocks.extend(planned.plan.has_work().then(|| self.way_back()));
+        if is_whole {
+            blocks.push(self.steps());
+        } else {
+            let kinds: Vec<String> = node_kinds::all(planned).iter().map(node_block).collect();
+            blocks.extend((!kinds.is_empty()).then(|| kinds.join("\n")));
+        }
+        let mut last = stdlib::tables::Tables::in_use().notes();
+        last.push(self.counts() + if is_whole { "" } else { "; `kup plan --steps` shows each step" });
+        blocks.push(printable(&last.join("\n")).to_string());
+        format!("\n{}", blocks.join("\n\n"))
+    }
+
+    /// Returns what the user has chosen for this run.
+    fn choices(&self) -> Vec<String> {
+        let plan = &self.planned.plan;
+        let inventory = &self.planned.session.inventory;
+        let mut lines = Vec::from_iter(Some(plan::params(plan)).filter(|params| !params.is_empty()));
+        lines.extend(plan.accepted.iter().map(accepted));
+        lines.extend(
+            (!inventory.excluded.is_empty()).then(|| format!("left out: {}", inventory.excluded.join(", "))),
+        );
+        lines.extend((!inventory.only.is_empty()).then(|| format!("only for {}", inventory.only.join(", "))));
+        let hooks: IndexSet<String> = plan.hooks.iter().map(|hook| format!("on {}", hook.text)).collect();
+        lines.extend((!hooks.is_empty()).then(|| format!("hooks: {}", first_of(&Vec::from_iter(hooks)))));
+        lines
+    }
+
+    fn duration(&self, is_whole: bool) -> Option<String> {
+        let times = self.planned.times.as_ref()?;
+        let mut lines = Vec::from_iter(times.parts());
+        let stages = times.stages.iter().filter(|stage| is_whole || stage.takes.time >= 60_000);
+        let stages: Vec<String> =
+            stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
+        if stages.len() > 1 {
+            lines.extend(wrapped("stages: ", &stages));
+        }
+        lines.extend(times.not_included());
+        lines.extend(times.wait_for_windows());
+        lines.extend(
+            self.planned
+                .plan
+                .approval_count()
+                .map(|asks| format!("the run also waits for approvals: it {asks}")),
+        );
+        lines.extend(if is_whole { Some(times.explanation()) } else { times.measured_by() });
+        Some(block("duration", &times.with_range(), &lines))
+    }
+
+    fn way_back(&self) -> String {
+        let phases = self.afterwards().phases();
+        let mut lines = Vec::new();
+        for phase in &phases {
+            let when = &phase.when;
+            lines.push(match &phase.command {
+                Some(command) if phase.is_new_run || phase.loses.is_empty() => format!("{when}: {command}"),
+                Some(command) => format!("{when}: {command}; {}", phase.loses),
+                None => format!("{when}: no way back: {}", phase.loses),
+            });
+        }
+        if phases.len() > 1 && self.planned.plan.params.get("way_back") == Some(&Value::Duration(0)) {
+            lines.push("with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`".into());
+        }
+        let has_id = self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run);
+        block(
+            "way back",
+            &if has_id { format!("({RUN} is the ID of the run)") } else { String::new() },
+            &lines,
+        )
+    }
+
+    /// Counts the steps.
+    pub(super) fn counts(&self) -> String {
+        let plan = &self.planned.plan;
+        let number =
+            |is_meant: fn(&plan::Step) -> bool| plan.steps.iter().filter(|step| is_meant(step)).count();
+        let mut parts = vec![match (plan.changes(), number(plan::Step::changes)) {
+            (certain, most) if certain == most => count(most, "change"),
+            // During the run, a `when` decides about the others.
+            (certain, most) => format!("{certain} to {most} changes"),
+        }];
+        let done = number(plan::Step::was_done);
+        let passed = number(|step| !step.can_change() && matches!(step.work, Work::Done(_)));
+        parts.extend((done > 0).then(|| format!("{done} done already")));
+        parts.extend((passed > 0).then(|| format!("{} passed", count(passed, "check"))));
+        parts.join(", ")
+    }
+}
+
+/// Describes a finding that a person has accepted.
+pub(super) fn accepted(Accepted { finding, by, why, found }: &Accepted) -> String {
+    format!("accepted: {finding} by {by}: {why}{}", if *found { "" } else { "; no check reports it now" })
+}
+
+fn node_block(kind: &NodeKind) -> String {
+    let steps = wrapped("steps: ", &kind.steps);
+    match kind.nodes.is_empty() && kind.order.is_empty() && steps.len() == 1 {
+        true => block(kind.name, &kind.steps.join("; "), &[]),
+        false => block(kind.name, &kind.nodes, &[kind.order.clone(), steps].concat()),
+    }
+}
+
+/// Returns a heading with its indented lines. All texts are escaped.
+fn block(name: &str, head: &str, lines: &[String]) -> String {
+    let head = format!("{BOLD}{name}{RESET}: {}", one_line(head));
+    let lines: String = lines.iter().map(|line| format!("\n  {}", printable(line))).collect();
+    format!("{}{lines}", head.trim_end())
+}
+
+/// Lists items after a label, and continues below the first one.
+fn wrapped(label: &str, items: &[String]) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for item in items.iter().map(|item| one_line(item)) {
+        match lines.last_mut() {
+            None => lines.push(format!("{label}{item}")),
+            Some(line) if line.chars().count() + item.chars().count() + 5 <= WIDTH => {
+                *line += &format!("; {item}")
+            }
+            Some(line) => {
+                line.push(';');
+                lines.push(format!("{}{item}", " ".repeat(label.len())));
+            }
+        }
+    }
+    lines
+}

@@ -1,0 +1,204 @@
+//! The pauses and the losses of data that the timelines of a run predict, each with what prevents it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::value::{Value, duration};
+use engine::inventory::Inventory;
+use engine::plan::{self, Plan};
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{App, Cluster};
+use super::timeline::{Pause, Seen, Timeout};
+use super::{DrainForecast, DrainVerdict, Pace};
+
+/// The step in which a longer timeout is proposed, in milliseconds.
+const TEN_MINUTES: u64 = 600_000;
+
+/// Something that happens in a run without faults, and that a person must know before.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Danger {
+    /// What happens.
+    pub kind: DangerKind,
+    /// The namespace and the name of the workload.
+    pub application: String,
+    /// Whether it happens at each pace. Otherwise it needs slow pods or bad luck.
+    pub certain: bool,
+    /// The description.
+    pub text: String,
+    /// What prevents it.
+    pub fix: String,
+}
+
+/// The kind of a danger, the worse one first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DangerKind {
+    /// A drain deletes data that do not come back.
+    DataLoss,
+    /// The run pauses, and needs a person.
+    Pause,
+}
+
+/// A run, as it was played through at each pace.
+pub(super) struct Played<'p> {
+    pub(super) plan: &'p Plan,
+    pub(super) inventory: &'p Inventory,
+    pub(super) cluster: &'p Cluster,
+    pub(super) drains: &'p [DrainForecast],
+    pub(super) all: &'p [&'p Seen],
+}
+
+impl Played<'_> {
+    /// Returns the dangers, the worst one first.
+    pub(super) fn dangers(&self) -> Vec<Danger> {
+        let mut found = self.losses();
+        found.extend(self.pauses());
+        found.extend(
+            self.cluster.apps.values().enumerate().filter_map(|(index, app)| self.slow_start(index, app)),
+        );
+        found.sort_by_key(|danger| (danger.kind, !danger.certain));
+        found
+    }
+
+    fn losses(&self) -> Vec<Danger> {
+        // By application and by whether its pods come back.
+        let mut nodes: BTreeMap<(usize, bool), BTreeSet<usize>> = BTreeMap::new();
+        for (pod, node) in self.all.iter().flat_map(|seen| &seen.wiped) {
+            let pod = &self.cluster.pods[*pod];
+            nodes.entry((pod.app, pod.is_replaced)).or_default().insert(*node);
+        }
+        let describe = |((app, is_replaced), nodes): ((usize, bool), BTreeSet<usize>)| {
+            let (what, fix) = match is_replaced {
+                true => (
+                    "the data in its emptyDir",
+                    "check that these data are only a cache, or save them before",
+                ),
+                false => ("this pod, and no controller creates it again", "create it again after the run"),
+            };
+            Danger {
+                kind: DangerKind::DataLoss,
+                application: self.cluster.apps[app].name.clone(),
+                certain: true,
+                text: format!("the drain of {} deletes {what}", self.names(&nodes)),
+                fix: fix.to_string(),
+            }
+        };
+        nodes.into_iter().map(describe).collect()
+    }
+
+    fn pauses(&self) -> Vec<Danger> {
+        let floors = self.cluster.floors();
+        let mut nodes: BTreeMap<(usize, Pause), BTreeSet<usize>> = BTreeMap::new();
+        for (key, at) in self.all.iter().flat_map(|seen| &seen.pauses) {
+            nodes.entry(*key).or_default().extend(at);
+        }
+        for (index, _) in self.cluster.apps.values().enumerate().filter(|(_, app)| app.has_budget) {
+            // The scheduler can put more pods on one node than it has in the timelines.
+            if self
+                .timeout(index)
+                .is_some_and(|timeout| self.longest_drain(index, floors[index]) > timeout.ms)
+            {
+                nodes.entry((index, Pause::Budget)).or_default();
+            }
+        }
+        // The forecast of a blocked drain has the exact change that helps.
+        let is_explained = self.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked);
+        nodes.retain(|(_, cause), _| *cause != Pause::Blocked || !is_explained);
+        nodes.iter().filter_map(|(key, nodes)| self.pause(*key, nodes, floors[key.0])).collect()
+    }
+
+    fn pause(&self, (index, cause): (usize, Pause), nodes: &BTreeSet<usize>, floor: usize) -> Option<Danger> {
+        let app = &self.cluster.apps[index];
+        let timeout = self.timeout(index)?;
+        let limit = duration(timeout.ms);
+        let certain = self.all.iter().all(|seen| seen.pauses.contains_key(&(index, cause)));
+        let (why, fix) = match cause {
+            Pause::Budget => {
+                let start = duration(app.start_ms());
+                // Each of its pods can go before the one for which a drain waits.
+                let all = (app.need as u64).div_ceil((app.need - floor).max(1) as u64) * slowest_move(app);
+                let why = format!(
+                    "its disruption budget holds a drain until new pods are ready. Each needs {start}, and a drain times out after {limit}"
+                );
+                (why, self.longer_drain(timeout, all + app.grace * 1000))
+            }
+            Pause::SlowStop => {
+                let grace = duration(app.grace * 1000);
+                let why = format!("its pods may take {grace} to stop, and a drain times out after {limit}");
+                (why, self.longer_drain(timeout, timeout.ms + app.grace * 1000))
+            }
+            Pause::NoNode => (
+                "its new pods find no node".to_string(),
+                "add or uncordon a node that can run them".to_string(),
+            ),
+            Pause::Blocked => (
+                "its disruption budget does not release its pods".to_string(),
+                "add a node that can run them, or use a smaller `batch`".to_string(),
+            ),
+        };
+        let at = if certain { format!(" at {}", self.names(nodes)) } else { String::new() };
+        Some(pause(app, certain, &format!("{at}, because {why}"), fix))
+    }
+
+    /// Returns the pause for an application whose pods need longer to start than kup waits.
+    fn slow_start(&self, index: usize, app: &App) -> Option<Danger> {
+        let timeout = self.timeout(index).filter(|_| app.is_awaited)?;
+        let limit = self.plan.applications.as_ref()?.recovery_timeout;
+        let slowest = Pace::Slow.of_start(app.start_ms());
+        // Kubernetes restarts a pod that needs longer than its startup probe allows, and kup waits that long.
+        if slowest <= limit || app.start_ms() <= app.start_allowed || self.has_gpus(timeout.node) {
+            return None;
+        }
+        let why = format!(
+            ", because a new pod needs {}, and kup waits for {}",
+            duration(app.start_ms()),
+            duration(limit)
+        );
+        let fix = format!("add `--set recovery_timeout={}`", duration(slowest.next_multiple_of(TEN_MINUTES)));
+        Some(pause(app, Pace::Fast.of_start(app.start_ms()) > limit, &why, fix))
+    }
+
+    /// Returns how long the budget of an application can hold a drain that runs alone.
+    fn longest_drain(&self, index: usize, floor: usize) -> u64 {
+        let app = &self.cluster.apps[index];
+        let pods =
+            app.most_on_node(self.all.iter().map(|seen| seen.apps[index].most_on_node).max().unwrap_or(0));
+        // The last pod waits for kup, and the timeout does not run meanwhile.
+        let is_held = floor > 1 || !app.is_awaited;
+        let waits = if is_held { pods.div_ceil((app.need - floor).max(1)).saturating_sub(1) } else { 0 };
+        waits as u64 * (Pace::Usual.of_start(app.start_ms()) + app.settle())
+    }
+
+    fn timeout(&self, app: usize) -> Option<Timeout> {
+        self.all.iter().filter_map(|seen| seen.apps[app].timeout).min()
+    }
+
+    /// Says how to give a drain more time.
+    fn longer_drain(&self, timeout: Timeout, needed: u64) -> String {
+        let time = duration(needed.max(2 * timeout.ms).next_multiple_of(TEN_MINUTES));
+        let is_used = |name: &&str| self.plan.params.get(*name) == Some(&Value::Duration(timeout.ms));
+        let for_gpus = self.has_gpus(timeout.node).then_some("gpu_drain_timeout");
+        match for_gpus.into_iter().chain(["drain_timeout"]).find(is_used) {
+            Some(setting) => format!("add `--set {setting}={time}`"),
+            None => format!("give the drain `timeout {time}` in the playbook"),
+        }
+    }
+
+    fn has_gpus(&self, node: usize) -> bool {
+        self.inventory.nodes.get(self.cluster.placement.name(node)).is_some_and(|node| node.gpu > 0)
+    }
+
+    fn names(&self, nodes: &BTreeSet<usize>) -> String {
+        plan::names(&nodes.iter().map(|node| self.cluster.placement.name(*node)).collect::<Vec<&str>>())
+    }
+}
+
+/// Returns the longest time from the eviction of a pod until its successor counts.
+fn slowest_move(app: &App) -> u64 {
+    app.grace * 1000 + Pace::Slow.of_start(app.start_ms()) + app.settle()
+}
+
+fn pause(app: &App, certain: bool, rest: &str, fix: String) -> Danger {
+    let text = format!("the run {} pause{rest}", if certain { "will" } else { "can" });
+    Danger { kind: DangerKind::Pause, application: app.name.clone(), certain, text, fix }
+}

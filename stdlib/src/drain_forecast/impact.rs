@@ -1,0 +1,89 @@
+//! The impact of a run on each application: how few ready pods it has, when, and for how long.
+
+use std::cmp::Reverse;
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster::{App, Cluster};
+use super::timeline::Seen;
+
+/// The worst moment of an application in a run without faults.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Impact {
+    /// The namespace and the name of the workload.
+    pub application: String,
+    /// How many ready pods it has before the run.
+    pub before: usize,
+    /// The lowest number of ready pods that kup expects.
+    pub lowest: usize,
+    /// The same with bad luck. The scheduler of Kubernetes decides how many pods meet on a node.
+    pub at_worst: usize,
+    /// The same with good luck.
+    pub at_best: usize,
+    /// The node whose drain first leads to the lowest number.
+    pub node: String,
+    /// When this happens, in milliseconds since the start of the run, without waits for windows.
+    pub at: u64,
+    /// How long it has the lowest number in total, in milliseconds.
+    pub ms: u64,
+    /// Whether the pods are still missing when the run ends.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub stays: bool,
+}
+
+impl App {
+    /// Returns how many of its pods can meet on one node. `seen` is the number in the timelines.
+    pub(super) fn most_on_node(&self, seen: usize) -> usize {
+        if self.is_apart { seen } else { (seen + 1).min(self.need) }
+    }
+}
+
+impl Cluster {
+    /// Returns how many ready pods each application keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
+    pub(super) fn floors(&self) -> Vec<usize> {
+        let of_rounds = |app: &App| app.floor().filter(|_| app.need > 1).unwrap_or(0);
+        let mut floors: Vec<usize> = self.apps.values().map(of_rounds).collect();
+        for budget in &self.budgets {
+            let (_, needed) = budget.size();
+            let spare = usize::try_from(budget.healthy.saturating_sub(needed)).unwrap_or(0).max(1);
+            for app in &budget.apps {
+                floors[*app] = floors[*app].max(self.apps[*app].need.saturating_sub(spare));
+            }
+        }
+        floors
+    }
+}
+
+/// Returns the applications that lose pods, the worst one first. `all` has a timeline for each pace, the usual one first.
+pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
+    let floors = cluster.floors();
+    let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
+    let impact = |(index, app): (usize, &App)| {
+        let own = || all.iter().map(move |seen| &seen.apps[index]);
+        let (usual, (at, node)) = own().find_map(|seen| Some((seen, seen.first?)))?;
+        let floor = floors[index];
+        let together = match app.is_awaited {
+            true => nodes * app.most_on_node(own().map(|seen| seen.most_on_node).max()?),
+            // The run drains the next node while pods are still starting.
+            false => app.need,
+        };
+        let highest = own().map(|seen| seen.lowest).max()?;
+        let certain = app.need.saturating_sub(usual.most_unmoved).max(floor);
+        Some(Impact {
+            application: app.name.clone(),
+            before: app.need,
+            lowest: usual.lowest,
+            at_worst: own().map(|seen| seen.lowest).min()?.min(app.need.saturating_sub(together).max(floor)),
+            // Below the floor, it lacks nodes, and no luck helps.
+            at_best: if highest < floor { highest } else { highest.max(certain) },
+            node: cluster.placement.name(node).to_string(),
+            at,
+            ms: usual.lasts,
+            stays: usual.stays_short,
+        })
+    };
+    let mut found: Vec<Impact> =
+        cluster.apps.values().enumerate().filter(|(_, app)| app.moves).filter_map(impact).collect();
+    found.sort_by_key(|impact| (impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
+    found
+}

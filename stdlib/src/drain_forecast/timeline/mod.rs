@@ -1,0 +1,276 @@
+//! The pods of a cluster in the course of a run. The estimate of a plan gives it each step when that step begins, and learns when
+//! a drain or a wait for applications ends. So the duration of a run and its impact come from the same events.
+//!
+//! `rules.rs` has what kup does, and `pods.rs` what the cluster does. All times are in milliseconds since the start of the run.
+
+mod pods;
+mod rules;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use dsl::program::Kind;
+use dsl::value::Value;
+use engine::claim::Name;
+use engine::plan::{Step, StepId};
+
+use super::cluster::Cluster;
+use super::{DrainStep, Pace, returned_node};
+
+/// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
+const PROXY_PER_NODE: u64 = 5_000;
+
+/// A cluster while a run drains its nodes.
+#[derive(Default)]
+pub struct Timeline {
+    cluster: Cluster,
+    pace: Pace,
+    now: u64,
+    /// What will happen, by its time and then in the order in which it was added.
+    changes: BTreeMap<(u64, usize), Change>,
+    added: usize,
+    apps: Vec<AppState>,
+    /// The pods that have replaced evicted ones.
+    new_pods: HashMap<usize, NewPod>,
+    /// The new pods for which no node has room.
+    homeless: Vec<usize>,
+    /// The new pods that a webhook refuses, because it does not answer.
+    refused: Vec<usize>,
+    /// The steps that wait for pods, by their node.
+    tasks: BTreeMap<usize, Task>,
+    /// The nodes whose step may be able to continue now.
+    due: BTreeSet<usize>,
+    /// The nodes whose lane is open, and whose drain has not begun.
+    expected: BTreeSet<usize>,
+    /// The pods that were on each drained node, until its applications have recovered.
+    drained: HashMap<usize, Vec<usize>>,
+    /// When kube-proxy has its new version on all nodes.
+    proxies_at: u64,
+    /// When the last pod that is starting will be Ready.
+    all_ready_at: u64,
+    ended: Vec<StepId>,
+    seen: Seen,
+}
+
+/// What has happened to the applications in a timeline.
+#[derive(Clone, Debug, Default)]
+pub struct Seen {
+    /// One entry for each application of the cluster.
+    pub(super) apps: Vec<AppSeen>,
+    /// The nodes at which the run pauses, by application and cause.
+    pub(super) pauses: BTreeMap<(usize, Pause), Vec<usize>>,
+    /// The pods whose data a drain deletes, each with its node.
+    pub(super) wiped: BTreeMap<usize, usize>,
+    /// The most nodes that were drained or recovering at the same time.
+    pub(super) most_nodes: usize,
+}
+
+/// What has happened to one application.
+#[derive(Clone, Debug, Default)]
+pub(super) struct AppSeen {
+    /// The lowest number of ready pods.
+    pub(super) lowest: usize,
+    /// When it first had this number, and the node whose drain was the cause.
+    pub(super) first: Option<(u64, usize)>,
+    /// How long it had this number, in total.
+    pub(super) lasts: u64,
+    /// Whether it still lacks pods that find no node when the run ends.
+    pub(super) stays_short: bool,
+    /// The most ready pods that it had on a node at its cordon.
+    pub(super) most_on_node: usize,
+    /// The same without pods that had moved there. Chance decides where they go.
+    pub(super) most_unmoved: usize,
+    /// The shortest timeout of the drains that have evicted its pods.
+    pub(super) timeout: Option<Timeout>,
+}
+
+/// The time limit of a drain.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Timeout {
+    pub(super) ms: u64,
+    pub(super) node: usize,
+}
+
+/// Why a run pauses.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Pause {
+    /// A disruption budget keeps a pod for longer than the timeout of the drain.
+    Budget,
+    /// A pod needs longer to stop than the timeout of the drain.
+    SlowStop,
+    /// A new pod finds no node.
+    NoNode,
+    /// A disruption budget never releases a pod.
+    Blocked,
+}
+
+#[derive(Clone, Copy)]
+enum Change {
+    /// The controller creates the pod that replaces an evicted one.
+    Created(usize),
+    Ready(usize),
+    /// The pod has been Ready for long enough to count.
+    Steady(usize),
+    /// An evicted pod of this application has ended.
+    Ended(usize),
+    /// The step of this node looks again.
+    Look(usize),
+}
+
+/// The numbers of an application, besides those that [`Cluster`] has.
+#[derive(Clone, Default)]
+struct AppState {
+    /// The pods that are Ready, but not yet for long enough.
+    settling: usize,
+    starting: usize,
+    ending: usize,
+    /// The ready pods on cordoned nodes.
+    reserved: usize,
+    /// How many ready pods each drained node takes.
+    taken: BTreeMap<usize, usize>,
+    changed_at: u64,
+    /// Since when it has its lowest number of ready pods.
+    lowest_since: Option<u64>,
+    /// Since when its budget keeps pods of some drain without a break.
+    held_since: Option<u64>,
+    /// The nodes on which its budget keeps pods.
+    held_on: BTreeSet<usize>,
+    /// The nodes whose step looks again when these numbers change.
+    waiting: BTreeSet<usize>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct NewPod {
+    /// When it is Ready, while it is starting.
+    ready_at: Option<u64>,
+    /// When it counts, while it is settling.
+    steady_at: Option<u64>,
+}
+
+/// A step that waits for pods.
+struct Task {
+    step: StepId,
+    /// `None` for the wait after the return of the node.
+    drain: Option<Drain>,
+    /// The application for which it waits.
+    awaited: Option<usize>,
+}
+
+#[derive(Default)]
+struct Drain {
+    options: DrainStep,
+    /// Whether kup evicts the pods in rounds. A command of the user evicts all at once.
+    has_rounds: bool,
+    is_cordoned: bool,
+    /// The pods that it has not evicted yet.
+    pods: Vec<usize>,
+    /// When the last evicted pod has ended, and its application.
+    last_end: (u64, usize),
+    /// Since when its timeout runs. It does not run while kup itself waits for new pods.
+    timed_since: Option<u64>,
+    /// The node that must be back before this drain starts again, after it has given way.
+    follows: Option<usize>,
+}
+
+impl Timeline {
+    /// Begins a run. The pods of the cluster must be connected.
+    pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
+        let waits = |pod: &usize| cluster.pods[*pod].node.is_none() && cluster.pods[*pod].is_replaced;
+        let seen = cluster.apps.values().map(|app| AppSeen { lowest: app.need, ..AppSeen::default() });
+        Timeline {
+            homeless: (0..cluster.pods.len()).filter(waits).collect(),
+            apps: vec![AppState::default(); cluster.apps.len()],
+            seen: Seen { apps: seen.collect(), ..Seen::default() },
+            cluster,
+            pace,
+            ..Timeline::default()
+        }
+    }
+
+    /// Notes that the lane of a node has opened or closed.
+    pub fn lane_changed(&mut self, node: &str, is_open: bool) {
+        let Some(node) = self.cluster.placement.node(node) else { return };
+        match is_open {
+            true => self.expected.insert(node),
+            false => self.expected.remove(&node),
+        };
+    }
+
+    /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.
+    pub fn begin(&mut self, id: StepId, step: &Step) -> bool {
+        let drained = Name::Drained.subject_in(&step.ensures).filter(|_| step.changes());
+        let node = drained.or(step.recovered_node()).and_then(|node| self.cluster.placement.node(node));
+        let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
+        let has_rounds = step.kind == Kind::Drain;
+        let drain = drained.map(|_| Drain { options: DrainStep::of(step), has_rounds, ..Drain::default() });
+        self.tasks.insert(node, Task { step: id, drain, awaited: None });
+        self.due.insert(node);
+        true
+    }
+
+    /// Returns how long any other step waits for pods from now on.
+    pub fn wait_of(&self, step: &Step) -> u64 {
+        let node = step.node.as_deref().and_then(|node| self.cluster.placement.node(node));
+        let until = match step.action.as_str() {
+            "wait healthy" if matches!(step.args.get("scope"), Some(Value::Word(of)) if of == "cluster") => {
+                self.proxies_at
+            }
+            "wait workloads" => self.all_ready_at,
+            "wait pods" => {
+                let pods = node.and_then(|node| self.drained.get(&node)).into_iter().flatten();
+                pods.filter_map(|pod| self.new_pods.get(pod)?.ready_at).max().unwrap_or(0)
+            }
+            _ => 0,
+        };
+        until.saturating_sub(self.now)
+    }
+
+    /// Notes that a step has made its change.
+    pub fn changed_by(&mut self, step: &Step) {
+        if step.action.starts_with("kubeadm upgrade") && Name::ApiServer.is_in(&step.ensures) {
+            let nodes = self.cluster.placement.nodes.len() as u64;
+            self.proxies_at = self.now + self.pace.of_step(nodes * PROXY_PER_NODE);
+        }
+        let Some((name, is_new)) = returned_node(step) else { return };
+        if let Some(node) = self.cluster.placement.node(name) {
+            self.cluster.placement.nodes[node].comes_back |= is_new;
+            self.reopen(node);
+        }
+    }
+
+    /// Returns when something happens next.
+    pub fn next_change(&self) -> Option<u64> {
+        let next = self.changes.first_key_value().map(|((at, _), _)| *at);
+        if self.due.is_empty() { next } else { Some(self.now) }
+    }
+
+    /// Lets the time pass. Returns the steps that have ended.
+    pub fn advance(&mut self, now: u64) -> Vec<StepId> {
+        while let Some(entry) = self.changes.first_entry().filter(|entry| entry.key().0 <= now) {
+            let ((at, _), change) = entry.remove_entry();
+            self.now = at;
+            self.apply(change);
+        }
+        self.now = now;
+        while let Some(node) = self.due.pop_first() {
+            self.look(node);
+        }
+        std::mem::take(&mut self.ended)
+    }
+
+    /// Ends the run, and lets the last pods start.
+    pub fn finish(mut self) -> Seen {
+        while let Some(at) = self.next_change() {
+            self.advance(at);
+        }
+        for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {
+            seen.lasts += app.lowest_since.map_or(0, |since| self.now - since);
+            seen.stays_short = app.lowest_since.is_some();
+        }
+        self.seen
+    }
+
+    fn schedule(&mut self, after: u64, change: Change) {
+        self.added += 1;
+        self.changes.insert((self.now + after, self.added), change);
+    }
+}

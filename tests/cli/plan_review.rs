@@ -1,0 +1,120 @@
+//! The plan on one screen, and the one forecast that all views show.
+
+use expect_test::expect;
+
+use crate::support::Kup;
+
+const JOB: &str = "std/kubeadm-minor --set target=v1.36.8 --sim prod.toml";
+
+fn prod() -> Kup {
+    Kup::new().with("prod.toml", include_str!("prod.toml"))
+}
+
+#[test]
+fn the_plan_for_43_nodes_fits_on_one_screen() {
+    let plan = prod().run(&format!("plan {JOB} --set soak=10m")).exits(0);
+    assert!(plan.stdout.lines().count() + plan.stderr.lines().count() <= 50, "{plan:?}");
+    expect![[r#"
+        cluster: prod.toml (simulated), 43 nodes
+        plan: Upgrade a kubeadm cluster by one minor version, control plane first
+          target=v1.36.8 (--set)  soak=10m (--set)
+
+        verdict: ready with warnings
+          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x; `std/containerd` upgrades it. To do: repair this soon; the upgrade can run
+
+        impact:
+          application          fewest ready pods          in total for  first at
+          shop/billing         0 of 1: down               about 2m      app11, after 22m
+          kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
+          db/kafka             2 of 3                     about 7m      data1, after 21m
+          db/postgres          2 of 3                     about 7m      data4, after 26m
+          ml/train             3 of 4                     about 22m     gpu1, after 31m
+          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 22m
+          pods on 37 nodes stop, and start again on other nodes
+          the API server on 3 nodes may stop and start again
+
+        duration: about 53m (between 42m and 3h30m)
+          18m of work, 25m of waiting for pods, 10m of soak time
+          stages: control_plane about 10m; workers about 43m
+          not included: download packages, download images; the upper limit allows 1m for each
+
+        way back: (RUN is the ID of the run)
+          until `kubeadm upgrade apply` starts on cp1 (less than 1m after the start): kup rollback
+          later, for the workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
+          later, for the whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN
+          with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`
+
+        control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
+          order: one at a time
+          steps: download packages; download images; etcd snapshot (on cp1); package repository; install kubeadm;
+                 wait healthy control_plane; leave service; kubeadm upgrade apply (on cp1);
+                 kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; wait healthy;
+                 uncordon; return to service; wait applications
+        workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
+          order: 1 node first as a canary, then a soak of 10m, then 4 at a time (pool app: 3 at a time, pool data: one at a time)
+          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
+                 install kubelet, kubectl; restart kubelet; wait healthy; uncordon; wait applications
+        workers with GPUs: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
+          order: after the others, one at a time
+          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
+                 install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; uncordon; wait pods;
+                 wait applications
+        other steps: note workloads; wait healthy control_plane; wait healthy cluster
+
+        395 changes, 16 checks passed; `kup plan --steps` shows each step
+    "#]].assert_eq(&plan.stdout);
+}
+
+#[test]
+fn a_larger_cluster_does_not_make_the_plan_longer() {
+    let lines = |workers: usize| {
+        let line = format!("plan std/kubeadm-minor --set target=v1.37.3 --sim 3+{workers}@v1.36.8");
+        Kup::new().run(&line).exits(0).stdout.lines().count()
+    };
+    assert!(lines(300) <= lines(10) + 2);
+}
+
+#[test]
+fn each_step_is_shown_on_request() {
+    for line in [format!("plan {JOB} --steps"), "upgrade v1.36.8 --sim prod.toml --steps".to_string()] {
+        let plan = prod()
+            .run(&line)
+            .exits(0)
+            .prints("+ install kubeadm")
+            .prints("wait pods <was.owners, known during the run>");
+        assert!(!plan.stdout.contains('‹') && !plan.stdout.contains("to look"), "{}", plan.stdout);
+    }
+}
+
+#[test]
+fn the_plan_the_request_the_rehearsal_and_the_run_have_the_same_forecast() {
+    let kup = prod();
+    let plan = kup.run(&format!("plan {JOB} --json")).exits(0).json().remove(0);
+    let rehearsal = kup.run(&format!("rehearse {JOB} --seeds 0 --json")).exits(0).json().remove(0);
+    assert_eq!(
+        (&plan["estimate"], &plan["applications"]),
+        (&rehearsal["estimate"], &rehearsal["applications"])
+    );
+    assert_eq!(rehearsal["worst_moment"]["workload"], "shop/billing");
+    assert_eq!(plan["applications"][0]["application"], "shop/billing");
+    let text = kup.run(&format!("plan {JOB}")).stdout;
+    let duration = text.lines().find_map(|line| line.strip_prefix("duration: ")).unwrap();
+    kup.run(&format!("plan {JOB} --markdown")).prints(&format!("| duration | {duration} |"));
+    kup.run(&format!("rehearse {JOB} --seeds 0")).prints(&format!("without faults: {duration}\n"));
+    // The time left still has the waits for the databases and the GPUs.
+    let events = kup.run(&format!("run {JOB} --set canary_question=Well? --yes --json")).exits(3).json();
+    let left = kup.run("status --json").json()[0]["left"].as_f64().unwrap();
+    let share =
+        (events.last().unwrap()["at"].as_f64().unwrap() + left) / plan["estimate"]["ms"].as_f64().unwrap();
+    assert!((0.9..1.1).contains(&share), "{share}");
+}
+
+#[test]
+fn a_batch_that_is_too_small_for_the_failures_gets_a_warning() {
+    let kup = Kup::new();
+    let up = "upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 2";
+    let warning = "allows 2 failed workers, but the run pauses as soon as it has 1";
+    kup.run(&format!("{up} --dry-run")).exits(0).prints(warning).prints("use a `batch` of 3 or more");
+    kup.run(&format!("{up} --yes")).exits(0).says(warning);
+    assert!(!kup.run(&format!("{up} --dry-run --set batch=3")).stdout.contains("failed workers"));
+}
