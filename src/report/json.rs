@@ -117,7 +117,7 @@ pub(crate) struct EstimateLine {
     shortest_ms: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     longest_ms: Option<u64>,
-    /// The part of `ms` in which a step works.
+    /// `ms` without soak times.
     #[serde(default)]
     work_ms: u64,
     stages: Vec<StageTime>,

@@ -29,12 +29,12 @@ fn the_plan_for_43_nodes_fits_on_one_screen() {
           db/kafka             2 of 3                     about 7m      data1, after 21m
           db/postgres          2 of 3                     about 7m      data4, after 26m
           ml/train             3 of 4                     about 22m     gpu1, after 31m
-          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 22m
+          shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 23m
           pods on 37 nodes stop, and start again on other nodes
           the API server on 3 nodes may stop and start again
 
         duration: about 53m (between 42m and 3h30m)
-          18m of work, 25m of waiting for pods, 10m of soak time
+          43m of work (26m of it waiting for pods), 10m of soak time
           stages: control_plane about 10m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 

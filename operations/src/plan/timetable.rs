@@ -48,9 +48,9 @@ pub struct Timetable {
     pub no_return: Option<u64>,
     /// The shortest and the longest duration. `None` if a step can take any time, such as a command.
     pub range: Option<(u64, u64)>,
-    /// The part of the whole in which at least one step works.
+    /// The part of the whole in which a step runs, as `kup status` counts it. The rest are soak times.
     pub work: u64,
-    /// The part in which the run only waits for pods. The rest are soak times.
+    /// The part of the work in which all steps only wait for pods.
     pub for_pods: u64,
     /// The times of a run that starts now, if it needs maintenance windows.
     pub in_windows: Option<InWindows>,
@@ -130,7 +130,7 @@ impl Timetable {
             unknown: unknown.into_iter().map(str::to_string).collect(),
             no_return: estimate.no_return,
             range: ends().min().zip(ends().max()).filter(|_| is_complete),
-            work: estimate.work,
+            work: estimate.work + estimate.for_pods,
             for_pods: estimate.for_pods,
             in_windows: InWindows::new(planned, estimate),
             earlier_run: planned.durations.earlier_run.clone(),
@@ -151,12 +151,12 @@ impl Timetable {
 
     /// Returns the work apart from the waits, or `None` if the run hardly waits.
     pub fn parts(&self) -> Option<String> {
-        let soak = self.whole.time - self.work - self.for_pods;
-        let waits = [(self.for_pods, "of waiting for pods"), (soak, "of soak time")].into_iter();
-        let waits = waits.filter(|(time, _)| *time >= 60_000);
-        let waits: Vec<String> =
-            waits.map(|(time, what)| format!("{} {what}", rounded(time - 30_000))).collect();
-        (!waits.is_empty()).then(|| format!("{} of work, {}", rounded(self.work), waits.join(", ")))
+        let soak = self.whole.time - self.work;
+        let pods = (self.for_pods >= 60_000)
+            .then(|| format!(" ({} of it waiting for pods)", rounded(self.for_pods)));
+        let soak = (soak >= 60_000).then(|| format!(", {} of soak time", rounded(soak)));
+        let waits: String = pods.into_iter().chain(soak).collect();
+        (!waits.is_empty()).then(|| format!("{} of work{waits}", rounded(self.work)))
     }
 
     /// Names the verbs with an unknown duration.
