@@ -7,7 +7,8 @@ use crate::event::Event;
 use crate::inventory::Inventory;
 use crate::plan::Plan;
 
-/// The name in the journal for what kup itself skips because a node has left the cluster.
+/// The name in the journal for what kup itself skips because a node has left the cluster. The reason for such a skip
+/// begins with the name of this node.
 pub const KUP: &str = "kup";
 
 /// The maximum number of nodes that a text names.
@@ -27,11 +28,6 @@ pub enum Exception {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exceptions(IndexMap<String, Exception>);
 
-/// Returns the reason with which kup skips the steps of a lost node. Journals contain it, so it must not change.
-pub(crate) fn why_lost(node: &str) -> String {
-    format!("{node} is gone from the cluster")
-}
-
 impl Exceptions {
     /// Applies an event.
     pub fn add(&mut self, plan: &Plan, event: &Event) {
@@ -40,7 +36,7 @@ impl Exceptions {
         } else if let Event::StepWaived { step, by, why } = event
             && by == KUP
             // A step in the lane of the lost node can run on another node.
-            && let Some(node) = plan.nodes_of(*step).find(|node| *why == why_lost(node))
+            && let Some(node) = plan.nodes_of(*step).find(|node| why.split(' ').next() == Some(*node))
             && self.of(node) != Some(Exception::Lost)
             && !plan.ensures(&format!("deleted({node})"))
         {

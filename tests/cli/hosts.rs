@@ -141,7 +141,10 @@ fn an_unreachable_host_can_be_left_out() {
     run(&kup, "touch.kup").exits(8).says("cannot reach z: ").says("`--without z` leaves a worker out");
     let plan = kup.run(&format!("plan touch.kup {OPTIONS} --without z")).exits(0).prints("left out: z");
     plan.says("next: kup run touch.kup --without z --hosts hosts.toml --ssh-config ssh/config --plan ");
-    let ran = kup.run(&format!("run touch.kup --yes {OPTIONS} --without z")).exits(0).says("done: 1 change ");
+    let ran = kup
+        .run(&format!("run touch.kup --yes {OPTIONS} --without z"))
+        .exits(0)
+        .says("done, except z: 1 change ");
     ran.says("next: kup run touch.kup --only z --hosts hosts.toml --ssh-config ssh/config\n");
     assert!(kup.path("at-a").exists() && !kup.path("at-z").exists());
 }

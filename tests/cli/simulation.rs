@@ -353,7 +353,8 @@ fn a_rollback_names_the_pod_that_blocks_a_drain() {
     let ran = kup.run("rollback --yes").exits(6);
     assert!(ran.stdout.contains(" w2 waits uncordon: pod default/db-"), "{}", ran.stdout);
     let reason = "w2 uncordon cannot be undone: timed out after 15m, waiting for pod default/db-";
-    let status = kup.run("status").exits(0).prints(reason).prints("PDB default/db needs ");
+    let status = kup.run("status").exits(0).prints(reason).prints("PDB default/db has no pod to spare");
+    let status = status.prints("failed: w2; lost: w3\n");
     status.prints("\ncordoned by this run: w2\nhalf undone: w2\nnot rolled back yet: 1 node\n");
     kup.run("why w1").exits(0).prints("w1 is not rolled back yet\n  <- w2 cannot be undone\n");
     // The undo of w3 cannot succeed again, because w3 has left the cluster. The files of the playbook are not the cause.

@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Failure, Outcome};
-use crate::exceptions::{KUP, why_lost};
+use crate::exceptions::KUP;
 use crate::plan::{ScopeId, StepId, Vertex, Work};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Phase, Scheduler, StepState};
@@ -150,7 +150,7 @@ impl Scheduler {
         for id in plan.ids() {
             let never_runs = matches!(plan.step(id).work, Work::NotNeeded(_));
             if id == step || (plan.nodes_of(id).any(|other| other == node) && !never_runs) {
-                self.skip(id, KUP.to_string(), why_lost(node));
+                self.skip(id, KUP.to_string(), format!("{node} is gone from the cluster"));
             }
         }
     }

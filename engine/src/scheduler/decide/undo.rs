@@ -12,6 +12,7 @@ use dsl::value::Value;
 use super::attempt::timeout;
 use super::lifecycle::AfterStop;
 use crate::event::{Class, Event, Failure, Outcome};
+use crate::exceptions::KUP;
 use crate::law;
 use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, service};
 use crate::retry::{self, Tries};
@@ -239,7 +240,7 @@ impl Scheduler {
         if self.is_undoing(step, attempt) {
             let node = self.plan.step(step).node.clone().unwrap_or_default();
             let why = format!("{node} has left the cluster, so there is nothing to undo there");
-            self.emit(Event::StepWaived { step, by: "kup".to_string(), why });
+            self.emit(Event::StepWaived { step, by: KUP.to_string(), why });
             self.end_undo(step, Event::UndoDone { step });
         }
     }
