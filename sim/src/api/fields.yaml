@@ -9,6 +9,7 @@ selectable:
   - involvedObject.name
   - involvedObject.namespace
   - involvedObject.kind
+  - involvedObject.uid
   - type
 
 fixed_metadata: [name, namespace, uid, creationTimestamp, generation, deletionTimestamp, resourceVersion]

@@ -121,6 +121,12 @@ mod tests {
     }
 
     #[test]
+    fn the_end_of_a_long_output_keeps_the_decisive_line() {
+        let output = format!("Error: unknown flag: --old\n{}", "  --flag string\n".repeat(200));
+        assert_eq!(decisive_line(&failure::tail(&output)), Some("unknown flag: --old"));
+    }
+
+    #[test]
     fn a_chain_has_the_line_once() {
         let of = |message: &str, output: &str| chain(&Failure::last(message).with_output(output)).to_string();
         assert_eq!(of("exit code 1", "Error: no pool\nUsage:"), "exit code 1 <- its output: no pool");

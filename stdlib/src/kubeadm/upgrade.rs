@@ -278,11 +278,15 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     Failure { message, hint, busy: false, ..failure }
 }
 
+/// kubeadm prints this if the only member of etcd does not start. Without etcd, the API cannot show the new pod.
+const ONLY_ETCD: &str = "hash for component etcd ";
+
 /// Adds the cause from the log of the new etcd, if kubeadm has restored the old one. The kubelet deletes this log about a minute
 /// later.
 async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
     const SEARCH: &str = "grep -hs 'detected disallowed' /var/log/pods/kube-system_etcd-*/etcd/*.log";
-    if !said.contains("local etcd cluster") || !failure.hint.is_empty() {
+    let is_unexplained = said.contains("local etcd cluster") && failure.hint.is_empty();
+    if !is_unexplained && !said.contains(ONLY_ETCD) {
         return failure;
     }
     let found = host.run(Command::read(["sh", "-c", SEARCH]).as_root()).await;
@@ -304,7 +308,9 @@ async fn with_component_log(host: &Host, failure: Failure, said: &str) -> Failur
     // kubeadm upgrades one component at a time, so the last one that it names has failed.
     let components = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"].into_iter();
     let last = components.filter_map(|name| Some((said.rfind(name)?, name))).max();
-    let Some((_, name)) = last.filter(|_| said.contains("couldn't upgrade control plane")) else {
+    let Some((_, name)) =
+        last.filter(|_| said.contains("couldn't upgrade control plane") && !said.contains(ONLY_ETCD))
+    else {
         return failure;
     };
     match pod_log::of_component(host, name).await {

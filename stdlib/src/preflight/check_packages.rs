@@ -219,10 +219,11 @@ async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVers
 /// minor release. Other errors may be temporary.
 fn not_fetched(url: &str, output: &Output) -> Failure {
     let said = failure::classify("apt-helper download-file", output);
-    let absent = output.stderr.contains(" 404 ") || output.stderr.contains(" 403 ");
-    let class = if absent { Class::Final } else { Class::Transient };
+    let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
+    let class = if absent.is_some() { Class::Final } else { Class::Transient };
     let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
-    let why = why.map(|known| format!(": {}", known.message)).unwrap_or_default();
+    let status = absent.map(|status| format!(": the server answers with status {status}"));
+    let why = status.or(why.map(|known| format!(": {}", known.message))).unwrap_or_default();
     Failure { class, message: format!("cannot read {url}{why}"), ..said }
 }
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::clock;
 use crate::object;
@@ -22,7 +22,11 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
     let object: &Value = &id.find(&world.store).filter(|pod| !object::terminating(pod))?.clone();
     let waiting = |reason, message: String| Some(Problem { reason, message, ended: None });
     let is_attached_elsewhere = attached_to(world, object).is_some_and(|node| node != pod::node(object));
-    if is_attached_elsewhere || lacks_plugin(world, object) {
+    if is_attached_elsewhere {
+        return waiting("ContainerCreating", String::new());
+    }
+    if lacks_plugin(world, object) {
+        report_missing_plugin(world, object);
         return waiting("ContainerCreating", String::new());
     }
     let image = object["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
@@ -101,6 +105,23 @@ fn lacks_plugin(world: &mut World, object: &Value) -> bool {
         object::namespace(other) == "kube-flannel" && start > lost.as_str()
     };
     object["spec"]["hostNetwork"] != true && !world.store.pods_on(name).any(|other| installs(other))
+}
+
+/// Creates the event of a pod that gets no network. The status of the pod does not have the cause.
+fn report_missing_plugin(world: &mut World, object: &Value) {
+    let name = object::name(object);
+    let namespace = object::namespace(object);
+    let uid = object::uid(object);
+    let message = format!(
+        "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for sandbox \"{uid}\": \
+         plugin type=\"flannel\" failed (add): failed to find plugin \"flannel\" in path [/opt/cni/bin]"
+    );
+    let event = json!({
+        "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.{uid}"), "namespace": namespace},
+        "involvedObject": {"kind": "Pod", "name": name, "namespace": namespace, "uid": uid},
+        "type": "Warning", "reason": "FailedCreatePodSandBox", "message": message, "lastTimestamp": world.clock.stamp(),
+    });
+    world.store.create(event);
 }
 
 fn pull_back_off(image: &str) -> String {
