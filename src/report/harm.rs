@@ -1,6 +1,6 @@
 //! The harm that a run has measured, as lines for people and as JSON.
 
-use engine::harm::{API, Harm, Lowest, Outages, WORKLOADS};
+use engine::harm::{API, Harm, Lowest, Outages, Reading, WORKLOADS};
 use engine::plan::{Plan, Step};
 use operations::one_line;
 use operations::record::summary::{Activity, RunSummary};
@@ -58,6 +58,9 @@ pub(super) struct WorkloadLine {
     /// The nodes whose drains were taking its pods at that time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drains: Vec<String>,
+    /// Whether it had this number again later, which can have another cause.
+    #[serde(skip)]
+    is_repeated: bool,
 }
 
 impl HarmLine {
@@ -82,6 +85,9 @@ impl HarmLine {
             lasted,
             during: running_at(plan, run, from),
             drains: drains_at(plan, run, name, from),
+            is_repeated: harm.periods[name]
+                .iter()
+                .any(|period| period.from > from && period.state == Reading::Low { ready, before }),
         };
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
@@ -130,10 +136,11 @@ impl AddressLine {
 
 impl WorkloadLine {
     fn text(&self) -> String {
+        let first = if self.is_repeated { "first " } else { "" };
         let cause = match self.drains.as_slice() {
             [] => during(&self.during),
-            [node] => format!(", because of the drain of {node}"),
-            nodes => format!(", because of the drains of {}", first_of(nodes)),
+            [node] => format!(", {first}because of the drain of {node}"),
+            nodes => format!(", {first}because of the drains of {}", first_of(nodes)),
         };
         format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted))
     }

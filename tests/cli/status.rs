@@ -49,7 +49,7 @@ fn each_pool_has_its_progress_and_a_broken_node_has_its_versions() {
     let broken = json!({"node": "app2", "pool": "app", "state": "failed", "version": "v1.36.8", "installed": "v1.37.3",
         "problem": "`restart kubelet` failed"});
     assert_eq!(status(&kup)["nodes"][2], broken);
-    kup.run("status").prints(", because of the drain of app1\n");
+    kup.run("status").prints(", first because of the drain of app1\n");
     kup.run("report").prints("<tr><td>app</td><td>1 of 3</td>").prints("v1.36.8 (v1.37.3 is installed)");
 
     cut_journal(&kup, "workers/app1/restart-kubelet");
