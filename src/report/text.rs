@@ -17,6 +17,9 @@ use stdlib::host::cause::decisive_line;
 use super::{Report, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
+/// A shorter wait without a cause needs no attention.
+const ROUTINE_WAIT_MS: u64 = 30_000;
+
 /// The reporter for people, which is the default, and for logs.
 #[derive(Debug, Default)]
 pub(super) struct Text {
@@ -151,9 +154,12 @@ impl Text {
             }
             Event::StepWaiting { step, reason, .. } => {
                 let time = took(self.summary.time_of(*step));
+                // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
+                let is_routine = reason.causes().is_empty() && self.summary.time_of(*step) < ROUTINE_WAIT_MS;
+                let color = if is_routine { DIM } else { YELLOW };
                 let reason = one_line(reason);
-                let row = painted(YELLOW, &format!("waits {time}: {reason}"));
-                of_step(step, (YELLOW, "…"), &row, "waits", &reason)
+                let row = painted(color, &format!("waits {time}: {reason}"));
+                of_step(step, (color, "…"), &row, "waits", &reason)
             }
             Event::StepSlow { step, until, .. } => {
                 let text = format!("fails in {}, unless it ends before", took(until.saturating_sub(at)));

@@ -35,7 +35,10 @@ pub(crate) fn print_exceptions(console: Console, saved: &RunRecord) {
 
 /// Prints the failures and the nodes that need attention after a run has stopped, and the next commands.
 pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
-    last_failures(saved).iter().for_each(|line| cli.console.say(line));
+    let failures = last_failures(saved);
+    if !failures.is_empty() {
+        cli.console.say(&format!("\n{}", failures.join("\n")));
+    }
     node_lines(saved, false).iter().for_each(|line| cli.console.say(line));
     remaining::lines(&cli.context, saved)
         .iter()

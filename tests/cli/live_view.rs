@@ -170,3 +170,25 @@ fn a_run_continues_in_the_background_of_a_shell() {
     let screen = terminal.shows("exit 3");
     assert!(!screen.contains("goes well"), "{screen}");
 }
+
+#[test]
+fn the_cause_of_a_failure_stays_in_view_while_other_nodes_continue() {
+    let playbook = r#"playbook "Patch all hosts"
+
+stage hosts {
+  each node in nodes batch=2 {
+    read command "test ${node} != a || { echo 'Error: no mirror'; echo bye; exit 1; }" { retry 0 }
+    run command "until test -f HERE/go || ! test -d HERE/; do sleep 0.2; done" { name "patch ${node}" }
+  }
+}
+
+on failure { continue failures=1 }
+"#;
+    let kup = with_playbook(Kup::new(), "patch.kup", playbook);
+    let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c"]) else { return };
+    let Some(terminal) = Terminal::open(&kup, (100, 24), &command()) else { return };
+    terminal.shows("✗ a            its output: no mirror");
+    fs::write(kup.path("go"), "").unwrap();
+    let screen = terminal.shows("exit 3");
+    assert!(screen.contains("<- its output: no mirror"), "{screen}");
+}

@@ -27,6 +27,7 @@ impl Live {
         let is_done = |id: &StepId| matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
         let done = plan.ids().filter(is_done).count();
         let all = plan.steps.len();
+        let skipped = if state.exceptions.is_empty() { "" } else { " or skipped" };
         let nodes = Pools::of(run.saved).total();
         let nodes = if nodes.is_empty() { nodes } else { format!("<b>nodes: {nodes}</b><br>") };
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
@@ -34,7 +35,7 @@ impl Live {
             out,
             "<p class=\"lost\" hidden>This page may be old, because kup does not answer. Serve it again: \
              <code>{}</code></p>\n<div class=\"progress\"><i style=\"width:{}%\"></i></div>\n\
-             <p>{nodes}{done} of {} done{left}</p>",
+             <p>{nodes}{done} of {} done{skipped}{left}</p>",
             text(&run.saved.command("watch --web")),
             100 * done / all.max(1),
             count(all, "step"),

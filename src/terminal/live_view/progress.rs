@@ -138,7 +138,9 @@ impl Progress {
             self.summary.failures().into_iter().filter(|(id, _)| !self.summary.to_skip.contains(id));
         let rows = failures.take(SHOWN).map(|(id, failed)| {
             let node = one_line(plan.subject(id).unwrap_or("-"));
-            Line::from(format!("  ✗ {node:<12} {}", one_line(&root_cause(&failed.failure)))).red()
+            Line::from(format!("  ✗ {node:<12} {}", one_line(&root_cause(&failed.failure))))
+                .light_red()
+                .bold()
         });
         rows.collect()
     }
