@@ -94,6 +94,8 @@ fn the_live_view_is_below_the_output_and_hidden_during_an_approval() {
         let times = all.matches(&format!("patch {node}  ")).count();
         assert_eq!(times, 1, "each step is printed once, {node}:\n{all}");
     }
+    let status = kup.run("status --json").exits(0).json().remove(0);
+    assert!(status["spent"]["approval"].as_u64() > Some(0), "the wait for the answer is not work: {status}");
 }
 
 #[test]
