@@ -187,3 +187,13 @@ fn a_timeout_of_zero_is_refused() {
     let ran = Kup::new().run("plan std/node-reboot --sim --set drain_timeout=0s").exits(2);
     ran.says("a timeout must be longer than 0");
 }
+
+#[test]
+fn a_parameter_with_a_setting_as_its_default_is_that_setting() {
+    let text = "playbook \"p\"\nparam drain_timeout: duration = drain_timeout\n\
+        stage s { each node in workers {\n drain\n reboot always=true\n wait healthy\n uncordon } }\n";
+    let kup = Kup::new().with("p.kup", text);
+    let plan =
+        kup.run("plan p.kup --sim 1+3@v1.36.8 --set drain_timeout=1h --json").exits(0).json().remove(0);
+    assert_eq!(plan["steps"][0]["timeout_ms"], 3_600_000);
+}

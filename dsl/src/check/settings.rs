@@ -53,6 +53,11 @@ impl<'a> Checker<'a> {
         if known.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
             return self.duplicate("parameter", param.name);
         }
+        // `param soak: duration = soak` only shows a setting to the readers of a playbook.
+        let names_itself = param.default.as_ref().is_some_and(|default| self.text(default.span) == name);
+        if let Some(id) = known.copied().filter(|id| names_itself && self.params[*id as usize].ty == ty) {
+            return self.references.add(param.name, Meaning::Param(id));
+        }
         if is_taken(name) && name != "none" {
             return self.report(Problem::ReservedName(name), param.name);
         }
