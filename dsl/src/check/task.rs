@@ -317,7 +317,8 @@ impl<'a> Checker<'a> {
                 ast::Clause::Flag(span) => match self.text(*span) {
                     "prepares" => header.prepares = true,
                     "preflight" => header.preflight = true,
-                    _ => header.long = true,
+                    "long" => header.long = true,
+                    other => unreachable!("the grammar has no flag `{other}`"),
                 },
                 ast::Clause::Claims(word, claims) => {
                     let claims: Vec<Claim> = claims.iter().map(|c| self.claim(&frame, c)).collect();
