@@ -214,3 +214,13 @@ async fn nodes_whose_workloads_do_not_overlap_go_on_in_parallel() {
     let pairs: Vec<Vec<&str>> = lock(&cordoned).iter().filter(|nodes| nodes.len() > 1).cloned().collect();
     assert_eq!(pairs, [["w1", "w3"], ["w2", "w4"]]);
 }
+
+#[test]
+fn a_pod_that_needs_its_long_startup_probe_also_gets_the_time_to_count() {
+    // kup looks every few seconds, and one of its looks must fall into the 5 seconds after the pod has become Ready.
+    for seconds in (120..136).step_by(3) {
+        let workload = format!("name = \"search\", kind = \"StatefulSet\", startup = \"{seconds}s\"");
+        let kup = Kup::new().with("p.kup", REBOOT).with("c.toml", shape(2, &[&workload]));
+        kup.run("run p.kup --sim c.toml --set recovery_timeout=20s --yes").exits(0);
+    }
+}

@@ -92,6 +92,8 @@ pub(super) struct Workload {
     pub(super) has_ignored_pods: bool,
     /// Whether a disruption budget selects its pods.
     pub(super) has_budget: bool,
+    /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
+    pub(super) start_allowed: Duration,
     /// Its controller, and when kup read it.
     pub(super) controller: Option<(Controller, Duration)>,
     /// The number of pods that are not ending.

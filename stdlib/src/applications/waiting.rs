@@ -147,12 +147,16 @@ impl Watch {
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
         let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
         let usual = Duration::from_millis(self.settings.recovery_timeout);
-        let mut limit = usual.max(obstacle.limit).max(if has_gpus { LONGEST } else { Duration::ZERO });
+        let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
+        let of_probes =
+            workload.map_or(Duration::ZERO, |index| self.state().pods.workloads[index].start_allowed);
+        let mut limit =
+            usual.max(obstacle.limit).max(of_probes).max(if has_gpus { LONGEST } else { Duration::ZERO });
         if let Some((reason, _)) = wait.shown.filter(|(_, at)| now < *at + SHOWN_FOR) {
             return Ok(reason);
         }
         let mut reason = obstacle.reason;
-        if let Subject::Workload(index) = obstacle.subject {
+        if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
             drop(self.read_controllers(&[index], true).await);
         }
@@ -168,7 +172,12 @@ impl Watch {
             );
             if let Some(pod) = &pod {
                 reason = reason.because(start_causes(&self.kube, pod).await);
-                limit = limit.max(startup_allowance(pod).min(LONGEST));
+                let allowed = startup_allowance(pod).min(LONGEST);
+                limit = limit.max(allowed);
+                if let Some(index) = workload {
+                    let workload = &mut self.state().pods.workloads[index];
+                    workload.start_allowed = allowed + workload.settle();
+                }
             }
         }
         if stalled >= limit {
