@@ -157,3 +157,19 @@ fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
     let most = |pool: &str| states.iter().map(|state| state.matches(pool).count()).max().unwrap();
     assert_eq!(["a", "b", "gpu"].map(most), [2, 1, 1]);
 }
+
+#[test]
+fn the_proposed_budget_keeps_the_majority_of_a_queue_whose_nodes_go_together() {
+    let shape = |most: u32| {
+        format!(
+            "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{{ name = \"w\", count = 3 }}]\n\
+             workload = [{{ name = \"queue\", kind = \"StatefulSet\", replicas = 3, one_per_node = true, startup = \"90s\" }}]\n\
+             budget = [{{ name = \"queue\", max_unavailable = {most} }}]\n"
+        )
+    };
+    let job = "std/kubeadm-minor --set target=v1.37.3 --set batch=2 --sim c.toml";
+    let plan = Kup::new().with("c.toml", shape(0)).run(&format!("plan {job}")).exits(4);
+    let plan = plan.prints(r#"{"maxUnavailable":1}"#).prints("default/queue has 2 of 3 pods");
+    assert!(!plan.stdout.contains("drain_timeout"), "{}", plan.stdout);
+    Kup::new().with("c.toml", shape(1)).run(&format!("run {job} --yes")).exits(0);
+}

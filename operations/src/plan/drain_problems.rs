@@ -32,7 +32,11 @@ pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
     for ((text, fix), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
         let cost = cost(&group).map(|cost| format!(". After that change, {cost}")).unwrap_or_default();
-        let fix = if fix.starts_with("kubectl ") { format!("`{fix}`{cost}") } else { format!("{fix}{cost}") };
+        let fix = if fix.starts_with("kubectl ") {
+            format!("`{fix}`, and undo this after the run{cost}")
+        } else {
+            format!("{fix}{cost}")
+        };
         let text = format!("it cannot finish, so the run will pause: {text}: {}", first_of(&pods));
         all.push(Reason { about: format!("drain of {}", node_names(&group)), text, fix });
     }
@@ -167,7 +171,9 @@ mod tests {
             (vec![short(0, "", "")], "0 of 4 pods until a new one has started"),
         ] {
             let forecast = forecast(shortages);
-            let fix = format!("`kubectl patch pdb web`. After that change, shop/web has {cost}");
+            let fix = format!(
+                "`kubectl patch pdb web`, and undo this after the run. After that change, shop/web has {cost}"
+            );
             assert_eq!(warnings(&forecast)[0].fix, fix);
         }
     }
@@ -186,7 +192,7 @@ mod tests {
         assert_eq!(slow_lines(&forecast), ["w1: budget shop/db needs 2 of its 3 pods"]);
         let expected = [
             "drain of w2, w4: it cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
-             To do: `kubectl patch pdb web`",
+             To do: `kubectl patch pdb web`, and undo this after the run",
             "drain forecast: cannot list the persistent volumes",
         ];
         assert_eq!(warnings(&forecast).iter().map(Reason::line).collect::<Vec<String>>(), expected);

@@ -103,7 +103,14 @@ impl Played<'_> {
         }
         // The forecast of a blocked drain has the exact change that helps.
         let is_explained = self.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked);
-        nodes.retain(|(_, cause), _| *cause != Pause::Blocked || !is_explained);
+        let blocked: Vec<usize> =
+            nodes.keys().filter(|(_, cause)| *cause == Pause::Blocked).map(|(app, _)| *app).collect();
+        nodes.retain(|(app, cause), _| match cause {
+            Pause::Blocked => !is_explained,
+            // A longer timeout would not help.
+            Pause::Budget => !blocked.contains(app),
+            Pause::SlowStop | Pause::NoNode => true,
+        });
         nodes.iter().filter_map(|(key, nodes)| self.pause(*key, nodes, floors[key.0])).collect()
     }
 

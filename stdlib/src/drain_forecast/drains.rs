@@ -561,7 +561,7 @@ impl Progress {
         }
         let is_any = !keeps.is_empty();
         for (budget, (ready, others)) in keeps {
-            let worst = ready.then(|| self.worst_case(budget));
+            let worst = ready.then(|| self.worst_case(budget, drain));
             // The pods that find a node move one after another, so one of them is always missing.
             let needed = worst.map(|(healthy, can_move)| healthy - i32::from(can_move));
             // If no pod is healthy, the API evicts the others only with this policy.
@@ -573,12 +573,18 @@ impl Progress {
 
     /// Returns how many pods of a budget are healthy after the current drains, before a node is back, and whether one of the
     /// drained pods finds another node. If there is too little room, other pods get it.
-    fn worst_case(&mut self, budget: usize) -> (i32, bool) {
+    fn worst_case(&mut self, budget: usize, drain: usize) -> (i32, bool) {
         let answering = self.cluster.answering();
         let all = &self.cluster.pods;
         let is_open = |node: usize| !self.cluster.placement.nodes[node].is_out;
         let kept = self.active.iter().flat_map(|active| &active.pods).copied();
         let mut own: Vec<usize> = kept.filter(|pod| all[*pod].counts_for(budget)).collect();
+        // Pods that never share a node can leave one after the other: the next drain waits until this node is back.
+        let this = &self.active[drain];
+        let comes_back = self.cluster.placement.nodes[this.node].comes_back && !this.options.leaves;
+        if comes_back && own.iter().all(|pod| self.cluster.apps[all[*pod].app].is_apart) {
+            own.retain(|pod| this.pods.contains(pod));
+        }
         let moved = self.evicted.iter().copied();
         let moved = moved.filter(|pod| all[*pod].counts_for(budget) && all[*pod].node.is_some_and(is_open));
         let moved: Vec<usize> = moved.collect();

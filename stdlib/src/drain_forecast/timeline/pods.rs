@@ -11,10 +11,6 @@ impl Timeline {
         let is_followed = state.is_followed;
         let surges = drain.has_rounds && self.cluster.apps[app].surges && !is_followed;
         let mut stop = self.pace.of_stop(drain.options.grace.unwrap_or(state.grace) * 1000);
-        let deletes = [drain.options.emptydir, drain.options.unmanaged];
-        if state.refusals.iter().zip(deletes).any(|(refusal, deletes)| refusal.is_some() && deletes) {
-            self.seen.wiped.entry(pod).or_insert(node);
-        }
         let new = self.new_pods.insert(pod, Default::default()).unwrap_or_default();
         self.apps[app].starting -= usize::from(new.ready_at.is_some());
         self.apps[app].settling -= usize::from(new.steady_at.is_some());
