@@ -120,8 +120,12 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         console.say(&planned.cluster_line());
         forecast(&cli.context, args, &mut planned).await;
         // The run has not begun, so the proposed commands can use its key.
-        let entered =
-            Entered { name: "run", key: key.map_or(String::new(), RunKey::words), yes: command.yes };
+        let entered = Entered {
+            name: "run",
+            key: key.map_or(String::new(), RunKey::words),
+            yes: command.yes,
+            is_reviewed: command.plan.is_some(),
+        };
         let findings = Findings::new(cli, args, request, &planned).await;
         if findings.verdict.is_blocked() {
             findings.print(&entered);

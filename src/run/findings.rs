@@ -38,6 +38,8 @@ pub(crate) struct Entered {
     /// The options for its key, such as ` --key dev-1`.
     pub(crate) key: String,
     pub(crate) yes: bool,
+    /// Whether it runs only a reviewed plan.
+    pub(crate) is_reviewed: bool,
 }
 
 /// A plan with the verdict of its checks.
@@ -133,8 +135,15 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
         last = &failure.hint;
     }
     let failures = planned.blockers.iter().map(|(_, failure)| failure);
-    let line = |args: &RunOptions| args.command(command.name, &cli.context.global) + &command.key;
-    let again = line(args) + if command.yes { " --yes" } else { "" };
+    // Each proposal changes the plan. So after a review, it must not start a run.
+    let (name, key) = if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
+    if command.is_reviewed && !planned.blockers.is_empty() {
+        console.note(
+            "if you accept a finding or change a value, you get another plan, which needs a new review",
+        );
+    }
+    let line = |args: &RunOptions| args.command(name, &cli.context.global) + key;
+    let again = line(args) + if command.yes && !command.is_reviewed { " --yes" } else { "" };
     print_how_to_accept(console, &accept::open(failures.clone()), &again);
     // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
     let values = failures.flat_map(|failure| Hint::parse(&failure.hint).values);

@@ -209,3 +209,12 @@ fn a_request_says_what_a_playbook_lacks() {
         ],
     );
 }
+
+#[test]
+fn no_proposal_runs_another_plan_than_the_reviewed_one() {
+    let kup = Kup::new().with("c.toml", database(BUDGET));
+    let run = command(&request(&kup, UP), "run std/kubeadm-minor") + " --yes";
+    let ran = kup.with("c.toml", database(&BUDGET.replace("= 1", "= 0"))).enter(&run).exits(4);
+    let ran = ran.says("needs a new review").says(": kup plan std/kubeadm-minor ");
+    assert!(!ran.stderr.contains("kup run"), "{}", ran.stderr);
+}
