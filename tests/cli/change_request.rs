@@ -218,3 +218,14 @@ fn no_proposal_runs_another_plan_than_the_reviewed_one() {
     let ran = ran.says("needs a new review").says(": kup plan std/kubeadm-minor ");
     assert!(!ran.stderr.contains("kup run"), "{}", ran.stderr);
 }
+
+#[test]
+fn an_accepted_loss_of_data_stays_at_the_top_with_its_reason() {
+    let kup = Kup::new().with("c.toml", database("emptydir = true"));
+    let page = request(
+        &kup,
+        &format!("{UP} --set emptydir=delete --accept data-loss@db/postgres --why 'only a cache'"),
+    );
+    has(&page, &["**medium**. Accepted loss of data in db/postgres.", ": only a cache\n"]);
+    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0);
+}

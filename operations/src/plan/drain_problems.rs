@@ -22,7 +22,9 @@ struct Group<'f> {
 /// do not start again, the applications that stop, and what the forecast does not consider.
 pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
     let mut all = Vec::new();
-    for Danger { kind, application, text, fix, .. } in &forecast.dangers {
+    for Danger { kind, application, text, fix, .. } in
+        forecast.dangers.iter().filter(|danger| !danger.accepted)
+    {
         let text = match kind {
             DangerKind::DataLoss => format!("loss of data: {text}"),
             DangerKind::Pause => text.clone(),

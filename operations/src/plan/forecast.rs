@@ -7,7 +7,7 @@ use std::sync::Arc;
 use engine::event::Failure;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
-use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
+use stdlib::drain_forecast::{self, Danger, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
 
 use crate::Context;
 use crate::options::RunOptions;
@@ -28,6 +28,10 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
         }
     }
     play_through(planned, Durations::of_last_run(cx, args, ""));
+    for name in planned.drains.dangers.iter().filter(|danger| danger.accepted).filter_map(Danger::finding) {
+        let all = Arc::make_mut(&mut planned.plan).accepted.iter_mut();
+        all.filter(|accepted| accepted.finding == name).for_each(|accepted| accepted.found = true);
+    }
 }
 
 /// Adds the forecast to the plan of a rehearsal. In a large cluster, kup would have to list all pods only for this, so it treats

@@ -16,7 +16,10 @@ impl PlanView<'_> {
             (!names.is_empty()).then(|| format!("{text} {}", first_of(&names)))
         };
         let danger = |text: &str, kind: DangerKind, certain: bool| {
-            let all = drains.dangers.iter().filter(|danger| danger.kind == kind && danger.certain == certain);
+            let all = drains
+                .dangers
+                .iter()
+                .filter(|danger| danger.kind == kind && danger.certain == certain && !danger.accepted);
             with_names(text, all.map(|danger| danger.application.clone()).collect())
         };
         let impact = |text: &str, is_meant: fn(&&Impact) -> bool| {
@@ -42,7 +45,12 @@ impl PlanView<'_> {
                 "kup has no forecast for the applications",
             ),
         ];
+        let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
         let medium = [
+            with_names(
+                "accepted loss of data in",
+                accepted.map(|danger| danger.application.clone()).collect(),
+            ),
             danger("the run can pause because of", DangerKind::Pause, false),
             impact("the only replica stops in", |app| app.at_worst == 0 && app.before == 1),
             fact(stops_the_api(self.planned), "the API does not answer while its server restarts"),

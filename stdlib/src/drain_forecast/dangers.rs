@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::cluster::{App, Cluster};
 use super::timeline::{Pause, Seen, Timeout};
 use super::{DrainForecast, DrainVerdict, Pace};
+use crate::finding::DATA_LOSS;
 
 /// The step in which a longer timeout is proposed, in milliseconds.
 const TEN_MINUTES: u64 = 600_000;
@@ -27,6 +28,15 @@ pub struct Danger {
     pub text: String,
     /// What prevents it.
     pub fix: String,
+    /// Whether a person has accepted it.
+    pub accepted: bool,
+}
+
+impl Danger {
+    /// Returns the name with which a person accepts it. A pause has none.
+    pub fn finding(&self) -> Option<String> {
+        (self.kind == DangerKind::DataLoss).then(|| DATA_LOSS.at(&self.application, "").name())
+    }
 }
 
 /// The kind of a danger, the worse one first.
@@ -75,12 +85,14 @@ impl Played<'_> {
                 ),
                 false => ("this pod, and no controller creates it again", "create it again after the run"),
             };
+            let finding = DATA_LOSS.at(&self.cluster.apps[app].name, "").name();
             Danger {
                 kind: DangerKind::DataLoss,
                 application: self.cluster.apps[app].name.clone(),
                 certain: true,
                 text: format!("the drain of {} deletes {what}", self.names(&nodes)),
-                fix: fix.to_string(),
+                fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`"),
+                accepted: self.plan.acceptance(&finding).is_some(),
             }
         };
         nodes.into_iter().map(describe).collect()
@@ -207,5 +219,5 @@ fn slowest_move(app: &App) -> u64 {
 
 fn pause(app: &App, certain: bool, rest: &str, fix: String) -> Danger {
     let text = format!("the run {} pause{rest}", if certain { "will" } else { "can" });
-    Danger { kind: DangerKind::Pause, application: app.name.clone(), certain, text, fix }
+    Danger { kind: DangerKind::Pause, application: app.name.clone(), certain, text, fix, accepted: false }
 }
