@@ -77,6 +77,7 @@ fn a_request_has_all_that_a_board_asks_for() {
             "| if the window closes | ",
             "10m of soak time",
             "up to 2 failed workers",
+            "kup run std/node-replace --set old=NODE --set gone=true",
             "A drain fails after 15m, on some nodes after 3h.",
             "these steps broke no safety rule",
             "`check versions`, `wait workloads`",

@@ -49,7 +49,7 @@ impl Risk {
             let text = format!("{application} has no ready pod for {}", about(*ms));
             let risk = Risk::new("down", application, ms.div_ceil(MINUTE), text);
             // Chance decides how often a pod moves.
-            return Some(Risk { allowed: 3 * risk.size + 2, ..risk });
+            return Some(Risk { allowed: 2 * risk.size, ..risk });
         }
         let lost = before - at_worst;
         let percent = (lost * 100 / before) as u64;

@@ -68,8 +68,7 @@ impl Afterwards<'_> {
         let no_return = times.as_ref().and_then(|times| times.no_return);
         let whole = times.as_ref().map_or("unknown".to_string(), |times| times.whole.text());
         let has_windows = times.as_ref().is_some_and(|times| times.in_windows.is_some());
-        let start =
-            if has_windows { "after the start and the wait for the window" } else { "after the start" };
+        let start = if has_windows { "after the window opens" } else { "after the start" };
         let at = no_return.map_or(String::new(), |at| format!(" ({} {start})", about(at)));
         let mut phases = vec![Phase {
             when: if ends.is_empty() {
@@ -142,6 +141,13 @@ impl Afterwards<'_> {
             restore: can_restore.then(|| self.command("std/etcd-restore", &[format!("from={file}")])),
             file,
         })
+    }
+
+    /// Returns the command that replaces the lost control plane node `NODE` during an upgrade. It needs two other ones.
+    pub fn replacement(&self) -> Option<String> {
+        let servers = self.planned.session.inventory.nodes.values().filter(|node| node.control_plane).count();
+        let set = ["old=NODE", "gone=true"].map(String::from);
+        (servers > 2 && !self.hops().is_empty()).then(|| self.command("std/node-replace", &set))
     }
 
     /// Returns the command that checks the cluster after the run, if there is a cluster.

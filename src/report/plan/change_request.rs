@@ -218,8 +218,13 @@ impl PlanView<'_> {
         };
         page.heading("Procedure");
         page.list(&node_kinds::all(self.planned).into_iter().map(describe).collect::<Vec<String>>());
+        if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
+            page.paragraph(
+                "`smooth` adds flags to the API servers, which stay after the run: `kup doc control-plane`.",
+            );
+        }
         page.paragraph(&format!(
-            "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse:",
+            "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates an outage of up to twice the time above, because chance decides how often a pod moves. Any other application may lack one pod, or a quarter of its pods:",
             self.counts()
         ));
         page.code(&self.run_command());
@@ -294,6 +299,14 @@ impl PlanView<'_> {
                  If the upgrade is paused, end it first:"
             ));
             page.code(&self.global.complete("kup abort --why 'going back'"));
+        }
+        if let Some(replace) = self.afterwards().replacement() {
+            page.paragraph(
+                "**If a control plane node is lost.** Do not restart another one. Start its machine again if you can, and enter \
+                 `kup resume`. Otherwise replace it with this command, and start the upgrade again. After that, only the workers \
+                 can go back, because the new node has no manifests of the old version.",
+            );
+            page.code(&replace);
         }
     }
 

@@ -174,12 +174,14 @@ impl<'p> Collected<'p> {
         let is_later = first.is_some_and(|first| each.pools.barriers.contains(first));
         let pools: Vec<_> = each.pools.all.iter().filter(|pool| pool.lanes.iter().any(is_own)).collect();
         let limited = pools.iter().filter(|pool| pool.limits(each));
+        let mut by_size: IndexMap<String, Vec<String>> = IndexMap::new();
+        limited.for_each(|pool| by_size.entry(at_a_time(&pool.batches)).or_default().push(pool.name.clone()));
         let limits: Vec<String> =
-            limited.map(|pool| format!("pool {}: {}", pool.name, at_a_time(&pool.batches))).collect();
+            by_size.iter().map(|(size, pools)| format!("{size} in {}", first_of(pools))).collect();
         parts.push(match pools.as_slice() {
             _ if limits.is_empty() => at_a_time(&each.batches),
             [pool] => at_a_time(&pool.batches),
-            _ => format!("{} ({})", at_a_time(&each.batches), first_of(&limits)),
+            _ => format!("{} ({})", at_a_time(&each.batches), limits.join("; ")),
         });
         Some(format!("order: {}{}", if is_later { "after the others, " } else { "" }, parts.join(", then ")))
     }
