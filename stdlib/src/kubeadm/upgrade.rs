@@ -77,8 +77,11 @@ pub(crate) async fn lacks(
         return Ok(Some("etcd is not upgraded yet".to_string()));
     }
     let lacks_flags = options.smooth && smooth::is_missing(cx, host, options, &cluster).await?;
-    Ok(lacks_flags.then(|| "without the flags of `smooth`".to_string()))
+    Ok(lacks_flags.then(|| NOT_SMOOTH.to_string()))
 }
+
+/// The state of a node that has the version of the cluster, and only lacks flags.
+pub(super) const NOT_SMOOTH: &str = "without the flags of `smooth`";
 
 /// Does the same for all that the API shows.
 async fn pods_lack(

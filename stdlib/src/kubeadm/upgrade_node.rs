@@ -30,6 +30,8 @@ impl Action for KubeadmNode {
                 Some(now) if options.emulate => {
                     needs_with(now, target.to_string(), restore_static_pods::saved(&host).await?)
                 }
+                // In a plan, the cluster still has the old version.
+                Some(now) if now == upgrade::NOT_SMOOTH => needs(now, "with them"),
                 Some(now) => needs(now, target.to_string()),
             });
         }

@@ -95,7 +95,7 @@ async fn on_sick_pod(kube: &kube::Client, pods: &[Pod], cordoned: &[String]) -> 
     if cordoned.is_empty() || health::pod::unschedulable(pod).is_none() {
         return Some(reason);
     }
-    Some(reason.because(format!("kup has cordoned {}, which may take it", first_of(cordoned, NODES))))
+    Some(reason.because(format!("kup has cordoned {}, where this pod could run", first_of(cordoned, NODES))))
 }
 
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.

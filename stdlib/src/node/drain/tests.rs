@@ -351,7 +351,7 @@ async fn names_the_node_of_a_parallel_drain_that_may_take_a_new_pod() {
     let cx = context(&cluster, "w1", &[]).await;
     let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
     let pod = "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay <- pod shop/db-2 is not Ready";
-    let node = "no node takes it: 0/3 nodes are available <- kup has cordoned w2, which may take it";
+    let node = "no node takes it: 0/3 nodes are available <- kup has cordoned w2, where this pod could run";
     assert_eq!(reason, format!("{pod} <- {node}"));
 }
 
