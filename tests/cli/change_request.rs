@@ -230,3 +230,14 @@ fn an_accepted_loss_of_data_stays_at_the_top_with_its_reason() {
     has(&page, &["**medium**. Accepted loss of data in db/postgres.", ": only a cache\n"]);
     kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0);
 }
+
+#[test]
+fn a_run_can_end_without_the_only_node_that_a_pod_can_use() {
+    let kup = Kup::new().with("c.toml", database("one_per_node = true").replace("count = 4", "count = 3"));
+    kup.enter(&format!("{UP} --fault F23@w3 --yes")).exits(3);
+    let paused = kup.enter("resume --without w3 --yes").exits(3);
+    let skip =
+        paused.stderr.lines().find_map(|line| line.strip_prefix("next: kup skip ")).expect("a proposal");
+    kup.enter(&format!("skip {skip}")).exits(0);
+    kup.enter("resume --yes").exits(0).says("except w3").says("--only w3");
+}

@@ -85,7 +85,24 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     if !without.is_empty() && state.can_go_forward() {
         commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")));
     }
+    commands.extend(skip_of_last_wait(saved).filter(|_| without.is_empty()));
     commands
+}
+
+/// Returns the command that ends a run whose last wait has failed after a node was left out. Some pods can run only on that node.
+fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
+    let plan = saved.plan();
+    let summary = saved.summary();
+    let last_change = plan.ids().filter(|id| plan.step(*id).changes()).last()?;
+    let is_open =
+        |id: &StepId| *id > last_change && plan.step(*id).node.is_none() && !summary.to_skip.contains(id);
+    let wait = summary.failures().into_iter().map(|(id, _)| id).find(is_open)?;
+    let arguments = format!(
+        "{} {} --why 'it waits for a node that was left out'",
+        shell_word(&plan.step(wait).key),
+        saved.id()
+    );
+    (!saved.state().excluded_nodes.is_empty()).then(|| Proposal::new(Kind::Skip, &arguments))
 }
 
 /// Explains the commands for a run that a user has ended for good, if the user can choose.
