@@ -159,7 +159,7 @@ impl Harm {
         }
     }
 
-    /// Returns the worst moment of each workload that has lacked pods. Those with the smallest part of their pods come first.
+    /// Returns the worst moment of each workload that has lacked pods. Those without any pod come first, and then those that lacked most for longest.
     pub fn lowest(&self) -> Vec<(&str, Lowest)> {
         let of = |periods: &[Period]| {
             let mut lowest: Option<Lowest> = None;
@@ -177,7 +177,10 @@ impl Harm {
         let all = self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), of(periods)?)));
         let mut all: Vec<(&str, Lowest)> = all.collect();
         all.sort_by_key(|(_, low)| {
-            (u64::from(low.ready) * 1000 / u64::from(low.before.max(1)), low.before == 1)
+            // One pod of three that is missing for an hour matters more than one of two for some seconds.
+            let missing =
+                u64::from(low.before.saturating_sub(low.ready)) * 1000 / u64::from(low.before.max(1));
+            (low.ready > 0, low.before == 1, std::cmp::Reverse(missing.saturating_mul(low.lasted.max(1))))
         });
         all
     }
