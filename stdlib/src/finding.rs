@@ -145,6 +145,7 @@ kinds! {
     NO_OTHER_NODE: "no-other-node", Object;
     /// An application stops because several of its nodes are drained together.
     BATCH_TOO_LARGE: "batch-too-large", Object;
+    /// A drain deletes the data of an application, because a setting allows it.
     DATA_LOSS: "data-loss", Object;
     /// A workload, a node or the object of an operator is not as healthy as before a drain.
     NOT_RECOVERED: "not-recovered", Object;

@@ -20,7 +20,7 @@ pub struct Reason {
     pub about: String,
     /// What was found.
     pub text: String,
-    /// What to do about it. Empty if the text says so, or if kup does not know.
+    /// The advice. Empty if the text contains it, or if kup has none.
     pub fix: String,
 }
 

@@ -38,7 +38,7 @@ pub struct Phase {
     pub is_new_run: bool,
     /// How long the command takes.
     pub takes: String,
-    /// What the command cannot restore, or why there is none. Empty if it restores everything.
+    /// The things that the command cannot restore, or why there is no command. Empty if it restores everything.
     pub loses: String,
 }
 

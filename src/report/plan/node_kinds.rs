@@ -1,4 +1,4 @@
-//! What a plan does to each kind of node, such as the workers with GPUs. Each step appears once, however many nodes have it.
+//! The steps of a plan for each kind of node, such as the workers with GPUs. Each step appears once, however many nodes have it.
 
 use dsl::program::Kind;
 use dsl::value::{Value, Version};

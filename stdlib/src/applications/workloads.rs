@@ -122,6 +122,7 @@ impl State {
             None if !has_all_pods && !is_ending => {
                 Reason::from(has(&name, available, need)).because("its controller has not created a new pod")
             }
+            Some(_) if available >= need => format!("{} starts a new pod first", title(&name)).into(),
             _ => has(&name, available, need).into(),
         };
         Obstacle { subject: Subject::Workload(index), place: name, reason, pod, since, limit: Duration::ZERO }

@@ -168,6 +168,9 @@ impl BudgetState {
                 return format!("budget {self} {why}{}", lacks.unwrap_or_default());
             }
             (None, Some(why), _) => (format!("{needed} pods"), Reason::from(why)),
+            (None, None, Some(why)) if healthy == needed => {
+                (format!("all its {needed} healthy pods"), why.clone())
+            }
             (None, None, Some(why)) => (format!("{needed} healthy pods and has {healthy}"), why.clone()),
             (None, None, None) => return self.delay(),
         };

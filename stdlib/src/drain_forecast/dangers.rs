@@ -18,7 +18,7 @@ const TEN_MINUTES: u64 = 600_000;
 /// Something that happens in a run without faults, and that a person must know before.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Danger {
-    /// What happens.
+    /// The kind.
     pub kind: DangerKind,
     /// The namespace and the name of the workload.
     pub application: String,
@@ -26,7 +26,7 @@ pub struct Danger {
     pub certain: bool,
     /// The description.
     pub text: String,
-    /// What prevents it.
+    /// The change that prevents it.
     pub fix: String,
     /// Whether a person has accepted it.
     pub accepted: bool,

@@ -356,7 +356,7 @@ fn a_sick_pod_uses_up_the_budget() {
     let unready = json!([{ "type": "Ready", "status": "False" }]);
     let mut table = Table::new();
     table.pods[2]["status"]["conditions"] = unready.clone();
-    let why = "budget shop/web needs 2 healthy pods and has 2 <- pod shop/web-3 on w2 is not Ready";
+    let why = "budget shop/web needs all its 2 healthy pods <- pod shop/web-3 on w2 is not Ready";
     let fix = |spec: &str| format!("kubectl patch pdb web -n shop --type=merge -p '{{\"spec\":{spec}}}'");
     assert_eq!(table.blocked(), (why.to_string(), fix("{\"maxUnavailable\":2}")));
     // Only sick pods are on the node, and the budget protects them too.

@@ -50,7 +50,7 @@ pub struct Estimate {
     pub(crate) for_pods: u64,
     /// How long each step waits for pods.
     pub(crate) delays: Vec<(StepId, u64)>,
-    /// What happens to the applications, if the estimate has their pods.
+    /// The effects on the applications, if the estimate has their pods.
     pub(crate) seen: Option<Seen>,
     /// The number of steps that run.
     steps: usize,

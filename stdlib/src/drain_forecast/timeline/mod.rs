@@ -25,7 +25,7 @@ pub struct Timeline {
     cluster: Cluster,
     pace: Pace,
     now: u64,
-    /// What will happen, by its time and then in the order in which it was added.
+    /// The future changes, by their time and then in the order in which they were added.
     changes: BTreeMap<(u64, usize), Change>,
     added: usize,
     apps: Vec<AppState>,
@@ -51,7 +51,7 @@ pub struct Timeline {
     seen: Seen,
 }
 
-/// What has happened to the applications in a timeline.
+/// The effects of a timeline on the applications.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
     /// One entry for each application of the cluster.
@@ -64,7 +64,7 @@ pub struct Seen {
     pub(super) most_nodes: usize,
 }
 
-/// What has happened to one application.
+/// The effects on one application.
 #[derive(Clone, Debug, Default)]
 pub(super) struct AppSeen {
     /// The lowest number of ready pods.

@@ -1,4 +1,4 @@
-//! What the cluster does in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
+//! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
 use super::{Change, Drain, Timeline};
 

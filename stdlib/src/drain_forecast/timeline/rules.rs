@@ -1,4 +1,4 @@
-//! What kup does in a timeline: the turn of a node, the rounds of its drain, and the recovery after it. These are the rules of
+//! The part of kup in a timeline: the turn of a node, the rounds of its drain, and the recovery after it. These are the rules of
 //! `applications`; the test `a_run_keeps_to_its_forecast` compares the two.
 
 use std::collections::BTreeMap;
@@ -7,7 +7,7 @@ use super::{Change, Drain, Pause, Timeline, Timeout};
 use crate::applications::rounds::NO_NODE;
 use crate::drain_forecast::Pace;
 
-/// What a step does after a look.
+/// The result of a look.
 enum Next {
     End,
     /// It waits for this application.
