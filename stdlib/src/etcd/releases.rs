@@ -64,8 +64,8 @@ struct BundledMinor {
 pub(crate) static TABLE: DatedTable<Table> = table!("releases.toml");
 
 /// The hint for all findings of this table, if kubeadm upgrades etcd.
-pub(crate) const HINT: &str = "install a newer patch of etcd first. The newest patch of your Kubernetes minor version may contain it: see std/kubeadm-patch. \
-    Otherwise set `etcd.local.imageTag` in the ClusterConfiguration of kubeadm, and remove it afterwards, because it also stops later upgrades of etcd";
+pub(crate) const HINT: &str =
+    "install a newer patch of etcd first. `kup doc maintain` has the commands, under \"Patch etcd\"";
 
 /// The hint for an etcd that kubeadm did not set up.
 pub(crate) const OTHER_TOOL: &str =
