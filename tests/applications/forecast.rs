@@ -14,7 +14,10 @@ fn a_plan_lists_each_application_that_will_be_down_and_for_how_long() {
     let plan = kup.run(&format!("plan {JOB}")).exits(0).stdout;
     let down: Vec<&str> = plan.lines().filter(|line| line.contains(": down")).collect();
     assert!(matches!(down[..], [line] if line.contains("shop/wiki ") && line.contains(" about ")), "{plan}");
-    let plan = kup.run(&format!("plan {JOB} --set surge=true")).exits(0);
+    let plan = kup
+        .run(&format!("plan {JOB} --set surge=true"))
+        .exits(0)
+        .prints("two pods run for a moment instead of one in shop/wiki\n");
     assert!(!plan.stdout.contains(": down"), "{}", plan.stdout);
 }
 

@@ -195,8 +195,8 @@ impl Timetable {
 /// Returns the longest time that is not above this one, and that [`rounded`] keeps.
 fn rounded_down(ms: u64) -> u64 {
     let step = match ms / 60_000 {
-        0..60 => 60_000,
-        60..2880 => 300_000,
+        0..180 => 60_000,
+        180..2880 => 300_000,
         2880.. => 3_600_000,
     };
     ms - ms % step

@@ -163,6 +163,10 @@ impl PlanView<'_> {
         let mut notes = interruptions(self.planned);
         if !first.is_empty() {
             table(page, first);
+            page.paragraph(
+                "The last column is the likely time. kup chooses the next node during the run, so tell the owners of an \
+                 application the whole time of the change.",
+            );
         }
         if !more.is_empty() {
             notes.insert(0, format!("the appendix has {}", count(more.len(), "more application")));
@@ -224,7 +228,7 @@ impl PlanView<'_> {
             );
         }
         page.paragraph(&format!(
-            "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates an outage of up to twice the time above, because chance decides how often a pod moves. Any other application may lack one pod, or a quarter of its pods:",
+            "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates two differences. An outage in the table may last twice as long, because chance decides how often a pod moves. And an application with several replicas may always lack one pod, or a quarter of them:",
             self.counts()
         ));
         page.code(&self.run_command());

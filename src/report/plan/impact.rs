@@ -101,6 +101,12 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
     let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();
     let mut found = Vec::new();
+    if !planned.drains.surged.is_empty() {
+        found.push(format!(
+            "two pods run for a moment instead of one in {}",
+            planned.drains.surged.join(", ")
+        ));
+    }
     if !drained.is_empty() {
         let again = where_pods_start(inventory);
         found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));

@@ -183,6 +183,10 @@ impl<'p> Collected<'p> {
             [pool] => at_a_time(&pool.batches),
             _ => format!("{} ({})", at_a_time(&each.batches), limits.join("; ")),
         });
+        let is_parallel =
+            parts.last().is_some_and(|last| last.starts_with(|first: char| first.is_ascii_digit()));
+        // Nodes with the same application wait for each other.
+        parts.last_mut().filter(|_| is_parallel).into_iter().for_each(|last| last.insert_str(0, "at most "));
         Some(format!("order: {}{}", if is_later { "after the others, " } else { "" }, parts.join(", then ")))
     }
 }

@@ -31,6 +31,13 @@ impl PlanView<'_> {
         lines.extend(self.status().map(printable).map(|status| status.to_string()));
         lines.extend(self.choices().iter().map(|line| format!("  {}", one_line(line))));
         lines.push(format!("\n{BOLD}verdict{RESET}: {}{}{RESET}", color(self.verdict), self.verdict.text()));
+        let blockers: IndexSet<String> =
+            self.verdict.blockers.iter().map(|why| one_line(&why.about)).collect();
+        lines.extend(
+            (!blockers.is_empty()).then(|| {
+                format!("  - blocked by {}; the details follow", first_of(&Vec::from_iter(blockers)))
+            }),
+        );
         let warnings = alike(&[warnings_of_forecast(self.planned), warnings_of_checks(plan)].concat());
         let most = if is_whole { usize::MAX } else { SHOWN };
         for warning in warnings.iter().take(most) {

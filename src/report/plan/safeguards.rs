@@ -16,7 +16,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
                 .to_string()
         }
         OnFailure::Continue(most) => format!(
-            "kup continues with up to {}. It pauses at any other failure, also of a canary, and when failed workers fill the batch of their pool.",
+            "kup continues with up to {}. Such a worker stays out of service, and the pods that need it stay down. The next drain of the same application can then fail too. kup pauses if a canary or a control plane node fails.",
             count(most as usize, "failed worker")
         ),
         OnFailure::Rollback => "If a step still fails after its retries, kup rolls the run back.".to_string(),
@@ -38,7 +38,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
     all.extend((!timeouts.is_empty()).then(|| match settings.only_warns {
         true => "kup does not stop for applications that lack pods, because `health` is `warn`.".to_string(),
         false => format!(
-            "kup pauses if an application lacks pods, and gets no new ready one for {}. A startup probe or a GPU gives it more time.",
+            "When a node is back, kup waits for its applications. It pauses if one of them gets no new ready pod for {}. A startup probe or a GPU gives it more time.",
             duration(settings.recovery_timeout)
         ),
     }));

@@ -23,7 +23,7 @@ mod timeline;
 mod waits;
 mod warnings;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use engine::claim::Name;
@@ -110,6 +110,8 @@ pub struct PlanForecast {
     pub cluster: Option<Arc<Cluster>>,
     /// The applications that lose pods, the worst one first.
     pub applications: Vec<Impact>,
+    /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
+    pub surged: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
     pub dangers: Vec<Danger>,
     /// The drains in the order of the run.
@@ -134,6 +136,8 @@ impl PlanForecast {
     pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, all: &[&Seen]) {
         let Some(cluster) = &self.cluster else { return };
         self.applications = impact::of_all(cluster, all);
+        let surged: BTreeSet<&usize> = all.iter().flat_map(|seen| &seen.surged).collect();
+        self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
         self.dangers = dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers();
     }
 }

@@ -210,11 +210,12 @@ pub fn about(ms: u64) -> String {
     if ms < 60_000 { "less than 1m".to_string() } else { format!("about {}", rounded(ms)) }
 }
 
-/// Rounds a duration up: to minutes, from one hour on to steps of five minutes, and from two days on to hours. Seconds would
+/// Rounds a duration up: to minutes, from three hours on to steps of five minutes, and from two days on to hours. Seconds would
 /// promise more than an estimate can know.
 pub fn rounded(ms: u64) -> String {
     match ms.div_ceil(60_000) {
         minutes @ 0..60 => format!("{minutes}m"),
+        minutes @ 60..180 => format!("{}h{:02}m", minutes / 60, minutes % 60),
         minutes @ 2880.. => {
             let hours = minutes.div_ceil(60);
             format!("{}d{:02}h", hours / 24, hours % 24)

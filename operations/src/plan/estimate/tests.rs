@@ -134,6 +134,6 @@ fn a_plan_of_an_older_version_has_the_durations_of_the_headers() {
 
 #[test]
 fn an_estimate_has_no_seconds() {
-    let times = [59_000, 61_000, 59 * MINUTE, 61 * MINUTE, 10_086 * MINUTE].map(about);
-    assert_eq!(times, ["less than 1m", "about 2m", "about 59m", "about 1h05m", "about 7d01h"]);
+    let times = [59_000, 61_000, 59 * MINUTE, 181 * MINUTE, 10_086 * MINUTE].map(about);
+    assert_eq!(times, ["less than 1m", "about 2m", "about 59m", "about 3h05m", "about 7d01h"]);
 }

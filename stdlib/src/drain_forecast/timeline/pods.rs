@@ -20,6 +20,7 @@ impl Timeline {
         if let Some(other) = other {
             // The old pod serves until the new one counts.
             self.cluster.join(pod, other);
+            self.seen.surged.insert(app);
             let start = self.start_time(app) + self.cluster.apps[app].settle();
             drain.timed_since = Some(self.now + start);
             stop += start;
