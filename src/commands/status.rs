@@ -171,6 +171,11 @@ fn print_problems(console: Console, saved: &RunRecord) {
 /// Counts the steps by state.
 fn count_steps(run: &Snapshot<'_>) -> String {
     let mut counts: IndexMap<&str, usize> = IndexMap::new();
+    let is_left_out = |id| {
+        let excluded = &run.saved.state().excluded_nodes;
+        run.saved.summary().waived.contains_key(&id)
+            || run.saved.plan().nodes_of(id).any(|node| excluded.iter().any(|other| other == node))
+    };
     for id in run.saved.plan().ids() {
         let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
         let word = match run.step_state(id) {
@@ -179,6 +184,7 @@ fn count_steps(run: &Snapshot<'_>) -> String {
             StepState::Running { .. } | StepState::BackingOff { .. } => "under way",
             StepState::Done => "done",
             StepState::Failed => "failed",
+            StepState::Skipped if has_failed || is_left_out(id) => "skipped",
             StepState::Skipped => "not needed",
             StepState::Undoing => "being undone",
             StepState::Undone if has_failed => "failed and undone",

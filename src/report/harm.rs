@@ -58,6 +58,9 @@ pub(super) struct WorkloadLine {
     /// The nodes whose drains were taking its pods at that time.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drains: Vec<String>,
+    /// Whether it still had this number when kup last looked.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    still: bool,
     /// Whether it had this number again later, which can have another cause.
     #[serde(skip)]
     is_repeated: bool,
@@ -85,14 +88,17 @@ impl HarmLine {
             lasted,
             during: running_at(plan, run, from),
             drains: drains_at(plan, run, name, from),
+            still: is_still_low(harm, name),
             is_repeated: harm.periods[name]
                 .iter()
                 .any(|period| period.from > from && period.state == Reading::Low { ready, before }),
         };
+        let mut lowest = harm.lowest();
+        lowest.sort_by_key(|(name, _)| !is_still_low(harm, name));
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
             addresses: harm.outages().map(address).collect(),
-            workloads: harm.lowest().into_iter().take(most_workloads).map(workload).collect(),
+            workloads: lowest.into_iter().take(most_workloads).map(workload).collect(),
             workloads_measured: sight.measured,
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
@@ -142,8 +148,16 @@ impl WorkloadLine {
             [node] => format!(", {first}because of the drain of {node}"),
             nodes => format!(", {first}because of the drains of {}", first_of(nodes)),
         };
-        format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted))
+        let still = if self.still { "not recovered yet: " } else { "" };
+        format!("{still}lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted))
     }
+}
+
+/// Returns whether the lowest number of a workload has lasted as long as kup has watched the pods.
+fn is_still_low(harm: &Harm, workload: &str) -> bool {
+    let last = |subject: &str| harm.periods.get(subject)?.last();
+    let both = last(workload).zip(last(WORKLOADS));
+    both.is_some_and(|(own, sight)| matches!(own.state, Reading::Low { .. }) && own.to == sight.to)
 }
 
 fn during(steps: &[String]) -> String {

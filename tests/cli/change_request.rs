@@ -240,4 +240,5 @@ fn a_run_can_end_without_the_only_node_that_a_pod_can_use() {
         paused.stderr.lines().find_map(|line| line.strip_prefix("next: kup skip ")).expect("a proposal");
     kup.enter(&format!("skip {skip}")).exits(0);
     kup.enter("resume --yes").exits(0).says("except w3").says("--only w3");
+    kup.enter("status").prints("not recovered yet: lowest 2 of 3 ready").prints(" skipped");
 }
