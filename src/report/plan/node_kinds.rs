@@ -187,6 +187,15 @@ impl<'p> Collected<'p> {
             parts.last().is_some_and(|last| last.starts_with(|first: char| first.is_ascii_digit()));
         // Nodes with the same application wait for each other.
         parts.last_mut().filter(|_| is_parallel).into_iter().for_each(|last| last.insert_str(0, "at most "));
-        Some(format!("order: {}{}", if is_later { "after the others, " } else { "" }, parts.join(", then ")))
+        let asks = each
+            .questions
+            .first()
+            .map(|question| format!("; asks `{}` before each lane: yes goes last", question.task));
+        let asks = asks.unwrap_or_default();
+        Some(format!(
+            "order: {}{}{asks}",
+            if is_later { "after the others, " } else { "" },
+            parts.join(", then ")
+        ))
     }
 }

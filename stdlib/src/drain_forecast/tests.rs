@@ -545,7 +545,7 @@ fn a_slow_start_can_exceed_the_timeout_of_a_drain() {
     let drain = DrainStep { timeout: 45 * 60_000, ..DrainStep::default() };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
     assert_eq!((forecast.verdict, forecast.ms), (DrainVerdict::Slow, 3_630_000));
-    assert!(forecast.causes[1].text.contains("pauses after 45m"), "{forecast:?}");
+    assert!(forecast.causes[1].text.contains("its timeout of 45m"), "{forecast:?}");
 }
 
 #[test]
@@ -558,7 +558,7 @@ fn a_long_grace_period_slows_a_drain_down() {
     assert_eq!(forecast.causes[0].text, "pods may take 2h to end");
     let drain = DrainStep { timeout: 45 * 60_000, ..DrainStep::default() };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
-    assert!(forecast.causes[1].text.contains("pauses after 45m"), "{forecast:?}");
+    assert!(forecast.causes[1].text.contains("its timeout of 45m"), "{forecast:?}");
 }
 
 /// Returns a better order than w1, w2, w3 for the drains of a table.
