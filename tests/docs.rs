@@ -6,7 +6,7 @@
 //! - Lines with `$ ` are commands. Those of a page run one after another in the same folder, at a terminal.
 //! - The lines below a command are its output. `...` stands for any text, and `[y/N] y` answers a question.
 //! - A command that fails needs `$ echo $?` after it.
-//! - A `kup` or `toml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
+//! - A `kup`, `toml` or `yaml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
 
 mod commands;
 mod versions;
@@ -180,7 +180,7 @@ fn wrong_examples(page: &Path) -> Vec<String> {
 }
 
 fn is_file_name(text: &str) -> bool {
-    !text.contains(' ') && (text.ends_with(".kup") || text.ends_with(".toml"))
+    !text.contains(' ') && [".kup", ".toml", ".yaml"].iter().any(|ending| text.ends_with(ending))
 }
 
 /// Returns whether there is a program that runs commands at a terminal. Otherwise prints a message.
