@@ -51,7 +51,7 @@ fn the_plan_for_43_nodes_fits_on_one_screen() {
                  kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; wait healthy;
                  uncordon; return to service; wait applications
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
-          order: 1 node first as a canary, then a soak of 10m, then 4 at a time (3 at a time in app; one at a time in data)
+          order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
                  install kubelet, kubectl; restart kubelet; wait healthy; uncordon; wait applications
         workers with GPUs: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8

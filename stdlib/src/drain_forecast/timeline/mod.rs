@@ -39,8 +39,8 @@ pub struct Timeline {
     tasks: BTreeMap<usize, Task>,
     /// The nodes whose step may be able to continue now.
     due: BTreeSet<usize>,
-    /// The nodes whose lane is open, and whose drain has not begun.
-    expected: BTreeSet<usize>,
+    /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by application.
+    expected: HashMap<usize, BTreeMap<usize, usize>>,
     /// The pods that were on each drained node, until its applications have recovered.
     drained: HashMap<usize, Vec<usize>>,
     /// When kube-proxy has its new version on all nodes.
@@ -127,6 +127,8 @@ struct AppState {
     ending: usize,
     /// The ready pods on cordoned nodes.
     reserved: usize,
+    /// The ready pods on nodes whose drain begins soon.
+    expected: usize,
     /// How many ready pods each drained node takes.
     taken: BTreeMap<usize, usize>,
     changed_at: u64,
@@ -191,10 +193,18 @@ impl Timeline {
     /// Notes that the lane of a node has opened or closed.
     pub fn lane_changed(&mut self, node: &str, is_open: bool) {
         let Some(node) = self.cluster.placement.node(node) else { return };
-        match is_open {
-            true => self.expected.insert(node),
-            false => self.expected.remove(&node),
-        };
+        self.stop_expecting(node);
+        if is_open {
+            let pods = self.cluster.ready_by_app(self.cluster.placement.nodes[node].pods.iter().copied());
+            pods.iter().for_each(|(app, pods)| self.apps[*app].expected += pods);
+            self.expected.insert(node, pods);
+        }
+    }
+
+    fn stop_expecting(&mut self, node: usize) {
+        for (app, pods) in self.expected.remove(&node).unwrap_or_default() {
+            self.apps[app].expected -= pods;
+        }
     }
 
     /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.

@@ -19,11 +19,10 @@ enum Next {
 impl Timeline {
     /// Returns the place of the first node for which the fewest applications would have to wait.
     pub fn choose(&self, nodes: &[&str]) -> usize {
-        let soon = self.cluster.ready_by_app(self.expected.iter().flat_map(|node| self.pods_on(*node)));
         let mut best = (usize::MAX, 0);
         for (place, name) in nodes.iter().enumerate() {
             let node = self.cluster.placement.node(name);
-            best = best.min((node.map_or(0, |node| self.obstacles_to_turn(node, &soon).count()), place));
+            best = best.min((node.map_or(0, |node| self.obstacles_to_turn(node, true).count()), place));
             if best.0 == 0 {
                 break;
             }
@@ -58,8 +57,8 @@ impl Timeline {
         self.cluster.apps[app].ready.saturating_sub(self.apps[app].settling)
     }
 
-    /// Returns the applications that cannot spare their pods on a node. `soon` counts their pods on nodes that come before it.
-    fn obstacles_to_turn(&self, node: usize, soon: &BTreeMap<usize, usize>) -> impl Iterator<Item = usize> {
+    /// Returns the applications that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
+    fn obstacles_to_turn(&self, node: usize, is_last: bool) -> impl Iterator<Item = usize> {
         let mut own: BTreeMap<usize, usize> = BTreeMap::new();
         for pod in self.pods_on(node).map(|pod| &self.cluster.pods[pod]) {
             *own.entry(pod.app).or_default() += usize::from(pod.is_healthy());
@@ -71,7 +70,7 @@ impl Timeline {
                 // A pod that replaces the one of another drain gets its time.
                 return !self.cluster.apps[*app].has_budget && state.taken.keys().any(is_recovering);
             }
-            let reserved = state.reserved + soon.get(app).copied().unwrap_or(0);
+            let reserved = state.reserved + if is_last { state.expected } else { 0 };
             !self.cluster.apps[*app].can_spare(self.steady(*app), reserved, *own)
         };
         own.into_iter().filter(must_wait).map(|(app, _)| app)
@@ -82,7 +81,7 @@ impl Timeline {
             return Next::Sleep;
         }
         if !drain.is_cordoned {
-            if let Some(app) = self.obstacles_to_turn(node, &BTreeMap::new()).next() {
+            if let Some(app) = self.obstacles_to_turn(node, false).next() {
                 return Next::Await(app);
             }
             self.cordon(node, drain);
@@ -101,7 +100,7 @@ impl Timeline {
 
     fn cordon(&mut self, node: usize, drain: &mut Drain) {
         self.cluster.placement.nodes[node].is_out = true;
-        self.expected.remove(&node);
+        self.stop_expecting(node);
         drain.is_cordoned = true;
         drain.timed_since = Some(self.now);
         drain.pods = self.pods_on(node).collect();
@@ -222,8 +221,10 @@ impl Timeline {
             let state = &self.apps[**app];
             let counts = &self.cluster.apps[**app];
             let of_others = state.taken.iter().filter(|(other, _)| **other != node).map(|(_, pods)| pods);
-            let excused = of_others.sum::<usize>().saturating_sub(state.reserved);
-            counts.is_awaited && self.steady(**app) + excused < counts.need
+            let missing = counts.need.saturating_sub(self.steady(**app));
+            counts.is_awaited
+                && missing > 0
+                && of_others.sum::<usize>().saturating_sub(state.reserved) < missing
         };
         if let Some(app) = apps.iter().find(is_short) {
             return Next::Await(*app);
