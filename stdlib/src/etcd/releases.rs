@@ -104,6 +104,12 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
                 row.at_least, row.by, row.what, row.source
             );
             findings.refuse(nameless(text).with_hint(UNPIN));
+        } else if let Some(release) = known.filter(|release| numbers(pin) < numbers(release.etcd_minor())) {
+            let text = format!(
+                "the ClusterConfiguration keeps etcd at {pin}, although {to} comes with {}",
+                release.etcd
+            );
+            findings.warn(nameless(text).with_hint(UNPIN));
         }
     } else if known.is_none() {
         findings.note(format!("kup does not know the etcd of {to} ({})", release::RELEASES.known_until));
@@ -175,8 +181,8 @@ mod tests {
 
     #[test]
     fn reports_a_pinned_release_that_kubeadm_cannot_start() {
-        assert_eq!(pinned("3.5.24", "3.5.24-0", "v1.34.2").unwrap(), "well");
-        assert_eq!(pinned("3.5.24", "3.5.24-0", "v1.35.4").unwrap(), "well");
+        assert_eq!(pinned("3.5.24", "3.5.24-0", "v1.33.4").unwrap(), "well");
+        assert!(pinned("3.5.24", "3.5.24-0", "v1.35.4").unwrap().contains("although v1.35 comes with 3.6"));
         let text = pinned("3.5.24", "3.5.24-0", "v1.36.1").unwrap_err();
         assert!(
             text.starts_with(
