@@ -8,7 +8,10 @@ use operations::wording::{count, first_of, took};
 use serde::{Deserialize, Serialize};
 
 /// The maximum number of workloads in the lines for people. The JSON and the report have all.
-const MOST_WORKLOADS: usize = 5;
+const MOST_WORKLOADS: usize = 12;
+
+/// How many of the steps that were running at some time are named.
+const MOST_STEPS: usize = 5;
 
 /// Time that is not measured is only named from this length on, in milliseconds. The first request needs a moment.
 const SHORTEST_GAP: u64 = 1000;
@@ -191,7 +194,7 @@ fn drains_at(plan: &Plan, run: &RunSummary, workload: &str, at: u64) -> Vec<Stri
 fn running_at(plan: &Plan, run: &RunSummary, at: u64) -> Vec<String> {
     let mut steps = steps_at(plan, run, at);
     steps.sort_by_key(|step| !step.can_change());
-    steps.into_iter().take(MOST_WORKLOADS).map(|step| step.key.clone()).collect()
+    steps.into_iter().take(MOST_STEPS).map(|step| step.key.clone()).collect()
 }
 
 /// Returns the lines for people; none if the run has measured nothing.
