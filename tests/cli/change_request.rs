@@ -242,3 +242,14 @@ fn a_run_can_end_without_the_only_node_that_a_pod_can_use() {
     kup.enter("resume --yes").exits(0).says("except w3").says("--only w3");
     kup.enter("status").prints("not recovered yet: lowest 2 of 3 ready").prints(" skipped");
 }
+
+#[test]
+fn after_a_patch_of_etcd_the_request_names_the_tag_and_its_own_snapshot() {
+    let tag = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\netcd: { local: { imageTag: 3.6.11-0 } }\n";
+    let kup = Kup::new().with("tag.yaml", tag);
+    kup.enter("run std/kubeadm-config --set from=tag.yaml --sim 1+2@v1.36.8 --yes").exits(0);
+    let page = request(&kup, &format!("upgrade v1.37.3 --sim run:{}", last_run(&kup)));
+    has(&page, &["keeps etcd at 3.6.11-0, although v1.37 comes with 3.7", "edit configmap kubeadm-config"]);
+    let snapshot = page.lines().find(|line| line.ends_with(".db")).unwrap().trim();
+    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0).prints(snapshot);
+}

@@ -9,6 +9,8 @@ use engine::params::Origin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
 use indexmap::{IndexMap, IndexSet};
 
+use crate::environment::Environment;
+use crate::environment::simulation::Simulation;
 use crate::files::paths::{normalized, short};
 use crate::library::shipped;
 use crate::options::sim::OF_RUN;
@@ -16,7 +18,6 @@ use crate::options::{GlobalOptions, RunOptions};
 use crate::plan::estimate::about;
 use crate::plan::planning::Planned;
 use crate::playbook::compile;
-use crate::record::run_record::SIMULATED;
 use crate::wording::count;
 
 /// Stands for the ID of the run, which does not exist yet.
@@ -56,6 +57,8 @@ pub struct Afterwards<'a> {
     pub planned: &'a Planned,
     /// The options of its run.
     pub args: &'a RunOptions,
+    /// The cluster.
+    pub environment: &'a Environment,
     /// The options that reach the cluster.
     pub global: &'a GlobalOptions,
 }
@@ -129,7 +132,7 @@ impl Afterwards<'_> {
         let Planned { plan, session, .. } = self.planned;
         let step = plan.steps.iter().find(|step| step.changes() && Name::Snapshot.is_in(&step.ensures))?;
         let folder = engine::local_path(&session.playbook_dir, step.args.get("into")?.as_text()?).ok()?;
-        let run = if self.args.sim.is_some() { SIMULATED } else { RUN };
+        let run = &self.environment.simulation().map_or(RUN.to_string(), Simulation::name_of_next_run);
         let name =
             stdlib::etcd::snapshot::file_name(&session.inventory, run, step.node.as_deref()?, &step.key);
         let file = short(normalized(&folder).join(name)).display().to_string();

@@ -58,7 +58,12 @@ impl PlanView<'_> {
     }
 
     fn afterwards(&self) -> Afterwards<'_> {
-        Afterwards { planned: self.planned, args: self.args, global: self.global }
+        Afterwards {
+            planned: self.planned,
+            args: self.args,
+            environment: &self.request.environment,
+            global: self.global,
+        }
     }
 }
 

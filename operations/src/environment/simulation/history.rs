@@ -148,6 +148,13 @@ pub(crate) fn runs_on_cluster(folder: &RunDir) -> Vec<String> {
     turns.into_iter().flatten().map(|turn| turn.run).collect()
 }
 
+impl Simulation {
+    /// Returns the name that the next new run has on the nodes, and in the names of its files.
+    pub(crate) fn name_of_next_run(&self) -> String {
+        name(&self.history.get().and_then(|history| history.turns().ok()).unwrap_or_default(), "")
+    }
+}
+
 /// Returns the name of a run on the nodes. It does not contain the ID, so that the same seed gives the same journal.
 fn name(turns: &[Turn], run: &str) -> String {
     match turns.iter().position(|turn| turn.run == run).unwrap_or(turns.len()) {
