@@ -134,6 +134,8 @@ fn main() {
     let just = just.as_deref().unwrap_or(Path::new("just"));
     let has_just = is_there(&just.to_string_lossy());
     let has_ninja = is_there("ninja");
+    // kup does not rehearse so many steps, so it cannot judge their commands.
+    let plan = ["plan", "scale.kup", "--sim", "1+1@v1.33.4", "--accept", "unjudged-steps", "--why", "bench"];
     // Name, program, arguments, and whether the tool is available.
     let kup = Path::new(env!("CARGO_BIN_EXE_kup"));
     let works: [(&str, &Path, &[&str], bool); 8] = [
@@ -141,7 +143,7 @@ fn main() {
         ("just --summary", just, &["--summary"], has_just),
         ("kup fmt", kup, &["fmt", "-"], true),
         ("just --dump", just, &["--dump"], has_just),
-        ("kup plan", kup, &["plan", "scale.kup", "--sim", "1+1@v1.33.4"], true),
+        ("kup plan", kup, &plan, true),
         ("check + plan", &this, &["scale.kup"], true),
         ("just --dry-run", just, &["--dry-run", "all"], has_just),
         ("ninja -n", Path::new("ninja"), &["-n"], has_ninja),
