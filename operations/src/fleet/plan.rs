@@ -71,7 +71,7 @@ impl PlanLine {
 struct Planner<'f> {
     cx: &'f Context,
     fleet: &'f Fleet,
-    /// The playbook for each list of extensions that a cluster has of its own.
+    /// The playbook for each list of extensions that a cluster adds.
     requests: IndexMap<&'f [PathBuf], RunRequest>,
     /// The runtime for real clusters. Each simulated one has its own.
     runtime: Runtime,

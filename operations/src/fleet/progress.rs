@@ -41,11 +41,11 @@ pub enum ClusterState {
     Unreachable,
 }
 
-/// What a cluster that is too old waits for.
+/// The reason why a cluster that is too old still waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Wait {
-    /// An earlier wave, or other clusters of its own wave.
+    /// An earlier wave, or other clusters of the same wave.
     Wave,
     /// The soak of an earlier wave.
     Soak,
@@ -98,7 +98,7 @@ pub struct ClusterLine {
     /// How it differs from the `target` of the fleet.
     #[serde(flatten)]
     pub drift: Option<Drift>,
-    /// What it waits for, if it is too old.
+    /// The reason why it waits, if it is too old.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reason: Option<Wait>,
     /// Whether only a person or another process continues its run.
@@ -499,7 +499,7 @@ impl WaveLine {
         self.until.map_or_else(|| word(self.state), |until| format!("waits until {}", time(until)))
     }
 
-    /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of its own.
+    /// Returns why this wave keeps a cluster waiting: one of a later wave, or one of this wave.
     fn wait(&self, is_earlier: bool) -> Option<(Wait, String)> {
         let reason = match self.state {
             WaveState::Soaking => Wait::Soak,

@@ -26,7 +26,7 @@ use crate::{Context, Error, Exit, Result};
 /// How often the clock is read during a soak. A computer can sleep in between, and its timers then stop.
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
-/// Who runs a fleet.
+/// The caller that runs a fleet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Caller {
     /// `kup fleet run`: it waits for soaks and for other processes, and tries failed steps again.
@@ -35,7 +35,7 @@ pub enum Caller {
     Schedule,
 }
 
-/// What happens while the waves run.
+/// An event during the waves.
 #[derive(Clone, Copy)]
 #[expect(missing_docs, reason = "the comment of each variant describes its fields")]
 pub enum WaveEvent<'a> {
@@ -170,7 +170,7 @@ impl Waves<'_> {
             wave.clusters.iter().map(|cluster| self.first_state(cluster)).unzip();
         let mut waiting: Vec<_> =
             (0..states.len()).filter(|i| can_run[*i] && self.record.is_open(wave)).collect();
-        // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait behind a failed one,
+        // Continue the upgrades that have begun, before others begin. A paused one would otherwise wait for a failed one,
         // which waits for it.
         waiting.sort_by_key(|i| match states[*i] {
             ClusterState::Running | ClusterState::Paused | ClusterState::Done => 0,
