@@ -1,4 +1,4 @@
-# Builds the packages for a tag such as v0.4.0, and publishes them with their checksums. `packaging/README.md` describes
+# Builds the packages for a tag such as v0.5.0, and publishes them with their checksums. `packaging/README.md` describes
 # the commands.
 name: release
 on:
