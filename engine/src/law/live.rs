@@ -37,6 +37,8 @@ pub struct LiveCluster {
     pub workers: BTreeSet<String>,
     /// The workers that are not ready, although they were ready when the plan was made.
     pub failed_workers: BTreeSet<String>,
+    /// The ready worker with the newest kubelet, and the minor version of this kubelet.
+    pub newest_kubelet: Option<(String, u32)>,
     /// The nodes that are not cordoned.
     pub schedulable: BTreeSet<String>,
     /// The nodes that can take the pods of a drained worker, including nodes that have joined during the run.
@@ -268,7 +270,8 @@ fn keeps_kubelet_minor(step: &Step) -> bool {
         && minor(current).is_some_and(|current| Some(current) == minor(desired))
 }
 
-fn minor(version: &str) -> Option<u32> {
+/// Returns the minor version in the text of a state, if this text is a version.
+pub(crate) fn minor(version: &str) -> Option<u32> {
     version.parse::<Version>().ok().map(|version| version.minor)
 }
 
@@ -281,17 +284,49 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
 /// check has found them.
 pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
     let outage = taken_away(step).and_then(|node| outage(step, node, cluster, &|_| false));
-    outage.or_else(|| skew(step, found, cluster))
+    outage.or_else(|| forward_skew(step, found, cluster))
 }
 
-/// Returns the conflict of a verb that undoes its own step with the servers of the cluster.
-pub(crate) fn own_undo_conflict(step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
-    outage(step, interrupted_by_undo(step)?, cluster, &|_| false)
+/// Returns the minor version that a verb restores when it undoes its own step, if it is another one. `before` is the minor version
+/// that the step has found.
+pub(crate) fn restored_minor(step: &Step, before: Option<u32>) -> Option<u32> {
+    let has_version = step.undo == Undo::Itself && components(&step.ensures).next().is_some();
+    before.filter(|before| has_version && Some(*before) != own_version(step))
 }
 
-/// Returns the conflict with an API server that has another version than planned.
-fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
-    let to = minor(desired).or_else(|| own_version(step))?;
+/// Returns the conflict of a verb that undoes its own step with the cluster. `before` is the minor version that the step has found.
+pub(crate) fn own_undo_conflict(step: &Step, before: Option<u32>, cluster: &LiveCluster) -> Option<Conflict> {
+    let outage = interrupted_by_undo(step).and_then(|node| outage(step, node, cluster, &|_| false));
+    outage.or_else(|| {
+        let to = restored_minor(step, before)?;
+        skew(step, own_version(step), to, cluster).or_else(|| newer_kubelet(step, to, cluster))
+    })
+}
+
+/// Returns the conflict of a step in an `undo` block with the cluster.
+pub(crate) fn undo_block_conflict(step: &Step, cluster: &LiveCluster) -> Option<Conflict> {
+    conflict(step, ("", ""), cluster).or_else(|| newer_kubelet(step, own_version(step)?, cluster))
+}
+
+/// Returns the conflict of an undo that takes an API server back to a version that is older than the kubelet of a worker.
+fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
+    let server = Name::ApiServer.subject_in(&step.ensures).filter(|_| !step.allows(Law::NoSkew))?;
+    let (worker, kubelet) = cluster.newest_kubelet.as_ref().filter(|(_, kubelet)| *kubelet > to)?;
+    let reason = format!(
+        "{} would get v1.{to}, but the kubelet of {worker} runs v1.{kubelet}",
+        Kind::ApiServer.describe(server)
+    );
+    Some(Conflict::new(Law::NoSkew, reason, format!("take {worker} back to v1.{to} first")))
+}
+
+/// Returns the conflict of a step with the versions of the API servers. Its check has found the states before and after it.
+fn forward_skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
+    skew(step, minor(current), minor(desired).or_else(|| own_version(step))?, cluster)
+}
+
+/// Returns the conflict with an API server that has another version than planned, if a step changes the minor version of its
+/// components `from` one `to` another.
+fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
     components(&step.ensures).find_map(|(kind, of)| {
         let is_server = cluster.control_plane.iter().any(|server| server.node == of);
         // A server of k3s or RKE2 gets its kubelet and its API server at the same time.
@@ -309,7 +344,7 @@ fn skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveCluster) ->
                 Kind::ApiServer | Kind::Controllers | Kind::Kubelet | Kind::KubeProxy => Law::NoSkew,
             };
             // A step may reduce a skew that exists before it.
-            let accepted = minor(current).map_or(0, |current| kind.skew(current, version));
+            let accepted = from.map_or(0, |from| kind.skew(from, version));
             if kind.skew(to, version) <= accepted || step.allows(law) {
                 return None;
             }
@@ -344,7 +379,7 @@ pub fn held_without(plan: &Plan, inventory: &Inventory, skipped: StepId) -> Vec<
             Work::Runs => ("", ""),
             Work::Done(_) | Work::Unused(_) | Work::NotNeeded(_) => return false,
         };
-        *id > skipped && skew(step, found, &cluster).is_some()
+        *id > skipped && forward_skew(step, found, &cluster).is_some()
     };
     plan.ids().filter(is_held).collect()
 }

@@ -27,8 +27,8 @@ pub use self::applies::applies_to;
 pub use self::departures::{all_workers_leave, has_only_tainted_workers};
 use self::facts::Facts;
 pub(crate) use self::live::{
-    Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, own_undo_conflict,
-    undo_needs_drained,
+    Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, minor, own_undo_conflict,
+    restored_minor, undo_block_conflict, undo_needs_drained,
 };
 pub use self::live::{LiveCluster, LiveServer, held_without, needs_drained};
 use self::order::Order;

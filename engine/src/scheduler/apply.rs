@@ -126,7 +126,7 @@ impl State {
                 return self.run_first(first, *step);
             }
             Event::PreparationNeeded { step, first, .. } => return self.run_first(first, *step),
-            Event::WorkFound { step, before, .. } => self.work_found(plan, *step, before),
+            Event::WorkFound { step, now: found, before, .. } => self.work_found(plan, *step, found, before),
             Event::WorkBegan { step, handle, .. } => {
                 let record = self.set(*step, StepState::Running { phase: Phase::Following });
                 record.handle = Some(handle.clone());
@@ -256,7 +256,7 @@ impl State {
         self.pass(plan, step)
     }
 
-    fn work_found(&mut self, plan: &Plan, step: StepId, before: &Value) {
+    fn work_found(&mut self, plan: &Plan, step: StepId, found: &str, before: &Value) {
         self.note_change(plan, step);
         // Downloads can run days before the window. The checks must still run again when it opens.
         let keeps_checks = plan.step(step).only_downloads() && !plan.windows.is_empty();
@@ -265,7 +265,10 @@ impl State {
         }
         let record = self.set(step, StepState::Running { phase: Phase::Starting });
         record.undo_round = record.undo_attempt;
-        record.undo_state.get_or_insert_with(|| before.clone());
+        if record.undo_state.is_none() {
+            record.undo_state = Some(before.clone());
+            record.minor_before = crate::law::minor(found);
+        }
         if record.tries.outages == 0 {
             // The step may have waited because of a law.
             record.reason = Reason::default();

@@ -198,6 +198,8 @@ pub struct StepRecord {
     /// The state before the first change, which an undo needs. From then on the step may have
     /// changed something.
     pub undo_state: Option<Value>,
+    /// The minor version before the first change, if the state that the step has found is a version.
+    pub(super) minor_before: Option<u32>,
     /// Whether the step changed something.
     pub changed: bool,
     /// The step to which this drain has given way in a deadlock, until its next attempt.

@@ -152,10 +152,27 @@ fn with_nodes(
         workers: names(&|node| !node.control_plane && !shown.has_left(node)),
         // Workers that had failed before the run do not count.
         failed_workers: names(&|node| !node.control_plane && node.ready && shown.is_down(node)),
+        newest_kubelet: newest_kubelet(inventory, nodes, shown),
         schedulable: names(&is_schedulable),
         is_small: nodes.len() <= heartbeat::FEW_NODES,
         ..cluster
     }
+}
+
+/// Returns the worker with the newest kubelet, and its minor version. A worker that is not ready can show a version that it no
+/// longer has.
+fn newest_kubelet(inventory: &Inventory, nodes: &[LiveNode], shown: &Shown<'_>) -> Option<(String, u32)> {
+    let mut newest: Option<(String, u32)> = None;
+    for object in nodes.iter().filter(|object| shown.is_ready(object)) {
+        let is_worker = inventory.nodes.get(&object.name).is_none_or(|known| !known.control_plane);
+        if let Ok(Version { minor, .. }) = object.kubelet_version.parse()
+            && is_worker
+            && newest.as_ref().is_none_or(|(_, known)| minor > *known)
+        {
+            newest = Some((object.name.clone(), minor));
+        }
+    }
+    newest
 }
 
 /// Returns the workers in service that only look Ready, or `None` if the API does not answer. A cordoned worker is out of service

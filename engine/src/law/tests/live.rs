@@ -3,6 +3,7 @@
 use super::*;
 use crate::law::live::{
     Conflict, LiveCluster, LiveServer, Places, conflict, depends_on_cluster, full_batch, held_without,
+    own_undo_conflict,
 };
 use crate::law::{ServerProblem, Severity};
 use crate::plan::Work;
@@ -60,6 +61,39 @@ fn an_api_server_counts_with_its_real_version() {
     assert_eq!(law, Law::NoSkew);
     let expected = "the kubelet of cp1 would get v1.34, but the API server of cp1 runs v1.33, and cp1 is not ready (law no-skew)";
     assert_eq!(reason, expected);
+}
+
+#[test]
+fn an_undo_restores_no_kubelet_that_is_newer_than_an_api_server() {
+    let steps = ["drain", "install kubelet version=v1.33.4", "uncordon"];
+    let plan = planned(&cluster(NEW, NEW), &each("workers", &steps), &[]);
+    let install = plan.steps.iter().find(|step| step.action == "install").unwrap();
+
+    assert_eq!(own_undo_conflict(install, Some(34), &live([NEW; 3], "")), None);
+    let conflict = own_undo_conflict(install, Some(34), &live([OLD; 3], "")).unwrap();
+    assert_eq!(conflict.law, Law::ControlPlaneFirst);
+    assert_eq!(
+        own_undo_conflict(install, Some(33), &live([OLD; 3], "")),
+        None,
+        "it has found the same version"
+    );
+}
+
+#[test]
+fn an_undo_restores_no_api_server_that_is_older_than_a_kubelet() {
+    let plan =
+        planned(&cluster(OLD, OLD), &each("control_plane", &["kubeadm upgrade apply to=v1.34.2"]), &[]);
+    let upgrade = plan.steps.iter().find(|step| step.action == "kubeadm upgrade apply").unwrap();
+    let upgrade = crate::plan::Step { undo: crate::plan::Undo::Itself, ..upgrade.clone() };
+    let with_kubelet =
+        |minor| LiveCluster { newest_kubelet: Some(("w2".into(), minor)), ..live([NEW, OLD, OLD], "") };
+
+    assert_eq!(own_undo_conflict(&upgrade, Some(33), &with_kubelet(33)), None);
+    let conflict = own_undo_conflict(&upgrade, Some(33), &with_kubelet(34)).unwrap();
+    assert_eq!(
+        conflict.reason,
+        "the API server of cp1 would get v1.33, but the kubelet of w2 runs v1.34 (law no-skew)"
+    );
 }
 
 #[test]

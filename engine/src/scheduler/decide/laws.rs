@@ -30,6 +30,9 @@ const MAX_WAIT: u64 = 5 * 60 * 1000;
 /// The note of a step that starts although the API did not answer. Some steps repair an API, so kup cannot wait for it.
 const UNJUDGED: &str = "an answer of the API; without one, kup starts the step and cannot check all laws";
 
+/// The hint for an undo that would break a law about versions.
+const OTHER_VERSIONS: &str = "the cluster has other versions than this run has left; `kup doc roll-back` has the playbooks that choose a version";
+
 /// The state of the cluster, and the steps that wait for it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct ClusterWatch {
@@ -85,8 +88,12 @@ impl Scheduler {
     /// Starts the undo of a step, as soon as it breaks no law.
     pub(super) fn start_lawful_undo(&mut self, step: StepId) {
         let block = self.plan.step(step).undo_block();
-        let is_watched =
-            self.guard.as_ref().is_some_and(|guard| block.iter().any(|undo| guard.watches(undo)));
+        let restores_version =
+            law::restored_minor(self.plan.step(step), self.state.step(step).minor_before).is_some();
+        let is_watched = self
+            .guard
+            .as_ref()
+            .is_some_and(|guard| restores_version || block.iter().any(|undo| guard.watches(undo)));
         if !is_watched && !self.asks_servers_for_undo(step) {
             return self.perform_undo(step);
         }
@@ -116,7 +123,10 @@ impl Scheduler {
             let attempt = self.state.step(id).undo_attempt;
             if self.now.saturating_sub(since) >= MAX_WAIT {
                 let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason));
-                let failure = failure.with_hint("repair that node first, then try again");
+                let failure = failure.with_hint(match conflict.law {
+                    Law::NoSkew | Law::ControlPlaneFirst | Law::OneMinorAtATime => OTHER_VERSIONS,
+                    _ => "repair that node first, then try again",
+                });
                 self.undone(id, attempt, Err(failure));
                 continue;
             }
@@ -142,7 +152,7 @@ impl Scheduler {
         for undo in self.plan.step(id).undo_block() {
             let own = || self.guard.as_ref()?.command(id, &undo, cluster);
             // A failed worker does not hold a rollback, because it undoes only one node at a time.
-            if let Some(conflict) = law::conflict(&undo, ("", ""), cluster).or_else(own) {
+            if let Some(conflict) = law::undo_block_conflict(&undo, cluster).or_else(own) {
                 return Some(conflict);
             }
             // The later steps of the block find another cluster.
@@ -151,7 +161,7 @@ impl Scheduler {
                 break;
             }
         }
-        law::own_undo_conflict(self.plan.step(id), cluster)
+        law::own_undo_conflict(self.plan.step(id), self.state.step(id).minor_before, cluster)
     }
 
     /// Returns whether an undo waits for the state of the cluster.
