@@ -28,6 +28,8 @@ pub enum Name {
     /// The API server has another version.
     #[serde(rename = "apiserver")]
     ApiServer,
+    /// The upgrade of the control plane has begun on its first node.
+    Applied,
     /// The controller manager or the scheduler has another version.
     Controllers,
     /// The kubelet runs another version.

@@ -3,10 +3,11 @@
 use dsl::value::Version;
 
 use crate::claim::{Claim, Name};
+use crate::plan::Step;
 
 /// The name of a component that belongs to no single node: the API server of a managed control plane, and the
 /// kube-proxy of a DaemonSet.
-pub(crate) const CLUSTER: &str = "cluster";
+pub const CLUSTER: &str = "cluster";
 
 /// The names of the claims about versions, with their components.
 const COMPONENTS: [(Name, Kind); 5] = [
@@ -71,6 +72,12 @@ impl Kind {
 /// Returns the components whose versions change according to some claims, each with its node or its group.
 pub(crate) fn components(claims: &[Claim]) -> impl Iterator<Item = (Kind, &str)> {
     claims.iter().filter_map(|claim| Some((Kind::of(claim.name)?, claim.subject())))
+}
+
+/// Returns the nodes, the node groups or [`CLUSTER`] whose versions a step changes. A control plane that still behaves like the old
+/// version claims no new one, but has new programs.
+pub fn versioned(step: &Step) -> impl Iterator<Item = &str> {
+    components(&step.ensures).map(|(_, subject)| subject).chain(Name::Applied.subjects_in(&step.ensures))
 }
 
 /// Returns whether a kubelet belongs to k3s or RKE2. A server of these runs its API server in the same version.

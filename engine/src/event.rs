@@ -11,7 +11,7 @@ use crate::applications::Noted;
 use crate::finding::{Accepted, Finding};
 use crate::harm::Measured;
 use crate::keys::{known_hook, omits};
-use crate::plan::{Gate, ScopeId, StepId};
+use crate::plan::{Gate, NewSettings, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::stop::{StopAction, StopCause};
 
@@ -267,6 +267,10 @@ pub enum Event {
     /// A user accepted a finding of a check, so that the check can pass.
     /// `{"type":"finding_accepted","finding":"swap@w3","by":"ann@laptop","why":"it is off after the reboot"}`
     FindingAccepted(Accepted),
+    /// A user changed settings for the rest of the run. `settings` has the new values, and `was` the old ones.
+    /// `{"type":"settings_changed","by":"ann@laptop","why":"only caches are in these emptyDirs",
+    /// "settings":{"emptydir":"delete"},"was":{"emptydir":"refuse"}}`
+    SettingsChanged(Box<NewSettings>),
     /// A user ended the run for good. It can be rolled back, but never continues forward.
     /// `{"type":"run_aborted","by":"ann@laptop","why":"another way was found"}`
     RunAborted {

@@ -35,6 +35,8 @@ pub enum RawValue {
     Data(Data),
     /// The source of a secret.
     Secret(Secret),
+    /// A value that a stored plan has.
+    Known(Value),
 }
 
 /// The sources of parameter values, the one with the highest precedence first.
@@ -72,6 +74,7 @@ impl GivenValue {
             RawValue::Text(text) => parse_value(text, ty)?,
             RawValue::Data(data) => read_data(data, ty)?,
             RawValue::Secret(secret) => Value::Secret(secret.clone()),
+            RawValue::Known(value) => return Ok(value.clone()),
         };
         from_folder(value, &self.folder)
     }

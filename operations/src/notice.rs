@@ -61,6 +61,10 @@ pub enum Notice<'a> {
     StoredOptionsUsed { options: &'a [String] },
     /// A run had these options on another machine, and lacks them now.
     StoredOptionsMissing { run: &'a str, options: &'a [String] },
+    /// Another run has changed the cluster since the start of a run that continues.
+    LaterRun { text: &'a str },
+    /// The notes of other runs cannot be read from the cluster.
+    LaterRunsUnknown { why: &'a str },
     /// Another process has the lock of the cluster.
     WaitsForLock { why: &'a str },
     /// Another process has taken the lock of the cluster, so the run pauses.

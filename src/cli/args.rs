@@ -496,6 +496,9 @@ pub(crate) struct ResumeArgs {
     /// Leaves a worker out of the rest of the run, for example a broken one. Can be repeated.
     #[arg(long, value_name = "NODE", value_delimiter = ',')]
     pub(crate) without: Vec<String>,
+    /// Changes a setting for the rest of the run, such as `drain_timeout=1h`. Can be repeated.
+    #[arg(long, value_name = "NAME=VALUE")]
+    pub(crate) set: Vec<String>,
     /// Accepts a finding of a failed check by its name, such as `disk-space@w3`. Can be repeated.
     #[arg(long, value_name = "FINDING")]
     pub(crate) accept: Vec<String>,

@@ -5,6 +5,7 @@ use engine::plan::Gate;
 use engine::scheduler::Input;
 use operations::identity::{timestamp, whoami};
 use operations::record::control_socket::Request;
+use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::approval::{Codes, answer};
 use operations::run::decision::reason;
@@ -27,6 +28,7 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     if saved.state().open_approvals.is_empty() {
         return Err(saved.refusal("waits for no approval"));
     }
+    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
     print_approvals(cli.console, &saved);
     let approvals = authorized(cli.console, args, &saved)?;
     if saved.has_other_process() {

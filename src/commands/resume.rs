@@ -7,9 +7,11 @@ use operations::environment::reachability::Required;
 use operations::identity::whoami;
 use operations::plan::accept;
 use operations::record::control_socket::{Request, send};
+use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::launch::{self, Claim};
+use operations::run::new_settings;
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -24,9 +26,9 @@ use crate::terminal::Console;
 /// Continues a run.
 pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let console = cli.console;
-    let ResumeArgs { run, without, accept, why, yes } = args;
+    let ResumeArgs { run, without, set, accept, why, yes } = args;
     let accepted = accept::read(accept, why)?;
-    let given = [("--without", without), ("--accept", accept), ("--why", why)];
+    let given = [("--without", without), ("--set", set), ("--accept", accept), ("--why", why)];
     let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
     let given: Vec<(&str, &str)> = given.collect();
     let why = reason((!why.is_empty()).then(|| why.join("; ")).as_deref())?;
@@ -38,8 +40,18 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
         return Ok(exit);
     }
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
+    let later = LaterRuns::of(&cli.context, &saved);
+    later.must_allow(if saved.state().goes_back() {
+        later.own_direction()
+    } else {
+        Direction::Forward(without)
+    })?;
+    let settings = new_settings::read(&saved, set, &why)?.map(Box::new);
     console.must_be_able_to_ask(*yes, "kup status")?;
     print_what_follows(console, &saved);
+    if let Some(settings) = &settings {
+        console.say(&one_line(&format!("set for the rest of the run: {}", settings.text())));
+    }
     without.iter().try_for_each(|node| must_be_excludable(&saved, node))?;
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
@@ -49,7 +61,7 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
         print_unreported(console, &saved, &accepted);
-        send(&saved, &[Request::Resume { by: whoami(), why, without, accepted }])?;
+        send(&saved, &[Request::Resume { by: whoami(), why, without, accepted, settings }])?;
         if saved.is_alive() {
             console.say("the process that waits for this run continues it");
         }
@@ -58,6 +70,9 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     for node in without {
         saved
             .append(Input::ExcludeNode { node, by: whoami(), why: why.clone() }, "it is being rolled back")?;
+    }
+    if let Some(settings) = settings {
+        saved.append(Input::ChangeSettings(settings), "it is over")?;
     }
     print_unreported(console, &saved, &accepted);
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();

@@ -1,5 +1,6 @@
 //! `kup status [RUN]`: prints the progress of a run, what it waits for, its failures and the next commands.
 
+use engine::event::Event;
 use engine::finding::Accepted;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
@@ -7,9 +8,11 @@ use indexmap::IndexMap;
 use operations::plan::accept;
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
+use operations::record::later_runs::LaterRuns;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::{next_command, remaining};
+use operations::run::cluster_notes;
 use operations::wording::{count, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
@@ -24,12 +27,14 @@ use crate::terminal::Console;
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
-    let saved = RunRecord::open(&cli.context, run)?;
+    let mut saved = RunRecord::open(&cli.context, run)?;
+    cluster_notes::add_to(&cli.context, &mut saved);
+    let later = (!saved.is_over()).then(|| LaterRuns::of(&cli.context, &saved));
     let run = Snapshot::new(&saved);
     let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
     let next = next_command::for_run(&cli.context, &saved, run.alive);
     if console.style == Style::Json {
-        console.result(&status_line(&run, left, next));
+        console.result(&status_line(&run, left, later.as_ref(), next));
         return Ok(Exit::Done);
     }
     print_state(console, &run);
@@ -48,9 +53,13 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     remaining::lines(&cli.context, &saved)
         .iter()
         .for_each(|line| console.result(&format!("{YELLOW}{line}{RESET}")));
+    for line in later.iter().flat_map(LaterRuns::lines) {
+        console.result(&format!("{YELLOW}{line}{RESET}"));
+    }
     next_command::explanation(&saved).iter().for_each(|text| console.result(text));
     next.iter().for_each(|command| console.result(&format!("next: {command}")));
-    if !run.alive && saved.state().can_go_forward() {
+    let is_overtaken = later.is_some_and(|later| later.overtaken_by(later.own_direction()).is_some());
+    if !run.alive && saved.state().can_go_forward() && !is_overtaken {
         let open = accept::open(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
         for (what, command) in accept::commands(&open, &saved.command("resume")) {
             console.result(&format!("to accept {}: {}", printable(&what), printable(&command)));
@@ -113,6 +122,11 @@ fn print_decisions(console: Console, saved: &RunRecord) {
     }
     for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
         console.result(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
+    }
+    for (_, event) in &saved.recorded.events {
+        if let Event::SettingsChanged(new) = event {
+            console.result(&one_line(&format!("set: {} by {}", new.text(), said_by(&new.by, &new.why))));
+        }
     }
     let is_open = |id: StepId| !matches!(state.step(id).state, StepState::Done | StepState::Skipped);
     for (id, said) in saved.summary().waived.iter().filter(|(id, _)| is_open(**id) && !state.rollback_started)

@@ -71,7 +71,7 @@ impl Report for JsonEvents {
                 ("warnings", _) if value == json!([]) => {}
                 ("before", _) if matches!(event, Event::Measured(_)) => put(&name, value),
                 // Only kup needs these, to continue the work or to undo it.
-                ("before" | "handle" | "awaited" | "causes", _) => {}
+                ("before" | "handle" | "edits" | "awaited" | "causes", _) => {}
                 _ => put(&name, value),
             }
         }

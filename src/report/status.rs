@@ -6,6 +6,7 @@ use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;
 use operations::record::cluster_name::ClusterName;
+use operations::record::later_runs::LaterRuns;
 use operations::record::node_progress::{self, NodeProgress};
 use operations::record::time_spent::TimeSpent;
 use serde::{Deserialize, Serialize};
@@ -63,6 +64,12 @@ pub(super) struct StatusLine {
     /// The labels and annotations that the run has added to these nodes.
     #[serde(default, skip_serializing_if = "IndexMap::is_empty")]
     marked: IndexMap<String, Vec<String>>,
+    /// The runs that have changed the cluster since this one has started, the last one first. Empty if this one is over.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    later_runs: Vec<String>,
+    /// The later run because of which this one cannot continue.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    overtaken_by: Option<String>,
     /// What the run has measured. Runs of older versions have measured nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     harm: Option<HarmLine>,
@@ -130,7 +137,12 @@ impl StepCounts {
 }
 
 /// Returns the line of `kup status`.
-pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<String>) -> String {
+pub(crate) fn status_line(
+    run: &Snapshot<'_>,
+    left: Option<u64>,
+    later: Option<&LaterRuns<'_>>,
+    next: Vec<String>,
+) -> String {
     let saved = run.saved;
     let header = &run.saved.recorded.header;
     let (steps, stages) = progress(run);
@@ -156,6 +168,8 @@ pub(crate) fn status_line(run: &Snapshot<'_>, left: Option<u64>, next: Vec<Strin
         unfinished: super::node_lines::unfinished_pairs(saved.scheduler()),
         cordoned: saved.summary().cordoned.iter().cloned().collect(),
         marked: super::node_lines::marks(saved.state()),
+        later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
+        overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
         harm: HarmLine::of(saved.plan(), saved.summary(), usize::MAX),
         causes: run.explain().causes,
         next,

@@ -227,6 +227,10 @@ impl Text {
                 let title = format!("{finding} accepted by {by}: {why}");
                 of_run(YELLOW, &title, "accepted", &format!("{finding} by {by}: {why}"))
             }
+            Event::SettingsChanged(new) => {
+                let said = format!("{} by {}", new.text(), said_by(&new.by, &new.why));
+                of_run(YELLOW, &format!("set {said}"), "set", &said)
+            }
             Event::RunAborted { by, why } => {
                 let said = format!("by {by}: {why}");
                 new_part(RED, &format!("ended for good {said}"), "aborted", &said)

@@ -67,6 +67,10 @@ impl Listener for Console {
                 "run {run} had {}; kup uses no stored option of another machine",
                 options.join(", ")
             )),
+            Notice::LaterRun { text } => self.warn_always(&format!("since the start of this run, {text}")),
+            Notice::LaterRunsUnknown { why } => {
+                self.warn_always(&format!("cannot ask the cluster for later runs of other machines: {why}"))
+            }
             Notice::WaitsForLock { why } => self.say(&one_line(why)),
             Notice::LockLost { to } => {
                 self.alarm(&format!("the lock of this cluster was taken by {}", printable(to)))

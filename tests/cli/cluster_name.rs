@@ -17,7 +17,7 @@ stage s {
 
 /// Serves the API of a managed cluster, to whose nodes kup does not log in. Returns an environment with its kubeconfig,
 /// and its address.
-async fn real_cluster() -> (Kup, String) {
+pub(super) async fn real_cluster() -> (Kup, String) {
     let cluster = sim::Cluster::start(sim::Shape::parse("0+2@v1.33.4-eks").unwrap(), 7, Vec::new());
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());

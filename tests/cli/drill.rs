@@ -14,7 +14,7 @@ const READ: &str =
 
 /// Returns the ID of the run that a command has worked on. Fails if kup could not rebuild the cluster.
 #[track_caller]
-fn id(ran: &Ran) -> String {
+pub(super) fn id(ran: &Ran) -> String {
     assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
     let path = ran.stderr.lines().find_map(|line| line.strip_prefix("journal: ")).expect(&ran.stderr);
     path.rsplit('/').next().unwrap().to_string()

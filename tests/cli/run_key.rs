@@ -230,6 +230,15 @@ fn a_process_that_stays_continues_when_a_person_answers() {
 }
 
 #[test]
+fn a_process_that_stays_takes_new_settings() {
+    let kup = Kup::new().with("app.kup", super::resume_settings::DRAINS);
+    let child = kup.begin("run app.kup --yes --sim 1+2@v1.36.8 --fault F28@w2 --key dev-1 --stay");
+    wait_for_pause(&kup, 1);
+    kup.run("resume dev-1 --set emptydir=delete --set unmanaged=delete --yes").exits(0);
+    kup.ended(child).exits(0).prints("w2 done drain");
+}
+
+#[test]
 fn a_process_also_stays_if_the_run_has_stopped_during_checks() {
     let kup = fails_during_checks("pause \"look\"");
     let child = kup.begin("run app.kup --yes --sim shape.toml --key dev-1 --stay");

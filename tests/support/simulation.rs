@@ -277,6 +277,7 @@ impl SimulatedRun {
             stored: StoredPlan {
                 digest,
                 playbook_digest: String::new(),
+                playbook: None,
                 playbook_dir,
                 plan: Arc::unwrap_or_clone(plan),
                 inventory,

@@ -93,6 +93,7 @@ impl OutOfService {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::SettingsChanged(_)
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

@@ -182,6 +182,7 @@ impl State {
             Event::StepSlow { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::SettingsChanged(_)
             | Event::ApplicationsNoted(_)
             | Event::Measured(_) => {}
         }

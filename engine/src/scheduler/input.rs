@@ -6,7 +6,7 @@ use crate::check::{Check, Returned};
 use crate::event::{Event, Failure, Fired, HookEnd};
 use crate::finding::Accepted;
 use crate::law::LiveCluster;
-use crate::plan::{Gate, ScopeId, StepId};
+use crate::plan::{Gate, NewSettings, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::stop::StopCause;
 
@@ -119,6 +119,8 @@ pub enum Input {
     },
     /// Accept a finding of a check, so that it no longer fails the run.
     Accept(Accepted),
+    /// Change settings for the rest of the run. The run must be paused or interrupted.
+    ChangeSettings(Box<NewSettings>),
     /// End the run for good. Running steps may finish, and nothing is rolled back.
     Abort {
         /// The user who asked.

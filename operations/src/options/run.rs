@@ -70,6 +70,12 @@ impl RunOptions {
         self
     }
 
+    /// Gives a parameter another value.
+    pub(crate) fn set_value(&mut self, name: &str, value: &str) {
+        self.set.retain(|pair| pair.split('=').next().map(str::trim) != Some(name));
+        self.set.push(format!("{name}={value}"));
+    }
+
     /// Returns the command that does something with the same playbook, cluster and options.
     pub fn command(&self, verb: &str, global: &GlobalOptions) -> String {
         global.complete(&self.words(verb))

@@ -11,10 +11,13 @@ use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
 
 const GATES: &str = "`kup doc applications` describes the file";
 
-/// Completes the settings of a plan. Relative paths start at `folder`.
-pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Result<(), ParamError> {
-    let error = |message: String, hint: &str| ParamError { message, hint: hint.to_string(), missing: None };
-    let Some(settings) = &mut plan.applications else { return Ok(()) };
+fn error(message: String, hint: &str) -> ParamError {
+    ParamError { message, hint: hint.to_string(), missing: None }
+}
+
+/// Fails if the addresses of a plan or their budget are wrong.
+pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
+    let Some(settings) = &plan.applications else { return Ok(()) };
     // A check of the playbook reports it with its step.
     let is_checked = plan.steps.iter().any(|step| step.action == "check addresses");
     if let Some(message) = settings.urls.iter().filter(|_| !is_checked).find_map(|url| mistake(url)) {
@@ -27,6 +30,13 @@ pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Res
             hint,
         ));
     }
+    Ok(())
+}
+
+/// Checks and completes the settings of a plan. Relative paths start at `folder`.
+pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Result<(), ParamError> {
+    check(plan)?;
+    let Some(settings) = &mut plan.applications else { return Ok(()) };
     // The playbook can have its own parameter with this name.
     let is_setting = program.params.iter().any(|param| param.name == "gates" && param.is_setting);
     let Some(Value::Path(written)) = plan.params.get("gates").filter(|_| is_setting) else { return Ok(()) };

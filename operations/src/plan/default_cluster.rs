@@ -91,7 +91,7 @@ fn given_target(given: &Given) -> Option<Minor> {
     let named = |name: &str| match &given.get(name)?.written {
         RawValue::Text(text) => newest_in_text(text),
         RawValue::Data(data) => newest_in_data(data),
-        RawValue::Secret(_) => None,
+        RawValue::Secret(_) | RawValue::Known(_) => None,
     };
     named("target").or_else(|| given.keys().filter_map(|name| named(name)).max())
 }

@@ -1,7 +1,7 @@
 //! Makes the plan for a cluster, with its estimate and the verdict of its checks.
 
 pub mod accept;
-mod applications;
+pub(crate) mod applications;
 pub mod default_cluster;
 pub mod drain_problems;
 pub mod estimate;

@@ -130,9 +130,14 @@ pub fn extensions(with: &[PathBuf]) -> Result<Vec<String>> {
             return Err(Error::usage(format!("`--with {name}` names no extension"))
                 .hint("a file ends in `.kup`; others look like `std/ceph` or `lib/PACKAGE/NAME`"));
         }
-        Ok(name.trim_start_matches("./").to_string())
+        Ok(extension_name(extension))
     };
     with.iter().map(path).collect()
+}
+
+/// Returns the path by which the checker knows an extension of `--with`.
+pub(crate) fn extension_name(extension: &Path) -> String {
+    extension.to_string_lossy().trim_start_matches("./").to_string()
 }
 
 /// Checks a text as the content of a file. This does not verify its packages.

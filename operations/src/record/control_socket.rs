@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use engine::event::Event;
 use engine::finding::Accepted;
-use engine::plan::{Gate, Plan, StepId};
+use engine::plan::{Gate, NewSettings, Plan, StepId};
 use engine::scheduler::Input;
 use engine::stop::StopCause;
 use futures::StreamExt;
@@ -37,7 +37,7 @@ const MAX_REQUEST: usize = 64 * 1024;
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A request to the process of a run. `by` is the user, `when` the time, and `why` the reason. Steps and gates have their keys.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "do", rename_all = "snake_case")]
 #[expect(missing_docs, reason = "the comment of the type describes the fields that its variants share")]
 pub enum Request {
@@ -72,6 +72,8 @@ pub enum Request {
         /// The nodes to leave out.
         without: Vec<String>,
         accepted: Vec<Accepted>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        settings: Option<Box<NewSettings>>,
     },
 }
 
@@ -93,13 +95,17 @@ impl Request {
             step.ok_or_else(|| format!("there is no step `{key}`"))
         };
         let input = match self {
-            // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes.
-            Request::Resume { without, .. } if !is_paused && !without.is_empty() => {
+            // If the process of the run has ended, the next one continues it anyway, but cannot leave out nodes or change
+            // settings.
+            Request::Resume { without, settings, .. }
+                if !is_paused && (!without.is_empty() || settings.is_some()) =>
+            {
                 return Err("the run is not paused".to_string());
             }
-            Request::Resume { by, why, without, accepted } => {
+            Request::Resume { by, why, without, accepted, settings } => {
                 let exclude = |node| Input::ExcludeNode { node, by: by.clone(), why: why.clone() };
                 let mut inputs: Vec<Input> = without.into_iter().map(exclude).collect();
+                inputs.extend(settings.map(Input::ChangeSettings));
                 inputs.extend(accepted.into_iter().map(Input::Accept));
                 inputs.push(Input::StartRun { by, why });
                 return Ok(inputs);

@@ -7,13 +7,15 @@ use std::collections::HashSet;
 use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::Mode;
+use indexmap::IndexMap;
 
 use crate::options::RunOptions;
 use crate::options::hint::{Hint, Kind, Proposal};
-use crate::options::stored::load_run_options;
+use crate::record::later_runs::LaterRuns;
 use crate::record::remaining::{for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
 use crate::record::summary::words;
+use crate::record::{new_settings, stored_playbook};
 use crate::{Context, shell_word};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
@@ -29,10 +31,19 @@ pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
 /// and then the one that continues the run. `alive` is true if a process works on the run, or waits for an answer.
 pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> {
-    let state = saved.state();
-    if alive && state.mode != Mode::Finished(Outcome::Paused) {
+    if alive && saved.state().mode != Mode::Finished(Outcome::Paused) {
         return Vec::new();
     }
+    let mut commands = by_own_state(cx, saved);
+    if !saved.is_over() {
+        LaterRuns::of(cx, saved).correct(&mut commands);
+    }
+    commands
+}
+
+/// Returns the next commands that follow from the journal of a run.
+fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
+    let state = saved.state();
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
         let is_possible = saved.scheduler().point_of_no_return().is_none();
@@ -57,6 +68,10 @@ pub fn proposals(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<Proposal> 
             commands.extend(saved.is_aborted().then(|| new_run(saved)).flatten());
             // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
             commands.extend(rollback);
+            commands.extend(
+                with_other_settings(saved)
+                    .filter(|command| state.rollback_started && command.kind == Some(Kind::Resume)),
+            );
             commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
@@ -73,11 +88,7 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let kind = if state.open_approvals.is_empty() { Kind::Resume } else { Kind::Approve };
     let mut commands = vec![Proposal::new(kind, run)];
     if state.mode == Mode::Finished(Outcome::Paused) {
-        let failures = saved.summary().failures().into_iter();
-        let values = failures.flat_map(|(_, failed)| Hint::parse(&failed.failure.hint).values);
-        let args = load_run_options(&saved.folder)
-            .and_then(|args| with_suggested_values(args, saved.plan(), values));
-        commands.extend(args.as_ref().map(Proposal::new_run));
+        commands.extend(with_other_settings(saved));
     }
     let without: String =
         broken_workers(saved).iter().map(|node| format!(" --without {}", shell_word(node))).collect();
@@ -105,6 +116,37 @@ fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
     (!saved.state().excluded_nodes.is_empty()).then(|| Proposal::new(Kind::Skip, &arguments))
 }
 
+/// Returns the command with the values that the hints of the failures suggest. It continues the run if these values fit its plan,
+/// and otherwise starts a new one.
+fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
+    let plan = saved.scheduler().plan();
+    let mut values = IndexMap::new();
+    for (_, failed) in saved.summary().failures() {
+        for (name, value) in Hint::parse(&failed.failure.hint).values {
+            if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
+                values.insert(name.to_string(), value.to_string());
+            }
+        }
+    }
+    if values.is_empty() {
+        return None;
+    }
+
+    let change = stored_playbook::read(saved).map(|playbook| new_settings::change(saved, &playbook, &values));
+    match change {
+        Some(Ok(None)) => None,
+        Some(Ok(Some(_))) => {
+            let pairs = values.iter().map(|(name, value)| shell_word(&format!("{name}={value}")));
+            let options: String = pairs.map(|pair| format!(" --set {pair}")).collect();
+            Some(Proposal::new(Kind::Resume, &format!("{}{options}", saved.id())))
+        }
+        Some(Err(_)) | None => {
+            let values = values.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+            with_suggested_values(saved.run_options()?, plan, values).as_ref().map(Proposal::new_run)
+        }
+    }
+}
+
 /// Explains the commands for a run that a user has ended for good, if the user can choose.
 pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
     (saved.is_aborted() && saved.scheduler().point_of_no_return().is_none()).then_some(AFTER_ABORT)
@@ -112,7 +154,7 @@ pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
 fn new_run(saved: &RunRecord) -> Option<Proposal> {
-    let args = load_run_options(&saved.folder)?;
+    let args = saved.run_options()?;
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
@@ -200,8 +242,7 @@ pub fn with_suggested_values<'h>(
     let mut is_changed = false;
     for (name, value) in values {
         if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
-            args.set.retain(|pair| pair.split('=').next() != Some(name));
-            args.set.push(format!("{name}={value}"));
+            args.set_value(name, value);
             is_changed = true;
         }
     }

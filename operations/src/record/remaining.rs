@@ -21,7 +21,7 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
     if only.is_empty() {
         return None;
     }
-    let mut args = load_run_options(&saved.folder)?;
+    let mut args = saved.run_options()?;
     args.without.retain(|node| !nodes.contains(node));
     Some(Proposal::new_run(&RunOptions { only, ..args }))
 }

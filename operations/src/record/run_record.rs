@@ -14,9 +14,11 @@ use engine::stop::Stop;
 use runtime::journal::{Journal, JournalError, Records, RunDir, StoredPlan};
 use runtime::local_files;
 
-use crate::options::GlobalOptions;
+use crate::options::stored::load_run_options;
+use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
 use crate::record::key;
+use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
 use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::time_spent::TimeSpent;
@@ -35,6 +37,8 @@ pub struct RunRecord {
     pub place: Place,
     /// The options for proposed commands. The hints in the events have them already.
     pub options: GlobalOptions,
+    /// The notes of the runs that have changed its cluster. Empty until kup has asked the cluster.
+    pub(crate) notes_on_cluster: Vec<ChangingRun>,
     scheduler: Scheduler,
     summary: RunSummary,
     spent: TimeSpent,
@@ -54,7 +58,8 @@ impl RunRecord {
         let place = key::place_of(&folder);
         let options = cx.global.of_run(&folder);
         let (scheduler, summary, spent) = replay(&stored.plan, &mut recorded, &options);
-        RunRecord { folder, stored, recorded, place, options, scheduler, summary, spent }
+        let notes_on_cluster = Vec::new();
+        RunRecord { folder, stored, recorded, place, options, notes_on_cluster, scheduler, summary, spent }
     }
 
     /// Reads the journal again, because another process may have written to it.
@@ -242,6 +247,17 @@ impl RunRecord {
         self.options.complete(&format!("kup {verb} {}", self.id()))
     }
 
+    /// Returns the options for a new run of the same playbook, with the settings that users have changed since the start.
+    pub fn run_options(&self) -> Option<RunOptions> {
+        let mut args = load_run_options(&self.folder)?;
+        for (_, event) in &self.recorded.events {
+            if let Event::SettingsChanged(new) = event {
+                new.settings.iter().for_each(|(name, value)| args.set_value(name, value));
+            }
+        }
+        Some(args)
+    }
+
     /// Returns the error for a command that does not fit the state of the run. `why` follows the name of the run.
     pub fn refusal(&self, why: &str) -> Error {
         Error::usage(format!("run {} {why}", self.id())).see_status(self.id())
@@ -313,7 +329,7 @@ impl RunRecord {
     }
 
     /// Returns whether the run is done or was rolled back.
-    pub(crate) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         matches!(self.outcome(), Some(Outcome::Done | Outcome::Compensated))
     }
 

@@ -195,6 +195,7 @@ impl Decision {
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
                 decision("accepted", finding, by, why)
             }
+            Event::SettingsChanged(new) => decision("set", &new.text(), &new.by, &new.why),
             Event::LockTaken { by, from, why } => decision("lock taken", &format!("from {from}"), by, why),
             Event::UnplannedWork { step, now, then, .. } => {
                 decision("unplanned work", &plan.step(*step).key, "", &change(now, then))
@@ -320,6 +321,7 @@ impl RunSummary {
             | Event::DrainGaveWay { .. }
             | Event::NodeLeftOut { .. }
             | Event::FindingAccepted(_)
+            | Event::SettingsChanged(_)
             | Event::RunAborted { .. }
             | Event::Measured(_)
             | Event::LockTaken { .. }

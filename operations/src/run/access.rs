@@ -26,6 +26,13 @@ pub(crate) struct RunAccess {
 impl RunAccess {
     /// Chooses the options, and reports those that it adds or misses.
     pub(crate) fn of(cx: &Context, saved: &RunRecord) -> RunAccess {
+        let access = RunAccess::choose(cx, saved);
+        access.report(&cx.global, saved);
+        access
+    }
+
+    /// Only chooses the options.
+    pub(super) fn choose(cx: &Context, saved: &RunRecord) -> RunAccess {
         let given = &cx.global;
         let stored = StoredOptions::read(&saved.folder);
         let local = stored.as_ref().filter(|stored| is_of_this_machine(stored, saved));
@@ -45,9 +52,7 @@ impl RunAccess {
             Some(_) => Vec::new(),
             None => missing_options(&cx.global, stored.as_ref(), saved),
         };
-        let access = RunAccess { options, cx, to_store, missing };
-        access.report(given, saved);
-        access
+        RunAccess { options, cx, to_store, missing }
     }
 
     fn report(&self, given: &GlobalOptions, saved: &RunRecord) {

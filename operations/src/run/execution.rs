@@ -16,9 +16,11 @@ use tokio::sync::mpsc;
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
+use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
-use crate::record::run_record::RunRecord;
+use crate::record::run_record::{RunRecord, system_time};
 use crate::rehearsal::Witness;
+use crate::run::cluster_notes;
 use crate::run::followers::Followers;
 use crate::run::launch::Claim;
 use crate::run::notify::Notify;
@@ -64,6 +66,7 @@ impl Execution<'_> {
         let witness = self.witness();
         let mut readers = Readers { attendance, followers, witness, has_stopped, has_begun: false };
 
+        self.leave_note(&lock, |saved| ChangingRun::as_planned(saved, system_time())).await;
         let guard = guard_lock(self.cx, &lock, &inputs);
         let outcome = tokio::select! {
             outcome = self.drive(receiver, &mut readers) => outcome,
@@ -71,6 +74,7 @@ impl Execution<'_> {
         };
         let exit = outcome.as_ref().map_or(Exit::Paused, |outcome| Exit::of(*outcome, is_rollback));
         readers.attendance.stopped(exit);
+        self.leave_note(&lock, ChangingRun::so_far).await;
         lock.release().await;
 
         let broken = match readers.witness {
@@ -95,6 +99,13 @@ impl Execution<'_> {
             control.close().await;
         }
         ended
+    }
+
+    /// Notes on a real cluster what the run changes there.
+    async fn leave_note(&self, lock: &Lock, note: impl FnOnce(&RunRecord) -> Option<ChangingRun>) {
+        if self.environment.is_real() && lock.fencing() > 0 {
+            cluster_notes::write(&self.session.ports, self.saved.id(), note(&self.saved)).await;
+        }
     }
 
     /// Starts the observers, if the cluster is simulated.

@@ -22,10 +22,13 @@ use crate::plan::planning::Planned;
 use crate::plan::request::RunRequest;
 use crate::playbook::compile::own_digest;
 use crate::record::cluster_name::ClusterName;
+use crate::record::later_runs::{Direction, LaterRuns};
 use crate::record::place::Place;
 use crate::record::run_record::{RunRecord, millis, system_time};
+use crate::record::stored_playbook;
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
+use crate::run::cluster_notes;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
@@ -63,6 +66,7 @@ pub async fn start(
     let stored = StoredPlan {
         digest,
         playbook_digest: own_digest(&request.sources),
+        playbook: stored_playbook::to_store(&request.sources, &request.args),
         playbook_dir: session.playbook_dir.clone(),
         plan: Arc::unwrap_or_clone(plan),
         inventory: Inventory::clone(&session.inventory),
@@ -240,6 +244,8 @@ pub fn resume_if_reachable(
     required: &Required,
 ) -> Result<Exit> {
     crate::package::tables::use_those_of_run(cx, &saved.stored);
+    let local = LaterRuns::of(cx, &saved);
+    local.must_allow(direction(&local, &inputs))?;
     let environment = Environment::of(&saved)?;
     cx.report(Notice::Reconnecting { cluster: &saved.cluster().with_size(&saved.stored.inventory) });
     let access = RunAccess::of(cx, &saved);
@@ -255,6 +261,10 @@ pub fn resume_if_reachable(
         let dir = if environment.is_real() { store.root() } else { saved.folder.path() };
         let lock = take_lock(cx, &ports, dir, &inventory.cluster, saved.id(), on_conflict).await;
         let lock = lock.map_err(|error| access.explain(error))?;
+        if let Err(error) = must_not_be_overtaken(cx, &mut saved, &ports, &lock, &inputs).await {
+            lock.release().await;
+            return Err(error);
+        }
         if let Some(from) = lock.taken_from() {
             let why = claim.reason_for_takeover().to_string();
             inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why });
@@ -274,4 +284,37 @@ pub fn resume_if_reachable(
             .run(lock, inputs, notify)
             .await
     })
+}
+
+/// Fails if a later run has overtaken this one, and reports the other later runs. With the lock, no further run can change the
+/// cluster.
+async fn must_not_be_overtaken(
+    cx: &Context,
+    saved: &mut RunRecord,
+    ports: &Ports,
+    lock: &Lock,
+    inputs: &[Input],
+) -> Result<()> {
+    // Without the lease, kup has reported already that the API does not answer.
+    if !saved.is_simulated() && lock.fencing() > 0 {
+        match cluster_notes::read(ports).await {
+            Ok(notes) => saved.notes_on_cluster = notes,
+            Err(why) => cx.report(Notice::LaterRunsUnknown { why: &why }),
+        }
+    }
+
+    let later = LaterRuns::of(cx, saved);
+    later.must_allow(direction(&later, inputs))?;
+    later.all.iter().for_each(|run| cx.report(Notice::LaterRun { text: &run.text() }));
+    Ok(())
+}
+
+/// Returns the direction in which some inputs move a run.
+fn direction<'i>(later: &LaterRuns<'_>, inputs: &'i [Input]) -> Direction<'i> {
+    for input in inputs {
+        if let Input::Rollback { .. } = input {
+            return Direction::Back(None);
+        }
+    }
+    later.own_direction()
 }

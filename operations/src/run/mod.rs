@@ -3,11 +3,13 @@
 mod access;
 pub mod approval;
 pub mod archive;
+pub mod cluster_notes;
 pub mod decision;
 mod execution;
 mod followers;
 pub mod key;
 pub mod launch;
+pub mod new_settings;
 mod notify;
 pub mod operator;
 pub mod stay;

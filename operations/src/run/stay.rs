@@ -99,7 +99,7 @@ pub fn carry_out(
             rest.retain(|earlier| !continues(earlier));
         }
         match input {
-            Input::Skip { .. } | Input::ExcludeNode { .. } => record(input)?,
+            Input::Skip { .. } | Input::ExcludeNode { .. } | Input::ChangeSettings(_) => record(input)?,
             // The run does not continue, but the approvals before this decision stay valid.
             Input::Pause { .. } => {
                 rest.drain(..).try_for_each(&mut record)?;

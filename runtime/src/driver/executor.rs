@@ -148,6 +148,7 @@ impl Executor {
             | Input::Retry { .. }
             | Input::ExcludeNode { .. }
             | Input::Accept(_)
+            | Input::ChangeSettings(_)
             | Input::Abort { .. }
             | Input::LockTaken { .. }
             | Input::Window { .. }

@@ -112,6 +112,7 @@ async fn end_work(
         | Event::RunAborted { .. }
         | Event::LockTaken { .. }
         | Event::NodesJoined { .. }
+        | Event::SettingsChanged(_)
         | Event::ApplicationsNoted(_)
         | Event::Measured(_)
         | Event::UnplannedWork { .. }

@@ -238,6 +238,7 @@ impl Bench {
         let stored = StoredPlan {
             digest: "d".into(),
             playbook_digest: String::new(),
+            playbook: None,
             playbook_dir: "/".into(),
             plan: plan(keys, in_order, on_failure),
             inventory: Inventory::default(),

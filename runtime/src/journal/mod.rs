@@ -34,7 +34,7 @@ pub use read::{IncompleteRecord, Records};
 pub use run_secrets::{Report, RunCopy, RunSecrets, SecretStorage, SecretsError, Writer, run_on};
 pub(crate) use store::sync;
 pub use store::{RunDir, Store, lock_alone, run_id, start_of};
-pub use stored_plan::StoredPlan;
+pub use stored_plan::{StoredPlan, StoredPlaybook};
 pub use write::{Journal, Storage};
 
 /// An error while writing or reading a journal.

@@ -1,6 +1,7 @@
 //! The file `plan.json`, version 1: the plan of a run and the inventory that it was made from. With it, a
 //! later version of kup can finish a run that an older one started.
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use engine::inventory::Inventory;
@@ -21,6 +22,9 @@ pub struct StoredPlan {
     /// The digest of the user's own playbook and modules. Empty if kup ships them, and in runs of older versions.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub playbook_digest: String,
+    /// The playbook, for a change of settings during the run. `None` in runs of kup 0.4.0 and older.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub playbook: Option<StoredPlaybook>,
     /// The directory that relative paths in the playbook refer to.
     #[serde(rename = "folder")]
     pub playbook_dir: PathBuf,
@@ -28,6 +32,17 @@ pub struct StoredPlan {
     pub plan: Plan,
     /// The cluster as it was when the plan was made.
     pub inventory: Inventory,
+}
+
+/// The playbook from which a plan was made.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct StoredPlaybook {
+    /// The path of the playbook.
+    pub root: String,
+    /// The paths of the extensions of `--with`.
+    pub extensions: Vec<String>,
+    /// The texts of the user's own files, by their paths.
+    pub texts: BTreeMap<String, String>,
 }
 
 impl StoredPlan {

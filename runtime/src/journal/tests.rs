@@ -155,6 +155,7 @@ fn stored() -> StoredPlan {
     StoredPlan {
         digest: "d1".into(),
         playbook_digest: "p1".into(),
+        playbook: None,
         playbook_dir: "/srv/playbooks".into(),
         plan: plan(),
         inventory,
@@ -260,6 +261,12 @@ fn events() -> Vec<(u64, Event)> {
         Event::NodeLeftOut { node: "w3".into(), by: "ann".into(), why: "its disk is broken".into() },
         Event::RunAborted { by: "ann".into(), why: "another way".into() },
         Event::FindingAccepted(accepted()),
+        Event::SettingsChanged(Box::new(engine::plan::NewSettings {
+            by: "ann".into(),
+            settings: [("emptydir".to_string(), "delete".to_string())].into(),
+            was: [("emptydir".to_string(), "refuse".to_string())].into(),
+            ..Default::default()
+        })),
         Event::LockTaken { by: "ann".into(), from: "r@h (bob)".into(), why: "his laptop is lost".into() },
         Event::WindowAwaited {
             gate: Gate::Step(StepId(1)),

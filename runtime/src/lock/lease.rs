@@ -15,8 +15,8 @@ use tokio::task::JoinHandle;
 use super::LockError;
 use crate::port::{Clock, api_message};
 
-const NAMESPACE: &str = "kube-system";
-const NAME: &str = "kup";
+pub(super) const NAMESPACE: &str = "kube-system";
+pub(super) const NAME: &str = "kup";
 /// How long a lease is valid without a renewal.
 const DURATION: Duration = Duration::from_secs(60);
 /// The interval between renewals.

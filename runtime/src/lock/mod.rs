@@ -7,6 +7,7 @@
 
 mod file;
 mod lease;
+pub mod notes;
 
 #[cfg(test)]
 mod tests;

@@ -106,6 +106,7 @@ impl Scheduler {
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
             Input::Retry { step, by, why } => self.retry(step, by, why),
             Input::Accept(accepted) => self.accept(accepted),
+            Input::ChangeSettings(settings) => self.change_settings(settings),
             Input::Abort { by, why } => self.abort(by, why),
             Input::LockTaken { by, from, why } => {
                 if self.state.started {

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Failure, Outcome};
 use crate::exceptions::KUP;
-use crate::plan::{ScopeId, StepId, Vertex, Work};
+use crate::plan::{NewSettings, ScopeId, StepId, Vertex, Work};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 
@@ -76,6 +76,13 @@ impl Scheduler {
     pub(super) fn exclude_node(&mut self, node: String, by: String, why: String) {
         if self.may_change() && !self.run.active && !self.state.is_excluded(&node) {
             self.emit(Event::NodeLeftOut { node, by, why });
+        }
+    }
+
+    /// Changes settings. The run must not be in progress, because a driver reads the plan at its start.
+    pub(super) fn change_settings(&mut self, settings: Box<NewSettings>) {
+        if self.state.started && !self.state.is_over() && !self.run.active {
+            self.emit(Event::SettingsChanged(settings));
         }
     }
 

@@ -52,8 +52,11 @@ impl Scheduler {
         self.emit(event);
     }
 
-    /// Adds unplanned work to the plan. Does nothing for other events.
+    /// Adds unplanned work or new settings to the plan. Does nothing for other events.
     pub(in crate::scheduler) fn revise_plan(&mut self, event: &Event) {
+        if let Event::SettingsChanged(settings) = event {
+            settings.edits.apply(Arc::make_mut(&mut self.plan));
+        }
         if !matches!(event, Event::UnplannedWork { .. }) {
             return;
         }

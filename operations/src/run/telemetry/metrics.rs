@@ -140,6 +140,7 @@ impl Metrics {
             | Event::FindingAccepted(_)
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::SettingsChanged(_)
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

@@ -188,6 +188,7 @@ impl Spans {
             | Event::RunAborted { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
+            | Event::SettingsChanged(_)
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

@@ -1,0 +1,312 @@
+//! The runs that have changed the cluster of a run since its start. Most of them are repairs, after which the run can continue.
+//! One that has changed the versions on which the run depends has overtaken it: the journal no longer describes the cluster.
+
+use std::collections::BTreeSet;
+
+use dsl::program::Effect;
+use engine::claim::Name;
+use engine::component::versioned;
+use engine::event::{Event, Outcome};
+use engine::plan::StepId;
+use engine::scheduler::StepState;
+use jiff::Timestamp;
+use runtime::journal::RunDir;
+use serde::{Deserialize, Serialize};
+
+use crate::options::hint::{Kind, Proposal};
+use crate::options::sim::first_run;
+use crate::record::run_record::{RunRecord, millis};
+use crate::wording::{first_of, utc_time};
+use crate::{Context, Error, Exit, Result, one_line, shell_word};
+
+/// The most workers that a note names. All annotations of an object together have 256 KiB.
+const MAX_WORKERS: usize = 100;
+
+/// The longest title in a note, in characters.
+const MAX_TITLE: usize = 200;
+
+/// A run that has changed a cluster. This is also the format of its note on the cluster.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ChangingRun {
+    /// Its ID.
+    pub run: String,
+    /// The title of its playbook, with its parameters.
+    title: String,
+    /// The user who started it.
+    by: String,
+    /// The time of its last change, in milliseconds since the Unix epoch.
+    pub(crate) time: u64,
+    /// Whether it has changed a version of the control plane.
+    control_plane: bool,
+    /// The first workers and node groups whose versions it has changed.
+    workers: Vec<String>,
+    /// Whether it has changed more workers than these.
+    has_more_workers: bool,
+}
+
+/// What a command is about to do with a run.
+#[derive(Clone, Copy)]
+pub enum Direction<'a> {
+    /// It continues the run, and leaves out these further nodes.
+    Forward(&'a [String]),
+    /// It undoes the run, or only its steps on one node.
+    Back(Option<&'a str>),
+}
+
+impl ChangingRun {
+    /// Describes the changes that a run has begun and not undone. Returns `None` if there are none.
+    pub(crate) fn so_far(saved: &RunRecord) -> Option<ChangingRun> {
+        if saved.outcome() == Some(Outcome::Compensated) {
+            return None;
+        }
+        let is_change = |(_, event): &(u64, Event)| matches!(event, Event::WorkFound { step, .. } | Event::UndoStarted { step, .. } if counts(saved, *step));
+        let last = saved.recorded.events.iter().rposition(is_change)?;
+        let time = saved.recorded.time(last).unwrap_or(start_time(saved) + saved.recorded.events[last].0);
+        ChangingRun::with_steps(saved, time, |id| has_changed(saved, id))
+    }
+
+    /// Describes a run with the changes that it still plans. This note is on the cluster before them, in case kup is killed.
+    pub(crate) fn as_planned(saved: &RunRecord, now: u64) -> Option<ChangingRun> {
+        let is_planned = |id| saved.scheduler().plan().step(id).changes() && !saved.state().goes_back();
+        ChangingRun::with_steps(saved, now, |id| has_changed(saved, id) || is_planned(id))
+    }
+
+    fn with_steps(saved: &RunRecord, time: u64, is_chosen: impl Fn(StepId) -> bool) -> Option<ChangingRun> {
+        let steps: Vec<StepId> =
+            saved.plan().ids().filter(|id| counts(saved, *id) && is_chosen(*id)).collect();
+        if steps.is_empty() {
+            return None;
+        }
+
+        let (servers, mut workers): (Vec<&str>, Vec<&str>) =
+            versioned_by(saved, steps).into_iter().partition(|name| is_control_plane(saved, name));
+        let has_more_workers = workers.len() > MAX_WORKERS;
+        workers.truncate(MAX_WORKERS);
+        Some(ChangingRun {
+            run: saved.id().to_string(),
+            title: saved.description().chars().take(MAX_TITLE).collect(),
+            by: saved.recorded.header.user.clone(),
+            time,
+            control_plane: !servers.is_empty(),
+            workers: workers.into_iter().map(str::to_string).collect(),
+            has_more_workers,
+        })
+    }
+
+    /// Returns whether it has changed the version of any component.
+    pub(crate) fn has_changed_versions(&self) -> bool {
+        self.control_plane || !self.workers.is_empty()
+    }
+
+    /// Says which run has changed what.
+    pub fn text(&self) -> String {
+        let what = match (self.control_plane, self.workers.as_slice()) {
+            (true, _) => "the version of the control plane".to_string(),
+            (false, []) => "the cluster".to_string(),
+            (false, _) if self.has_more_workers => format!("the version of more than {MAX_WORKERS} workers"),
+            (false, workers) => format!("the version of {}", first_of(workers)),
+        };
+        let ChangingRun { run, title, by, time, .. } = self;
+        one_line(&format!("run {run} ({title}) by {by} has changed {what} at {}", utc_time(*time, 0)))
+    }
+}
+
+/// The runs that have changed the cluster of a run since its start.
+pub struct LaterRuns<'r> {
+    saved: &'r RunRecord,
+    /// These runs, the last one first.
+    pub all: Vec<ChangingRun>,
+}
+
+impl<'r> LaterRuns<'r> {
+    /// Finds them in the journals on this machine, and in the notes that kup has read from the cluster.
+    pub fn of(cx: &Context, saved: &'r RunRecord) -> LaterRuns<'r> {
+        let start = start_time(saved);
+        let mut all = saved.notes_on_cluster.clone();
+        all.retain(|other| other.run != saved.id() && other.time > start);
+
+        for other in stored_runs(cx, saved) {
+            // The note of a killed process also has its planned changes. But a copy of a journal can be older than the note.
+            let last_event = other.recorded.times.last().copied().unwrap_or_default();
+            all.retain(|noted| noted.run != other.id() || noted.time > last_event);
+            let is_noted = all.iter().any(|noted| noted.run == other.id());
+            // Each simulated run has its own clock.
+            let is_later = |changing: &ChangingRun| saved.is_simulated() || changing.time > start;
+            all.extend(ChangingRun::so_far(&other).filter(|changing| !is_noted && is_later(changing)));
+        }
+
+        all.sort_by_key(|other| other.time);
+        all.reverse();
+        LaterRuns { saved, all }
+    }
+
+    /// Returns the last run that has overtaken this one, for a command that moves it in a direction.
+    pub fn overtaken_by(&self, direction: Direction<'_>) -> Option<&ChangingRun> {
+        let own = self.own_subjects(direction);
+        if own.is_empty() {
+            return None;
+        }
+        self.all.iter().find(|later| {
+            later.control_plane
+                || later.has_more_workers
+                || later.workers.iter().any(|worker| own.contains(worker.as_str()))
+        })
+    }
+
+    /// Returns the direction in which `kup resume` moves the run.
+    pub fn own_direction(&self) -> Direction<'static> {
+        if self.saved.state().goes_back() { Direction::Back(None) } else { Direction::Forward(&[]) }
+    }
+
+    /// Returns the nodes on whose versions a command depends.
+    fn own_subjects(&self, direction: Direction<'_>) -> BTreeSet<&'r str> {
+        let saved = self.saved;
+        let plan = saved.scheduler().plan();
+        match direction {
+            Direction::Forward(without) => {
+                let mut names = versioned_by(saved, plan.ids().filter(|id| plan.step(*id).changes()));
+                let left_out = [&saved.state().excluded_nodes, without].concat();
+                names.retain(|name| !left_out.iter().any(|node| node == name));
+                names
+            }
+            Direction::Back(node) => {
+                let mut names = versioned_by(saved, plan.ids().filter(|id| has_changed(saved, *id)));
+                names.retain(|name| node.is_none_or(|node| node == *name));
+                names
+            }
+        }
+    }
+
+    /// Fails if a later run has overtaken this one.
+    pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
+        let Some(later) = self.overtaken_by(direction) else { return Ok(()) };
+        let message = format!("run {} is overtaken: {}", self.saved.id(), later.text());
+        let mut error = Error::new(Exit::Blocked, message).hint("nothing was changed");
+
+        if let Direction::Back(_) = direction {
+            return Err(error.hint(
+                "its undo would change what the later run has left; `kup doc roll-back` has the playbooks that choose a version",
+            ));
+        }
+        let complete = |command: Proposal| self.saved.options.complete(&command.line);
+        if let Some(command) = self.without_their_workers() {
+            error = error.hint(format!("continue with the other nodes: `{}`", complete(command)));
+        }
+        let abort = complete(self.abort(later));
+        Err(error.hint(format!("end it: `{abort}`; a new run looks at the cluster as it is now")))
+    }
+
+    /// Removes the proposals that kup would refuse, and adds those that work.
+    pub(super) fn correct(&self, commands: &mut Vec<Proposal>) {
+        if self.overtaken_by(Direction::Back(None)).is_some() {
+            commands.retain(|command| command.kind != Some(Kind::Rollback));
+        }
+        let state = self.saved.state();
+        let Some(later) = self.overtaken_by(self.own_direction()) else { return };
+        let continues = [Kind::Resume, Kind::Approve, Kind::Retry, Kind::Skip].map(Some);
+        commands.retain(|command| !continues.contains(&command.kind));
+        if state.can_go_forward() {
+            commands.extend(self.without_their_workers());
+            commands.push(self.abort(later));
+        }
+    }
+
+    /// Returns the command that continues the run without the workers that later runs have changed, if others remain.
+    fn without_their_workers(&self) -> Option<Proposal> {
+        let saved = self.saved;
+        let own = self.own_subjects(Direction::Forward(&[]));
+        let theirs: BTreeSet<&str> =
+            self.all.iter().flat_map(|later| &later.workers).map(String::as_str).collect();
+        let workers: Vec<&str> = theirs.into_iter().filter(|worker| own.contains(worker)).collect();
+        let without: Vec<String> = workers.iter().map(|worker| worker.to_string()).collect();
+
+        let are_nodes = without.iter().all(|worker| saved.stored.inventory.nodes.contains_key(worker));
+        let helps = self.overtaken_by(Direction::Forward(&without)).is_none();
+        if !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
+            return None;
+        }
+        Some(Proposal::new(
+            Kind::Resume,
+            &format!("{} --without {}", saved.id(), shell_word(&without.join(","))),
+        ))
+    }
+
+    fn abort(&self, later: &ChangingRun) -> Proposal {
+        let why = shell_word(&format!("overtaken by run {}", one_line(&later.run)));
+        Proposal { kind: None, line: format!("kup abort {} --why {why}", self.saved.id()) }
+    }
+
+    /// Returns a line for each later run.
+    pub fn lines(&self) -> Vec<String> {
+        let by = self.overtaken_by(self.own_direction());
+        let word = |later| if Some(later) == by { "overtaken" } else { "since its start" };
+        self.all.iter().map(|later| format!("{}: {}", word(later), later.text())).collect()
+    }
+}
+
+/// Returns the other runs on this machine that may have worked on the same cluster since a run has started.
+fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
+    // Hosts without a cluster have no identity, so kup cannot know whether another run means the same ones.
+    let cluster = &saved.stored.inventory.cluster;
+    let Some(store) = cx.store().ok().filter(|_| !cluster.is_empty()) else { return Vec::new() };
+    let simulation = first_run(&saved.folder);
+
+    let mut found = Vec::new();
+    let mut has_begun_later = false;
+    for run in store.begun().unwrap_or_default() {
+        if run == saved.id() {
+            has_begun_later = true;
+            continue;
+        }
+        let Some(folder) = store.get(&run) else { continue };
+        // Reading a journal takes much longer than these comparisons.
+        let may_be_later = match simulation {
+            Some(_) => has_begun_later,
+            None => last_write(&folder).is_none_or(|time| time > start_time(saved)),
+        };
+        if may_be_later && first_run(&folder) == simulation {
+            let other = RunRecord::load(cx, folder).ok();
+            found.extend(other.filter(|other| other.stored.inventory.cluster == *cluster));
+        }
+    }
+    found
+}
+
+fn last_write(folder: &RunDir) -> Option<u64> {
+    let time = folder.journal().metadata().ok()?.modified().ok()?;
+    time.duration_since(std::time::UNIX_EPOCH).ok().map(millis)
+}
+
+/// Returns when a run has started, in milliseconds since the Unix epoch.
+fn start_time(saved: &RunRecord) -> u64 {
+    let header = &saved.recorded.header;
+    let written = || u64::try_from(header.started.parse::<Timestamp>().ok()?.as_millisecond()).ok();
+    header.clock.or_else(written).unwrap_or_default()
+}
+
+/// Returns whether a step changes something on which another run can depend.
+fn counts(saved: &RunRecord, id: StepId) -> bool {
+    let step = saved.plan().step(id);
+    // A change of the cluster without a claim can be a mere test, such as that of `std/validate`.
+    let has_claim = step.ensures.iter().any(|claim| claim.name != Name::Changed);
+    step.touches_cluster() && !step.only_downloads() && (step.effect != Effect::ChangesCluster || has_claim)
+}
+
+/// Returns whether a step has begun its work, and was not undone.
+fn has_changed(saved: &RunRecord, id: StepId) -> bool {
+    let record = saved.state().step(id);
+    record.undo_state.is_some() && record.state != StepState::Undone
+}
+
+/// Returns the nodes and the node groups whose versions some steps change.
+fn versioned_by(saved: &RunRecord, steps: impl IntoIterator<Item = StepId>) -> BTreeSet<&str> {
+    steps.into_iter().flat_map(|id| versioned(saved.plan().step(id))).collect()
+}
+
+fn is_control_plane(saved: &RunRecord, name: &str) -> bool {
+    match saved.stored.inventory.nodes.get(name) {
+        Some(node) => node.control_plane,
+        None => name == engine::component::CLUSTER,
+    }
+}

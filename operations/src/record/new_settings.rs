@@ -1,0 +1,106 @@
+//! Decides whether a stored run can take new values for its settings, as `kup resume --set` gives them.
+
+use std::collections::BTreeMap;
+
+use dsl::program::Param;
+use engine::params::{self, GivenValue, Origin, ParamError, RawValue};
+use engine::plan::{self, Edits, NewSettings, Plan, PlanPair};
+use indexmap::IndexMap;
+
+use crate::identity::whoami;
+use crate::library::shipped;
+use crate::record::run_record::RunRecord;
+use crate::record::stored_playbook::Playbook;
+
+/// The settings whose effect the steps of a plan do not show, each with the reason why it stays.
+const FIXED: [(&str, &str); 2] = [
+    ("gates", "it changes the file of the gates"),
+    ("smooth", "it changes the flags of all API servers, which the first control plane node sets"),
+];
+
+/// Why a run cannot take new values.
+pub(crate) enum Refusal {
+    /// A name or a value is wrong.
+    Params(Vec<ParamError>),
+    /// The values need another plan, for this reason.
+    OtherPlan(String),
+    /// No open step uses the values.
+    NoEffect,
+}
+
+/// New values that a run can take.
+pub(crate) struct Change {
+    /// The decision for the journal.
+    pub(crate) settings: NewSettings,
+    /// The plan that a new run with these values would have.
+    pub(crate) plan: Plan,
+}
+
+/// Returns the change for some values, which are texts by their names. Returns `None` if the run has them already.
+pub(crate) fn change(
+    saved: &RunRecord,
+    playbook: &Playbook,
+    texts: &IndexMap<String, String>,
+) -> Result<Option<Change>, Refusal> {
+    let stored = saved.scheduler().plan();
+    let mut given = known_values(stored, playbook);
+    let old = build(saved, playbook, &given)?;
+    given.extend(texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))));
+    let new = build(saved, playbook, &given)?;
+
+    let is_changed = |param: &&Param| old.params.get(&param.name) != new.params.get(&param.name);
+    let changed: Vec<&Param> = playbook.program.params.iter().filter(is_changed).collect();
+    if changed.is_empty() {
+        return Ok(None);
+    }
+    for (name, reason) in FIXED {
+        if changed.iter().any(|param| param.is_setting && param.name == name) {
+            return Err(Refusal::OtherPlan(reason.to_string()));
+        }
+    }
+
+    let is_of_kup = |param: &Param| shipped::text(playbook.sources.path(param.span.file)).is_some();
+    let only_own_settings = changed.iter().all(|param| param.is_setting && is_of_kup(param));
+    let plans = PlanPair { old: &old, new: &new, only_own_settings };
+    let edits = Edits::find(&plans, stored).map_err(Refusal::OtherPlan)?;
+    if !edits.have_effect(|id| saved.state().goes_back() || saved.scheduler().may_still_start(id)) {
+        return Err(Refusal::NoEffect);
+    }
+
+    let mut settings = BTreeMap::new();
+    let mut was = BTreeMap::new();
+    for Param { name, .. } in changed {
+        if let Some(text) = texts.get(name) {
+            settings.insert(name.clone(), text.clone());
+            was.insert(name.clone(), old.params[name].to_string());
+        }
+    }
+    let settings = NewSettings { by: whoami(), why: String::new(), settings, was, edits };
+    Ok(Some(Change { settings, plan: new }))
+}
+
+/// Returns the values that were given to a run. A default is left out, because it can depend on a setting that changes.
+fn known_values(stored: &Plan, playbook: &Playbook) -> IndexMap<String, GivenValue> {
+    let mut known = IndexMap::new();
+    for (name, origin) in params::origins(&playbook.program, &IndexMap::new()) {
+        let is_default = stored.origins.get(&name) == Some(&origin.to_string());
+        if let Some(value) = stored.params.get(&name).filter(|_| !is_default) {
+            let written = RawValue::Known(value.clone());
+            known.insert(name, GivenValue { written, origin: Origin::Set, folder: Default::default() });
+        }
+    }
+    known
+}
+
+/// Plans the playbook for the nodes as they were at the start of the run.
+fn build(
+    saved: &RunRecord,
+    playbook: &Playbook,
+    given: &IndexMap<String, GivenValue>,
+) -> Result<Plan, Refusal> {
+    let inventory = &saved.stored.inventory;
+    let values = params::resolve(&playbook.program, given, inventory).map_err(Refusal::Params)?;
+    plan::build(&playbook.program, inventory, &values).map_err(|found| {
+        Refusal::OtherPlan(found.first().map(|first| first.message.clone()).unwrap_or_default())
+    })
+}

@@ -1,0 +1,60 @@
+//! The playbook of a stored run. A run keeps the texts of the user's files, so that it can be planned again with other settings,
+//! also on another machine and after the files have changed.
+
+use dsl::check_any;
+use dsl::program::Program;
+use dsl::source::{LoadError, Loader, Sources};
+use runtime::journal::StoredPlaybook;
+
+use crate::library::shipped;
+use crate::options::RunOptions;
+use crate::options::stored::load_run_options;
+use crate::playbook::compile;
+use crate::record::run_record::RunRecord;
+
+/// A playbook without mistakes.
+pub(crate) struct Playbook {
+    pub(crate) program: Program,
+    pub(crate) sources: Sources,
+}
+
+/// Returns what a new run stores of its playbook. The files of kup are left out, because each version has its own.
+pub(crate) fn to_store(sources: &Sources, args: &RunOptions) -> Option<StoredPlaybook> {
+    let root = sources.path(sources.files().next()?).to_string();
+    let extensions = args.with.iter().map(|path| compile::extension_name(path)).collect();
+    let own = sources.files().filter(|file| shipped::text(sources.path(*file)).is_none());
+    let texts = own.map(|file| (sources.path(file).to_string(), sources.text(file).to_string())).collect();
+    Some(StoredPlaybook { root, extensions, texts })
+}
+
+/// Returns the playbook of a run. For a run of kup 0.4.0 or older, its files must be on this machine and unchanged.
+pub(crate) fn read(saved: &RunRecord) -> Option<Playbook> {
+    let checked = match &saved.stored.playbook {
+        Some(stored) => check_any(&stored.root, &StoredFiles(stored), stdlib::PRELUDE),
+        None => {
+            let args = load_run_options(&saved.folder)?.corrected();
+            // A pipe cannot be read again.
+            let file = args.file.as_deref().filter(|file| file.is_file() || shipped::is_named(file))?;
+            let checked = compile::read(file, &args.path, &args.with).ok()?;
+            if compile::own_digest(&checked.sources) != saved.stored.playbook_digest {
+                return None;
+            }
+            checked
+        }
+    };
+    Some(Playbook { program: checked.program?, sources: checked.sources })
+}
+
+/// Loads the stored texts, and the shipped modules of this kup.
+struct StoredFiles<'s>(&'s StoredPlaybook);
+
+impl Loader for StoredFiles<'_> {
+    fn load(&self, path: &str) -> Result<String, LoadError> {
+        let text = self.0.texts.get(path).map(String::as_str).or_else(|| shipped::text(path));
+        text.map(str::to_string).ok_or(LoadError::NotFound)
+    }
+
+    fn extensions(&self) -> &[String] {
+        &self.0.extensions
+    }
+}

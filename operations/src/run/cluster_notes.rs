@@ -1,0 +1,113 @@
+//! Keeps a note of each run that changes a real cluster on this cluster. With these notes, an old run finds the later ones of other
+//! machines. A simulated cluster needs none, because all its runs are on this machine.
+
+use std::collections::BTreeMap;
+
+use runtime::lock::notes;
+use runtime::port::Ports;
+use runtime::real::{self, SshOptions};
+
+use crate::Context;
+use crate::record::later_runs::ChangingRun;
+use crate::record::run_record::RunRecord;
+use crate::run::access::RunAccess;
+
+/// How many notes stay, of the runs that have changed versions and of the others.
+const KEPT: usize = 15;
+
+/// How long a command that only shows a run waits for its cluster.
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(3);
+
+/// Returns the notes on the cluster, or why they cannot be read.
+pub(super) async fn read(ports: &Ports) -> Result<Vec<ChangingRun>, String> {
+    let mut all = Vec::new();
+    for (run, text) in notes::read(ports).await? {
+        // A note that this kup cannot read still has the ID of its run, so that it is removed in time.
+        let mut note: ChangingRun = serde_json::from_str(&text).unwrap_or_default();
+        note.run = run;
+        all.push(note);
+    }
+    Ok(all)
+}
+
+/// Replaces the note of a run, and removes the oldest notes of other runs. The run does not need its note, so an error only goes
+/// to the log.
+pub(super) async fn write(ports: &Ports, run: &str, note: Option<ChangingRun>) {
+    let written = async {
+        let known = read(ports).await?;
+        notes::write(ports, changes(known, run, note)).await
+    };
+    if let Err(error) = written.await {
+        tracing::warn!(%error, "the note of the run was not written to the cluster");
+    }
+}
+
+/// Returns the new texts of the notes that change. Many reboots must not push out the note of an upgrade.
+fn changes(
+    mut known: Vec<ChangingRun>,
+    run: &str,
+    note: Option<ChangingRun>,
+) -> BTreeMap<String, Option<String>> {
+    let mut changes = BTreeMap::new();
+    if known.iter().find(|known| known.run == run) == note.as_ref() {
+        return changes;
+    }
+    changes.insert(run.to_string(), note.and_then(|note| serde_json::to_string(&note).ok()));
+
+    known.retain(|other| other.run != run);
+    known.sort_by_key(|other| std::cmp::Reverse(other.time));
+    for has_changed_versions in [true, false] {
+        let same_kind = known.iter().filter(|other| other.has_changed_versions() == has_changed_versions);
+        changes.extend(same_kind.skip(KEPT).map(|old| (old.run.clone(), None)));
+    }
+    changes
+}
+
+/// Adds the notes on its cluster to the record of a real run that could continue or go back. Without an answer, the journals on
+/// this machine are the only source; a command that changes something asks again.
+pub fn add_to(cx: &Context, saved: &mut RunRecord) {
+    if saved.is_simulated() || saved.is_over() || saved.is_alive() {
+        return;
+    }
+    let connection = RunAccess::choose(cx, saved).cx.global.connection();
+    if !saved.cluster().is_selected_by(&connection) {
+        return;
+    }
+    let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
+
+    let asked = async {
+        let cluster = real::connect(&connection).await.ok()?;
+        read(&real::ports(Some(cluster), SshOptions::default())).await.ok()
+    };
+    let notes = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+    // A credential plugin can still be running.
+    runtime.shutdown_background();
+    saved.notes_on_cluster = notes.ok().flatten().unwrap_or_default();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn note(run: &str, time: u64, control_plane: bool) -> ChangingRun {
+        let fields = serde_json::json!({"run": run, "time": time, "control_plane": control_plane});
+        serde_json::from_value(fields).unwrap()
+    }
+
+    #[test]
+    fn many_repairs_do_not_push_out_the_note_of_an_upgrade() {
+        let mut known = vec![note("upgrade", 1, true)];
+        known.extend((2..KEPT as u64 + 3).map(|time| note(&format!("reboot-{time}"), time, false)));
+
+        let changed = changes(known, "new", Some(note("new", 99, false)));
+        let removed: Vec<&String> =
+            changed.iter().filter(|(_, text)| text.is_none()).map(|(run, _)| run).collect();
+        assert_eq!(removed, ["reboot-2"]);
+        assert!(changed["new"].is_some());
+    }
+
+    #[test]
+    fn a_run_without_changes_writes_nothing() {
+        assert!(changes(vec![note("upgrade", 1, true)], "check", None).is_empty());
+    }
+}

@@ -1,0 +1,59 @@
+//! Reads the values of `kup resume --set`, and explains why a run cannot take them.
+
+use engine::params::GivenValue;
+use engine::plan::NewSettings;
+
+use crate::plan::{applications, logins, params};
+use crate::record::new_settings::{Change, Refusal, change};
+use crate::record::run_record::RunRecord;
+use crate::record::stored_playbook;
+use crate::{Error, Exit, Result, shell_word};
+
+/// Returns the decision to give a run the values of some `NAME=VALUE` pairs. Returns `None` if it has them already.
+pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<NewSettings>> {
+    let texts = params::pairs("--set", "VALUE", pairs)?;
+    if texts.is_empty() {
+        return Ok(None);
+    }
+    let options: Vec<String> = pairs.iter().map(|pair| format!("--set {}", shell_word(pair))).collect();
+    let refuse = |reason: &str| {
+        let message = format!("run {} cannot take `{}`: {reason}", saved.id(), options.join(" "));
+        Error::new(Exit::Blocked, message)
+    };
+
+    let Some(playbook) = stored_playbook::read(saved) else {
+        let reason = "an older kup has planned it, and its playbook has changed or is not on this machine";
+        return Err(with_new_run(refuse(reason), saved, pairs));
+    };
+    let given = texts.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
+    logins::refuse(&playbook.program, &playbook.sources, &given)?;
+
+    match change(saved, &playbook, &texts) {
+        Ok(None) => Ok(None),
+        Ok(Some(Change { settings, plan })) => {
+            applications::check(&plan).map_err(|wrong| params::explained(&wrong))?;
+            Ok(Some(NewSettings { why: why.to_string(), ..settings }))
+        }
+        Err(Refusal::Params(wrong)) => Err(params::explained(&wrong[0])),
+        Err(Refusal::NoEffect) => Err(refuse("no step that is still open uses it")
+            .hint(format!("continue without it: `{}`", saved.command("resume")))),
+        Err(Refusal::OtherPlan(reason)) => {
+            Err(with_new_run(refuse(&format!("{reason}, and that is another plan")), saved, pairs))
+        }
+    }
+}
+
+/// Adds the commands that replace a run by one with other values.
+fn with_new_run(error: Error, saved: &RunRecord, pairs: &[String]) -> Error {
+    let abort = saved.options.complete(&format!("kup abort {} --why 'other settings'", saved.id()));
+    let error = error.hint(format!("end this run: `{abort}`"));
+    let Some(mut args) = saved.run_options() else {
+        return error
+            .hint("then start the playbook again with the new values; it does only the work that is left");
+    };
+    for (name, value) in pairs.iter().filter_map(|pair| pair.split_once('=')) {
+        args.set_value(name.trim(), value);
+    }
+    error
+        .hint(format!("then a new run does the work that is left: `{}`", args.command("run", &saved.options)))
+}
