@@ -14,6 +14,7 @@ mod joined_nodes;
 mod language;
 mod laws;
 mod linear_time;
+mod node_rollback;
 mod rehearsal;
 mod released;
 mod rights;

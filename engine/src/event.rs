@@ -401,6 +401,27 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "omits")]
         why: String,
     },
+    /// A user asked to roll back one node. The run lets its running steps finish, and then undoes the lane of this node.
+    /// `{"type":"node_rollback_started","node":"w2","scope":"workers/w2","by":"ann@laptop"}`
+    NodeRollbackStarted {
+        /// The node that goes back.
+        node: String,
+        /// Its lane.
+        scope: ScopeId,
+        /// The user who asked.
+        by: String,
+        /// The reason, or an empty string.
+        #[serde(default, skip_serializing_if = "omits")]
+        why: String,
+    },
+    /// The rollback of one node has ended. A resumed run does the undone steps again.
+    /// `{"type":"node_rollback_ended","node":"w2","complete":true}`
+    NodeRollbackEnded {
+        /// The node that went back.
+        node: String,
+        /// False if an undo has failed, for example because the node is not healthy and stays cordoned.
+        complete: bool,
+    },
     /// The run starts nothing new, and running steps may finish.
     /// `{"type":"stopping","by":"ann@laptop","then":"pause","cause":"person"}`
     Stopping {

@@ -118,6 +118,7 @@ impl Harm {
             | Event::RetryAsked { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
+            | Event::NodeRollbackStarted { .. }
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }
             | Event::ApprovalRefused { .. }

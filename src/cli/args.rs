@@ -177,10 +177,13 @@ pub(crate) enum Command {
     Run(RunCommand),
     /// Continues a run that is paused or was interrupted.
     Resume(ResumeArgs),
-    /// Undoes the changes of a run in reverse order.
+    /// Undoes the changes of a run, or of one node, in reverse order.
     Rollback {
         /// The run [default: the last one].
         run: Option<String>,
+        /// Undoes only the last lane of this node, as far as it can be undone, and pauses the run.
+        #[arg(long, value_name = "NODE", conflicts_with = "unreachable")]
+        node: Option<String>,
         /// The reason, for the journal and the report.
         #[arg(long, value_name = "TEXT")]
         why: Option<String>,

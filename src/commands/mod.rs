@@ -21,6 +21,7 @@ mod rbac;
 mod rehearse;
 mod report;
 mod resume;
+mod rollback;
 mod run;
 mod runs;
 mod show;
@@ -56,8 +57,11 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Capture { anonymous, sim } => capture::capture(cli, sim.as_deref(), anonymous),
         Command::Run(command) => run::run(cli, &command.into()),
         Command::Resume(args) => resume::resume(cli, &args),
-        Command::Rollback { run, why, unreachable, yes } => {
-            resume::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)
+        Command::Rollback { run, node: Some(node), why, yes, .. } => {
+            rollback::rollback_node(cli, run.as_deref(), &node, why.as_deref(), yes)
+        }
+        Command::Rollback { run, node: None, why, unreachable, yes } => {
+            rollback::rollback(cli, run.as_deref(), why.as_deref(), unreachable, yes)
         }
         Command::Pause { run, why } => control::pause(cli, run.as_deref(), why.as_deref()),
         Command::Abort { run, why, yes } => control::abort(cli, run.as_deref(), &why, yes),

@@ -1,15 +1,14 @@
-//! `kup resume [RUN]`, `takeover` and `rollback`: continue a run from its journal, or roll it back.
+//! `kup resume [RUN]` and `takeover`: continue a run from its journal.
 
 use engine::event::Outcome;
 use engine::finding::{Accepted, named};
-use engine::scheduler::{Input, Mode};
-use operations::environment::reachability::Required;
+use engine::scheduler::Input;
 use operations::identity::whoami;
 use operations::plan::accept;
 use operations::record::control_socket::{Request, send};
 use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
-use operations::run::decision::{find_node, must_be_excludable, must_be_idle, must_keep_work, reason};
+use operations::run::decision::{must_be_excludable, must_be_idle, must_keep_work, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::new_settings;
 use operations::{Error, Exit, Result, one_line};
@@ -17,10 +16,7 @@ use operations::{Error, Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::cli::args::ResumeArgs;
 use crate::commands::approve::print_approvals;
-use crate::commands::control::hand_over;
-use crate::run::next_steps::{
-    print_exceptions, print_with_nodes, report_changed_files, report_changed_playbook,
-};
+use crate::run::next_steps::{print_exceptions, print_with_nodes, report_changed_playbook};
 use crate::terminal::Console;
 
 /// Continues a run.
@@ -140,46 +136,4 @@ fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) 
     for Accepted { finding, .. } in accepted.iter().filter(|accepted| !found.contains(&accepted.finding)) {
         console.note(&format!("`{}` is accepted, but no failed check has reported it", one_line(finding)));
     }
-}
-
-/// Rolls back a run. It starts even if kup cannot reach the `unreachable` nodes.
-pub(crate) fn rollback(
-    cli: &Cli,
-    run: Option<&str>,
-    why: Option<&str>,
-    unreachable: Vec<String>,
-    yes: bool,
-) -> Result<Exit> {
-    let console = cli.console;
-    let why = reason(why)?;
-    let saved = RunRecord::open_for_rollback(&cli.context, run)?;
-    unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
-    let name = saved.id();
-    let scheduler = saved.scheduler();
-    if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
-        console.say(&format!("run {name} was rolled back already"));
-        return Ok(Exit::Done);
-    }
-    if !scheduler.state().rollback_started
-        && let Some((step, why)) = scheduler.point_of_no_return()
-    {
-        let key = &saved.plan().step(step).key;
-        let text = format!("run {name} cannot be rolled back: `{key}` has no undo: {why}");
-        return Err(Error::new(Exit::Blocked, text).hint("nothing was changed"));
-    }
-    console.must_be_able_to_ask(yes, "kup status")?;
-    report_changed_files(cli, &saved);
-    let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
-    console.confirm(yes, &question)?;
-    if yes {
-        console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
-    }
-    if saved.has_other_process() {
-        let text =
-            "asked to roll back: running steps will finish, no new ones will start, and then all are undone";
-        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
-    }
-    let inputs = vec![Input::Rollback { by: whoami(), why }];
-    let required = Required::AllNodes { except: unreachable };
-    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
 }

@@ -281,6 +281,13 @@ impl Text {
                 let title = format!("rolling back, {}", one_line(&said));
                 new_part(YELLOW, &title, "rollback", &said)
             }
+            Event::NodeRollbackStarted { node, by, why, .. } => {
+                let said = format!("asked by {}", said_by(by, why));
+                let title = one_line(&format!("rolling back {node}, {said}"));
+                new_part(YELLOW, &title, "rollback", &format!("of {node}, {said}"))
+            }
+            // The pause that follows has the result.
+            Event::NodeRollbackEnded { .. } => String::new(),
             Event::Stopping { by, why, .. } => {
                 let said = format!("asked by {}", said_by(by, why));
                 let title =

@@ -54,6 +54,7 @@ mod modules;
 mod new;
 mod new_templates;
 mod node_replace;
+mod node_rollback;
 mod notify;
 mod operator_commands;
 mod os_patch;

@@ -303,6 +303,17 @@ impl SimulatedRun {
             ..Header::default()
         };
         drop(folder.begin(&header, &self.stored.plan, false).unwrap());
+        self.continue_until(store, Input::StartRun { by: "ann".into(), why: String::new() }, point).await
+    }
+
+    /// Does the same for a run that exists. `on` says how it continues. A point counts only the new records, but all changes.
+    pub(crate) async fn continue_until(
+        &self,
+        store: &Store,
+        on: Input,
+        point: Option<Point>,
+    ) -> Option<Outcome> {
+        let folder = store.open(Some(self.run)).unwrap();
         let path = folder.path().join("journal.jsonl");
         let (left, before_the_effects) = match point {
             Some(Point::Record { written, before_the_effects }) => (Some(written), before_the_effects),
@@ -313,8 +324,7 @@ impl SimulatedRun {
         let recorded = folder.read(&self.stored).unwrap();
         let keys = Keys::new(&self.stored.plan);
         let mut journal = Journal::new(Box::new(deadly), path, keys, &recorded, false);
-        let mut scheduler = Scheduler::new(Arc::new(self.stored.plan.clone()), 7);
-        let on = Input::StartRun { by: "ann".into(), why: String::new() };
+        let mut scheduler = Scheduler::replay(Arc::new(self.stored.plan.clone()), 7, recorded.events);
         if let Some(Point::Change(last)) = point {
             self.limit.stop_after(last);
         }

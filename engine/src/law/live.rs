@@ -184,10 +184,14 @@ impl LiveCluster {
         self.control_plane.iter().chain(&self.etcd)
     }
 
+    /// Returns why a control plane node or a host of etcd is out of service.
+    pub fn problem_of(&self, node: &str) -> Option<&ServerProblem> {
+        self.servers().find(|server| server.node == node)?.problem.as_ref()
+    }
+
     /// Returns whether a control plane node or a host of etcd is certainly out of service.
     pub(crate) fn is_broken(&self, node: &str) -> bool {
-        let own = self.servers().find(|server| server.node == node);
-        own.and_then(|own| own.problem.as_ref()).is_some_and(|problem| problem.severity != Severity::Unknown)
+        self.problem_of(node).is_some_and(|problem| problem.severity != Severity::Unknown)
     }
 
     /// Forgets the failed workers that a plan never takes out of service. In a large cluster, some always fail.

@@ -107,6 +107,8 @@ impl OutOfService {
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. }
             | Event::RunFinished { .. } => {}
         }

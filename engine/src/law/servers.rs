@@ -66,7 +66,8 @@ pub(super) fn commanded(step: &Step) -> Option<&str> {
 pub(super) fn interrupted_by_undo(step: &Step) -> Option<&str> {
     let returns_node = kept_out(step).or(stopped(step)).or(rotated_out(step)).is_some();
     let counts = step.undo == Undo::Itself && !returns_node && !step.allows(Law::OneControlPlaneAtATime);
-    interrupted(step).filter(|_| counts)
+    // The undo of an installation starts the old kubelet, which restarts the static pods.
+    interrupted(step).or(Name::KubeletInstalled.subject_in(&step.ensures)).filter(|_| counts)
 }
 
 /// Returns whether a plan has a step that can take a server away, and must first ask the others.

@@ -16,6 +16,7 @@ mod expand;
 mod forecast;
 mod gates;
 mod hooks;
+mod lanes;
 mod missing_facts;
 mod new_settings;
 mod old_plans;

@@ -38,6 +38,7 @@
 //! Undoing      UndoDone         Undone
 //! Undoing      UndoFailed       UndoFailed
 //! UndoFailed   UndoDone         Undone               (a user has undone it by hand)
+//! Done         UndoStarted      Waiting              (of an earlier step, if only its node goes back: see `redo.rs`)
 //!
 //! gate         event            becomes
 //! ------------ ---------------- ------------------------------
@@ -58,6 +59,7 @@
 //! Going        Stopping         Stopping
 //! any          RollbackStarted  RollingBack
 //! RollingBack  Stopping         Stopping
+//! any          NodeRollbackStarted  Stopping
 //! any          RunPaused        Paused
 //! any          RunFinished      Finished
 //! any          RunResumed       Going, or RollingBack once a rollback has started
@@ -90,7 +92,20 @@ impl State {
             Event::RollbackStarted { .. } => {
                 self.rollback_started = true;
                 self.mode = Mode::RollingBack;
+                self.node_rollback = None;
+                self.redo.clear();
                 self.close_gates();
+            }
+            Event::NodeRollbackStarted { scope, .. } => {
+                self.node_rollback = Some(*scope);
+                self.mode = Mode::Stopping;
+                self.close_gates();
+            }
+            Event::NodeRollbackEnded { complete, .. } => {
+                if let Some(lane) = self.node_rollback.take().filter(|_| *complete) {
+                    self.rolled_back_lanes.insert(lane);
+                    self.scope_mut(lane).begun = false;
+                }
             }
             Event::RunAborted { .. } => {
                 self.aborted = true;
@@ -143,6 +158,7 @@ impl State {
 
             Event::DrainGaveWay { step, to, .. } => self.step_mut(*step).gave_way_to = Some(*to),
             Event::UndoStarted { step, attempt } => {
+                self.note_undo(plan, *step);
                 let record = self.set(*step, StepState::Undoing);
                 record.undo_attempt = *attempt;
                 record.reason = Reason::default();
@@ -369,6 +385,9 @@ impl State {
     /// Records in the scopes around a step that it starts its work.
     fn note_change(&mut self, plan: &Plan, id: StepId) {
         let step = plan.step(id);
+        if step.can_change() && !step.only_downloads() {
+            self.rolled_back_lanes.retain(|lane| plan.node_of(*lane) != plan.node_of(plan.lane_or_stage(id)));
+        }
         for scope in plan.around(step.scope).filter(|_| step.can_change()) {
             let record = self.scope_mut(scope);
             // An attached change alone makes no canary.
@@ -474,7 +493,7 @@ impl State {
     }
 
     /// Sets the state of a step, and returns its record.
-    fn set(&mut self, id: StepId, to: StepState) -> &mut StepRecord {
+    pub(super) fn set(&mut self, id: StepId, to: StepState) -> &mut StepRecord {
         let from = std::mem::replace(&mut self.step_mut(id).state, to);
         let running = |state: StepState| usize::from(matches!(state, StepState::Running { .. }));
         let backing_off = |state: StepState| usize::from(matches!(state, StepState::BackingOff { .. }));
@@ -514,6 +533,7 @@ impl State {
     /// step, which frees the unplanned work instead.
     fn pass(&mut self, plan: &Plan, id: StepId) -> Vec<Vertex> {
         self.repeated_checks.remove(&id);
+        self.redo.remove(&id);
         self.update_deferred(plan, id);
         if let Some(at) = self.late.iter().position(|late| late.step == id) {
             self.late.remove(at);
@@ -542,7 +562,7 @@ impl State {
         freed
     }
 
-    fn step_mut(&mut self, id: StepId) -> &mut StepRecord {
+    pub(super) fn step_mut(&mut self, id: StepId) -> &mut StepRecord {
         &mut self.steps[id.0 as usize]
     }
 

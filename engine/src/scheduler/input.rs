@@ -53,6 +53,8 @@ pub enum Input {
     Undone(StepId, u32, Result<(), Failure>),
     /// An attempt to undo the step failed, and its node is no longer in the cluster.
     UndoNodeGone(StepId, u32),
+    /// The undo of a drain has not started, because its node is not healthy.
+    StaysCordoned(StepId, u32, Failure),
     /// A hook waits for something.
     HookWaiting(Fired, String),
     /// A hook has ended.
@@ -85,6 +87,15 @@ pub enum Input {
     },
     /// Roll the run back.
     Rollback {
+        /// The user who asked.
+        by: String,
+        /// The reason, or an empty string.
+        why: String,
+    },
+    /// Roll back one node, and then pause.
+    RollbackNode {
+        /// The node that goes back.
+        node: String,
         /// The user who asked.
         by: String,
         /// The reason, or an empty string.

@@ -13,6 +13,7 @@ mod changes;
 mod decide;
 mod input;
 mod operation;
+mod redo;
 mod state;
 mod timers;
 
@@ -30,8 +31,8 @@ use crate::law::{self, Guard};
 use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::calls::Call;
-pub use self::decide::CLEANUP_TIMEOUT;
 use self::decide::{ActiveRun, WindowState};
+pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT};
 pub use self::input::Input;
 pub use self::operation::{Operation, UnfinishedWork};
 pub use self::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};

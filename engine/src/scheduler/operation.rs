@@ -55,6 +55,10 @@ pub enum Operation {
         unfinished: Option<UnfinishedWork>,
         /// Whether the undo is part of a rollback.
         rolls_back: bool,
+        /// The wait that must succeed first, because the undo uncordons the node. If it fails, the answer is `StaysCordoned`.
+        health: Option<StepId>,
+        /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
+        awaits_server: bool,
     },
     /// Stop waiting for the attempt. Its answer will be ignored.
     Cancel(StepId, u32),

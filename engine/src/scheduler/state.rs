@@ -32,6 +32,8 @@ pub struct State {
     pub aborted: bool,
     /// Whether a rollback has started. After that, the run never continues forward.
     pub rollback_started: bool,
+    /// The lane of the node whose rollback has started and has not ended.
+    pub node_rollback: Option<ScopeId>,
     /// The requests to pause, roll back or abort the run.
     pub stops: Stops,
     /// The number of running steps.
@@ -64,6 +66,10 @@ pub struct State {
     pub(super) late: Vec<LateStep>,
     /// The preparations that the run has skipped until a later step needs them.
     pub(super) deferred: BTreeSet<StepId>,
+    /// The steps that had succeeded, and must run again because of an undo.
+    pub(super) redo: BTreeSet<StepId>,
+    /// The lanes whose nodes were rolled back alone, until the run changes them again.
+    pub(super) rolled_back_lanes: BTreeSet<ScopeId>,
     /// The changes so far that matter to later steps.
     pub(super) changes: Changes,
     /// The number of failed attempts of all steps since a step last succeeded or the run was resumed.

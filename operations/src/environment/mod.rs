@@ -204,8 +204,9 @@ impl Environment {
         inputs: &[Input],
         required: &Required,
     ) -> Result<Ports> {
-        let undoes =
-            saved.state().goes_back() || inputs.iter().any(|input| matches!(input, Input::Rollback { .. }));
+        let asks_for_undo =
+            |input: &Input| matches!(input, Input::Rollback { .. } | Input::RollbackNode { .. });
+        let undoes = saved.state().goes_back() || inputs.iter().any(asks_for_undo);
         if let Environment::Simulated(simulation) = self {
             let ports = simulation.connect(cx, Some(saved)).await?;
             // A drill continues, but must not hide what happens on real machines.

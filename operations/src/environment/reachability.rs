@@ -32,6 +32,8 @@ pub enum Required {
         /// The nodes that a person has named as unreachable.
         except: Vec<String>,
     },
+    /// The node that goes back alone must answer, and the others do not matter.
+    Node(String),
 }
 
 /// A node that kup cannot reach.
@@ -68,7 +70,7 @@ pub(crate) async fn must_reach_nodes(
     }
     unreached.retain(|Unreached { node, obstacle, .. }| match (obstacle, required) {
         (Obstacle::Login | Obstacle::HostKey, _) => true,
-        (Obstacle::NoAnswer, Required::AllNodes { .. }) => !is_restarting(saved, node),
+        (Obstacle::NoAnswer, Required::AllNodes { .. } | Required::Node(_)) => !is_restarting(saved, node),
         (Obstacle::NoAnswer, Required::AnyNode) => {
             has_no_access && !is_restarting(saved, node) && !may_be_switched_off(saved, node)
         }
@@ -76,14 +78,19 @@ pub(crate) async fn must_reach_nodes(
     let gone = join_all(unreached.iter().map(|unreached| has_left(ports, saved, unreached.node))).await;
     let unreached: Vec<Unreached> =
         unreached.into_iter().zip(gone).filter(|(_, is_gone)| !is_gone).map(|(node, _)| node).collect();
-    if unreached.is_empty() { Ok(()) } else { Err(error(saved, undoes, &unreached)) }
+    let is_whole_rollback = undoes && !matches!(required, Required::Node(_));
+    if unreached.is_empty() { Ok(()) } else { Err(error(saved, is_whole_rollback, &unreached)) }
 }
 
 /// Returns the nodes to which kup has logged in before, and that the run still has.
 fn nodes_with_ssh<'r>(saved: &'r RunRecord, required: &Required) -> impl Iterator<Item = &'r Node> {
     let mut ignored = saved.left_out();
-    if let Required::AllNodes { except } = required {
-        ignored.extend_from_slice(except);
+    match required {
+        Required::AnyNode => {}
+        Required::AllNodes { except } => ignored.extend_from_slice(except),
+        Required::Node(node) => {
+            ignored = saved.stored.inventory.nodes.keys().filter(|other| *other != node).cloned().collect();
+        }
     }
     saved.stored.inventory.nodes.values().filter(move |node| {
         // Only ssh shows the control groups, and it does not lead to the machines of a provider.
@@ -200,7 +207,7 @@ fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
             "if a node is lost, roll back as far as possible: `{}`",
             command("rollback", "--unreachable")
         ))
-    } else if are_workers && !saved.scheduler().changes_only(&names) {
+    } else if are_workers && saved.state().can_go_forward() && !saved.scheduler().changes_only(&names) {
         error.hint(format!("if a worker is lost, leave it out: `{}`", command("resume", "--without")))
     } else {
         error

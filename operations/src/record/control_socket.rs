@@ -51,6 +51,8 @@ pub enum Request {
     },
     /// Roll back the run.
     Rollback { by: String, why: String },
+    /// Roll back one node.
+    RollbackNode { node: String, by: String, why: String },
     /// End the run permanently.
     Abort { by: String, why: String },
     /// Skip a step.
@@ -112,6 +114,7 @@ impl Request {
             }
             Request::Pause { by, why, cause } => Input::Pause { cause, by, why },
             Request::Rollback { by, why } => Input::Rollback { by, why },
+            Request::RollbackNode { node, by, why } => Input::RollbackNode { node, by, why },
             Request::Abort { by, why } => Input::Abort { by, why },
             Request::Skip { step: key, by, why } => Input::Skip { step: step(&key)?, by, why },
             Request::Retry { step: key, by, why } => Input::Retry { step: step(&key)?, by, why },
@@ -137,6 +140,9 @@ impl Request {
                 by == who
             }
             (Request::Rollback { .. }, Event::RollbackStarted { .. }) => true,
+            (Request::RollbackNode { .. }, Event::NodeRollbackStarted { .. } | Event::RunResumed { .. }) => {
+                true
+            }
             (Request::Abort { .. }, Event::RunAborted { .. }) => true,
             (Request::Resume { .. }, Event::RunResumed { .. }) => true,
             (Request::Skip { step, .. }, Event::StepWaived { step: id, .. }) => is(id, step),

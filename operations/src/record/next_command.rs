@@ -49,6 +49,9 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
         let is_possible = saved.scheduler().point_of_no_return().is_none();
         return vec![Proposal::new(if is_possible { Kind::Rollback } else { Kind::Resume }, saved.id())];
     }
+    if let Some(node) = saved.scheduler().node_in_rollback() {
+        return vec![node_rollback(saved, node)];
+    }
     let can_add_nodes = !state.rollback_started && !state.aborted;
     let joined = can_add_nodes.then(|| only_for(cx, saved, saved.summary().joined.clone())).flatten();
     let decisions = decisions(saved);
@@ -62,10 +65,11 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
         Mode::Finished(Outcome::Compensated) => {}
         Mode::RollingBack => commands.push(resume),
         Mode::Finished(Outcome::Failed) if state.can_go_forward() => {
-            commands.extend([resume].into_iter().chain(rollback))
+            commands.extend([resume].into_iter().chain(node_rollbacks(saved)).chain(rollback))
         }
         Mode::Finished(Outcome::Failed) => {
             commands.extend(saved.is_aborted().then(|| new_run(saved)).flatten());
+            commands.extend(node_rollbacks(saved));
             // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
             commands.extend(rollback);
             commands.extend(
@@ -75,10 +79,23 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
-            commands.extend(ways_forward(saved).into_iter().chain(rollback));
+            commands.extend(ways_forward(saved).into_iter().chain(node_rollbacks(saved)).chain(rollback));
         }
     }
     commands
+}
+
+/// Returns the commands that roll back the nodes with a failure, one node each.
+pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
+    let scheduler = saved.scheduler();
+    let mut nodes = scheduler.failed_nodes_that_can_go_back();
+    // For the only node of a run, `kup rollback` does the same.
+    nodes.retain(|node| !scheduler.changes_only(&[node]) || scheduler.point_of_no_return().is_some());
+    nodes.into_iter().map(|node| node_rollback(saved, node)).collect()
+}
+
+fn node_rollback(saved: &RunRecord, node: &str) -> Proposal {
+    Proposal::new(Kind::Rollback, &format!("{} --node {}", saved.id(), shell_word(node)))
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
@@ -205,7 +222,8 @@ fn broken_workers(saved: &RunRecord) -> Vec<&str> {
     let mut failures = summary.failures();
     failures.retain(|(id, _)| !summary.to_skip.contains(id));
     failures.sort_by_key(|(id, _)| *id);
-    let own: Vec<&str> = failures.iter().filter_map(|(id, _)| plan.step(*id).node.as_deref()).collect();
+    let mut own: Vec<&str> = failures.iter().filter_map(|(id, _)| plan.step(*id).node.as_deref()).collect();
+    own.extend(scheduler.rolled_back_nodes());
     // A check of the whole cluster can name a node, and ignores the nodes that are left out. A change of the whole
     // cluster, such as the upgrade of a node group, does not ignore them.
     let is_of_cluster = |id: StepId| plan.step(id).node.is_none() && !plan.step(id).touches_cluster();

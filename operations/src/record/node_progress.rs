@@ -75,12 +75,14 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
     let exceptions = saved.exceptions();
     let steps = steps_of_nodes(saved);
     let failed = Failures::of(saved);
+    let rolled_back = saved.scheduler().rolled_back_nodes();
     let progress = |node: &Node| {
         let name = node.name.as_str();
         let steps = steps.get(name).filter(|_| inventory.is_chosen(name))?;
         let state = match exceptions.of(name) {
             Some(Exception::LeftOut) => NodeState::LeftOut,
             Some(Exception::Lost) => NodeState::Lost,
+            None if rolled_back.contains(&name) && !saved.state().rollback_started => NodeState::RolledBack,
             None if failed.own.contains_key(name) => NodeState::Failed,
             None => state_of(saved, steps),
         };

@@ -102,7 +102,7 @@ impl RunRecord {
 
     /// Opens a run for a command that changes it. Without an ID, the user can mean the last simulation or a real run that has not
     /// ended, so this fails. `command` returns the command for an ID.
-    fn open_to_change(
+    pub(crate) fn open_to_change(
         cx: &Context,
         run: Option<&str>,
         command: impl Fn(&str) -> String,

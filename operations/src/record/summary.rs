@@ -185,6 +185,7 @@ impl Decision {
             Event::RunResumed { by, why } => decision("resumed", "", by, why),
             Event::RunAborted { by, why } => decision("ended for good", "", by, why),
             Event::RollbackStarted { by, why } => decision("rolled back", "", by, why),
+            Event::NodeRollbackStarted { node, by, why, .. } => decision("rolled back", node, by, why),
             Event::Stopping { by, why, .. } => decision("stopped", "", by, why),
             Event::RunPaused { reason } => decision("paused", "", "", reason),
             Event::StepWaived { step, by, why } => decision("to be skipped", &plan.step(*step).key, by, why),
@@ -240,7 +241,11 @@ impl RunSummary {
                 self.to_skip.remove(step);
                 self.waived.shift_remove(step);
             }
-            Event::RollbackStarted { .. } => self.steps.values_mut().for_each(|step| step.first_start = None),
+            Event::RollbackStarted { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::NodeRollbackEnded { .. } => {
+                self.steps.values_mut().for_each(|step| step.first_start = None);
+            }
             // When a run ends, none of its steps is active any more.
             Event::RunFinished { .. } => self.steps.values_mut().for_each(|step| step.end_periods(at)),
             Event::ApprovalAsked { gate, .. } => drop(self.approvals.insert(*gate, at)),

@@ -12,5 +12,6 @@ pub mod launch;
 pub mod new_settings;
 mod notify;
 pub mod operator;
+pub mod rollback;
 pub mod stay;
 mod telemetry;

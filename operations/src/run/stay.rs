@@ -69,7 +69,10 @@ pub fn answers(
 
 /// Returns whether a decision replaces earlier ones that would continue the run.
 fn replaces_earlier(input: &Input) -> bool {
-    matches!(input, Input::Pause { .. } | Input::Rollback { .. } | Input::Abort { .. })
+    matches!(
+        input,
+        Input::Pause { .. } | Input::Rollback { .. } | Input::RollbackNode { .. } | Input::Abort { .. }
+    )
 }
 
 /// Carries out the answers of people in their order. If they contradict each other, the last one counts. Returns the exit
@@ -120,6 +123,8 @@ pub fn carry_out(
     for input in &rest {
         if let Input::Rollback { by, why } = input {
             saved.append_if_new(Input::RollbackLater { by: by.clone(), why: why.clone() })?;
+        } else if let Input::RollbackNode { .. } = input {
+            saved.append_if_new(input.clone())?;
         }
     }
     let rest = with_continuation(rest, &saved);
@@ -133,7 +138,10 @@ pub fn carry_out(
 
 /// Returns whether an input lets a paused run continue.
 fn continues(input: &Input) -> bool {
-    matches!(input, Input::StartRun { .. } | Input::Rollback { .. } | Input::Retry { .. })
+    matches!(
+        input,
+        Input::StartRun { .. } | Input::Rollback { .. } | Input::RollbackNode { .. } | Input::Retry { .. }
+    )
 }
 
 /// Ends the inputs with those that continue the run. Adds one after an approval, and for an interrupted run.

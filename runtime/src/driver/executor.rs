@@ -1,5 +1,6 @@
 //! Performs one operation: calls the action, and turns its answer into an input of the scheduler.
 
+mod health;
 mod undo;
 
 use std::any::Any;
@@ -119,6 +120,9 @@ impl Executor {
             Input::Failed(step, attempt, why) => Input::Failed(step, attempt, mask_failure(why)),
             Input::NodeGone(step, attempt, why) => Input::NodeGone(step, attempt, mask_failure(why)),
             Input::Undone(step, attempt, how) => Input::Undone(step, attempt, how.map_err(mask_failure)),
+            Input::StaysCordoned(step, attempt, why) => {
+                Input::StaysCordoned(step, attempt, mask_failure(why))
+            }
             Input::LaneAnswered(lane, answer) => Input::LaneAnswered(lane, answer.map_err(mask_failure)),
             Input::HookWaiting(fired, why) => Input::HookWaiting(fired, secrets.mask(why)),
             Input::HookEnded(fired, end) => {
@@ -144,6 +148,7 @@ impl Executor {
             | Input::Pause { .. }
             | Input::RollbackLater { .. }
             | Input::Rollback { .. }
+            | Input::RollbackNode { .. }
             | Input::Skip { .. }
             | Input::Retry { .. }
             | Input::ExcludeNode { .. }
@@ -217,11 +222,30 @@ impl Executor {
                     async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
                 self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
             }),
-            Operation::Undo { step, attempt, before, drain, is_drained, unfinished, rolls_back } => {
+            Operation::Undo {
+                step,
+                attempt,
+                before,
+                drain,
+                is_drained,
+                unfinished,
+                rolls_back,
+                health,
+                awaits_server,
+            } => {
                 Box::pin(async move {
+                    // A node that has left the cluster has nothing to undo.
+                    if let Err(failure) = self.await_health(step, attempt, health).await
+                        && !self.is_missing(self.plan.step(step).node.as_deref()).await
+                    {
+                        return self.send(Input::StaysCordoned(step, attempt, failure));
+                    }
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
                         self.undo(step, attempt, calls, &before, drain, is_drained).await?;
+                        if awaits_server {
+                            self.await_server(step, attempt).await?;
+                        }
                         if rolls_back { self.await_recovery(step, attempt).await } else { Ok(()) }
                     };
                     match undone.await {

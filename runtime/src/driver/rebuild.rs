@@ -52,7 +52,11 @@ pub async fn rebuild(
         scheduler.apply(*at, event);
         if let Some(applications) = &executor.applications {
             applications.note(event);
-            applications.set_at_work(scheduler.is_at_work() || scheduler.state().rollback_started);
+            applications.set_at_work(
+                scheduler.is_at_work()
+                    || scheduler.state().rollback_started
+                    || scheduler.state().node_rollback.is_some(),
+            );
         }
         if let Event::NodeLeftOut { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
@@ -126,6 +130,8 @@ async fn end_work(
         | Event::HookEnded { .. }
         | Event::RunPaused { .. }
         | Event::RollbackStarted { .. }
+        | Event::NodeRollbackStarted { .. }
+        | Event::NodeRollbackEnded { .. }
         | Event::Stopping { .. }
         | Event::RunFinished { .. } => {}
     }
@@ -203,8 +209,9 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
                 Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
         }
-        Operation::Undo { step, attempt, before, drain, is_drained, unfinished, rolls_back: _ } => {
+        Operation::Undo { step, attempt, before, drain, is_drained, unfinished, health, .. } => {
             executor.await_unfinished(step, attempt, unfinished).await?;
+            executor.await_health(step, attempt, health).await?;
             executor.undo(step, attempt, calls, &before, drain, is_drained).await
         }
         // The original run did not wait for it either. On a lost node it takes so long that all later steps would be late.

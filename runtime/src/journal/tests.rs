@@ -249,6 +249,13 @@ fn events() -> Vec<(u64, Event)> {
         },
         Event::RunPaused { reason: "look".into() },
         Event::RollbackStarted { by: "ann".into(), why: String::new() },
+        Event::NodeRollbackStarted {
+            node: "w2".into(),
+            scope: ScopeId(0),
+            by: "ann".into(),
+            why: String::new(),
+        },
+        Event::NodeRollbackEnded { node: "w2".into(), complete: true },
         Event::Stopping { by: "ann".into(), why: "lunch".into(), then: None, cause: None },
         Event::Stopping {
             by: "ann".into(),

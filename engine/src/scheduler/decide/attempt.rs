@@ -213,6 +213,9 @@ impl Scheduler {
         // A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
         let pauses = failure.pauses;
+        if failure.unreachable {
+            self.cannot_restore(step);
+        }
         self.emit(Event::StepFailed { step, attempt, failure });
         if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
@@ -229,6 +232,7 @@ impl Scheduler {
                 AfterStop::Rollback { by: by.clone(), why: String::new(), is_automatic: true }
             }
             OnFailure::Abort => AfterStop::Abort,
+            OnFailure::Continue(_) if self.may_need_restore(step) => AfterStop::Pause(reason),
             OnFailure::Continue(_) if !self.state.pauses_after(&plan, step) => {
                 if may_be_lost {
                     self.postpone_worker(step);

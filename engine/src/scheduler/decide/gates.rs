@@ -153,8 +153,9 @@ impl Scheduler {
     fn is_first_change(&self, id: StepId) -> bool {
         let step = self.plan.step(id);
         let mut lanes = self.plan.around(step.scope).filter(|scope| self.plan.node_of(*scope).is_some());
-        let has_begun = self.has_found_work(id)
-            || self.state.step(id).round > 0
+        // A step that runs again begins anew if its node is back in service.
+        let was_tried = self.has_found_work(id) || self.state.step(id).round > 0;
+        let has_begun = (was_tried && !self.state.redo.contains(&id))
             || lanes.any(|lane| self.state.scope(lane).begun)
             || self.plan.subject(id).is_some_and(|node| self.state.out_of_service.is_kept_out(node));
         step.can_change() && !has_begun

@@ -164,6 +164,11 @@ impl Scheduler {
         law::own_undo_conflict(self.plan.step(id), self.state.step(id).minor_before, cluster)
     }
 
+    /// Returns whether a request for the state of the cluster has no answer yet.
+    pub(super) fn is_reading_cluster(&self) -> bool {
+        self.run.cluster.requested.is_some()
+    }
+
     /// Returns whether an undo waits for the state of the cluster.
     pub(super) fn holds_undos(&self) -> bool {
         !self.run.cluster.held_undos.is_empty()

@@ -49,6 +49,9 @@ impl Scheduler {
             let then = AfterStop::rollback(&rollback);
             return self.stop_resumed_run(rollback, then);
         }
+        if self.state.node_rollback.is_some() {
+            return self.stop_for_node_rollback(by, why);
+        }
         if self.state.aborted && !self.state.rollback_started {
             // kup ended after the abort was recorded, but before the run was finished.
             if !matches!(self.state.mode, Mode::Finished(_)) {
@@ -103,7 +106,7 @@ impl Scheduler {
         self.queue_scopes(ScopeId(0));
         for id in self.plan.ids() {
             let record = self.state.step(id);
-            let is_chosen = only == Some(id) || record.skipped_by.is_some();
+            let is_chosen = only == Some(id) || record.skipped_by.is_some() || self.state.redo.contains(&id);
             match record.state {
                 StepState::Running { .. } => self.continue_attempt(id),
                 StepState::Undoing => self.undo_step(id, true),
@@ -128,7 +131,7 @@ impl Scheduler {
         self.queue_scopes(lane);
         for id in self.plan.ids() {
             let step = self.plan.step(id);
-            let is_waiting = self.state.step(id).state == StepState::Waiting;
+            let is_waiting = self.state.step(id).state == StepState::Waiting || self.state.redo.contains(&id);
             if is_waiting && self.plan.is_in(step.scope, lane) && self.state.is_free(step.vertex) {
                 self.run.ready.push_back(Vertex::Step(id));
             }
@@ -160,6 +163,9 @@ impl Scheduler {
 
     /// Continues after the last running step has ended.
     pub(super) fn stopped(&mut self) {
+        if self.continue_node_rollback() || self.restore_servers() {
+            return;
+        }
         match std::mem::take(&mut self.run.after_stop) {
             AfterStop::Nothing => self.pause("stopped".to_string()),
             AfterStop::Pause(reason) => self.pause(reason),

@@ -10,11 +10,15 @@ mod deferred;
 mod drains;
 mod failures;
 mod gates;
+mod health;
 mod hooks;
 mod laws;
 mod lifecycle;
 mod next;
+mod node_rollback;
 mod operator;
+mod redo;
+mod restore;
 mod stopping;
 mod turns;
 mod undo;
@@ -28,8 +32,10 @@ use self::deadlocks::Deadlocks;
 use self::drains::Drains;
 use self::failures::Finishing;
 pub(super) use self::gates::WindowState;
+pub use self::health::HEALTH_TIMEOUT;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
+use self::restore::Restores;
 use self::turns::Turn;
 use self::undo::{OpenUndo, RollbackQueue};
 use super::timers::Timers;
@@ -53,6 +59,8 @@ pub(super) struct ActiveRun {
     awaiting_checks: Vec<Vertex>,
     /// `when` branches and unplanned work that wait for the approval of a scope around them.
     awaiting_approval: Vec<Vertex>,
+    /// Vertices that wait for steps that run again.
+    awaiting_redo: Vec<Vertex>,
     cluster: ClusterWatch,
     drains: Drains,
     deadlocks: Deadlocks,
@@ -64,6 +72,9 @@ pub(super) struct ActiveRun {
     /// The undos in progress: of failed steps, or the next one of the rollback.
     undos: BTreeMap<StepId, OpenUndo>,
     rollback: RollbackQueue,
+    /// Whether this queue has the steps of the node that goes back.
+    has_queued_node: bool,
+    restores: Restores,
     /// How urgent the stop is: the number of signals, or 1 after `kup pause` alone.
     interrupts: u32,
     /// The number of signals.
@@ -95,6 +106,7 @@ impl Scheduler {
             Input::DrainedAgain(step, attempt) => self.drained_again(step, attempt),
             Input::Undone(step, attempt, result) => self.undone(step, attempt, result),
             Input::UndoNodeGone(step, attempt) => self.undo_node_gone(step, attempt),
+            Input::StaysCordoned(step, attempt, failure) => self.stays_cordoned(step, attempt, failure),
             Input::HookWaiting(fired, reason) => self.hook_waits(fired, reason),
             Input::HookEnded(fired, end) => self.hook_ended(fired, end),
             Input::Tick => self.tick(),
@@ -102,6 +114,7 @@ impl Scheduler {
             Input::Pause { cause, by, why } => self.request_pause(Stop { cause, by, why }),
             Input::RollbackLater { by, why } => self.roll_back_later(by, why),
             Input::Rollback { by, why } => self.roll_back(by, why),
+            Input::RollbackNode { node, by, why } => self.roll_back_node(node, by, why),
             Input::Skip { step, by, why } => self.skip(step, by, why),
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
             Input::Retry { step, by, why } => self.retry(step, by, why),
@@ -113,6 +126,7 @@ impl Scheduler {
                     self.emit(Event::LockTaken { by, from, why });
                 }
             }
+            Input::ClusterRead(cluster) if self.awaits_servers() => self.servers_answered(cluster.as_ref()),
             Input::ClusterRead(cluster) => self.cluster_read(cluster),
             Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
             Input::LaneChosen(lane) => self.lane_chosen(lane),
@@ -144,9 +158,8 @@ impl Scheduler {
     fn advance(&mut self) {
         self.requeue_after_checks();
         while self.is_going() {
-            let Some(vertex) = self.run.ready.pop_front().or_else(|| self.next_after_deadlock()) else {
-                break;
-            };
+            let next = self.run.ready.pop_front().or_else(|| self.next_after_deadlock());
+            let Some(vertex) = next.or_else(|| self.next_after_redo()) else { break };
             self.reach(vertex);
         }
         if !self.run.active {
@@ -165,6 +178,7 @@ impl Scheduler {
             Mode::Going
                 if self.state.scope(ScopeId(0)).closed
                     && self.state.repeated_checks.is_empty()
+                    && self.state.redo.is_empty()
                     && self.state.late.is_empty() =>
             {
                 self.finish(Outcome::Done);

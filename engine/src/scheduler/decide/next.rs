@@ -18,6 +18,7 @@ impl Scheduler {
             return;
         }
         match vertex {
+            _ if self.must_await_redo(vertex) => {}
             Vertex::Open(id) => self.open(id),
             Vertex::Step(id) => self.start_step(id),
             Vertex::Close(id) if self.state.scope(id).closed => {}
@@ -144,7 +145,7 @@ impl Scheduler {
     pub(super) fn open_lanes(&mut self, id: ScopeId) {
         let plan = self.plan.clone();
         let ScopeKind::Each(lanes) = &plan.scope(id).kind else { return };
-        if self.is_out_of_service(id) || self.is_held_back(id) {
+        if self.is_out_of_service(id) || self.is_held_back(id) || self.must_await_redo(Vertex::Open(id)) {
             return;
         }
         // Lanes whose steps are all skipped open at once.

@@ -74,7 +74,8 @@ impl Scheduler {
 
     /// Skips the remaining steps of a node. The run must be paused or interrupted.
     pub(super) fn exclude_node(&mut self, node: String, by: String, why: String) {
-        if self.may_change() && !self.run.active && !self.state.is_excluded(&node) {
+        let is_idle = !self.run.active && self.state.node_rollback.is_none();
+        if self.may_change() && is_idle && !self.state.is_excluded(&node) {
             self.emit(Event::NodeLeftOut { node, by, why });
         }
     }

@@ -1,6 +1,6 @@
 //! Handles requests to stop: the run records the request, starts nothing new, and lets its running steps finish.
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Outcome};
@@ -56,7 +56,9 @@ impl Scheduler {
                 StepState::Running { phase: Phase::Following } if is_followed => self.continue_attempt(id),
                 StepState::Running { .. } => drop(self.run.abandoned.insert(id)),
                 // A rollback repeats the undo in its own order.
-                StepState::Undoing if action != StopAction::Rollback => self.undo_step(id, false),
+                StepState::Undoing if action != StopAction::Rollback && !self.rolls_back(id) => {
+                    self.undo_step(id, false)
+                }
                 _ => {}
             }
         }
@@ -130,9 +132,13 @@ impl Scheduler {
 
     /// Stops waiting for running steps, except for steps marked `long`: commands such as dpkg and kubeadm are
     /// never abandoned halfway while kup can still watch them. A step that waits for another drain has not started its command.
+    /// The run also waits for a restart on a server, which it may have to restore.
     fn cancel_what_is_safe(&mut self) {
         for id in self.plan.ids() {
             let is_running = matches!(self.state.step(id).state, StepState::Running { .. });
+            if is_running && self.plan.step(id).kind == Kind::Restart && self.may_need_restore(id) {
+                continue;
+            }
             if is_running && (!self.plan.step(id).long || self.run.drains.awaited.contains_key(&id)) {
                 self.let_go(id);
             }

@@ -10,6 +10,7 @@ use dsl::program::Effect;
 use dsl::value::Value;
 
 use super::attempt::timeout;
+use super::health::HEALTH_TIMEOUT;
 use super::lifecycle::AfterStop;
 use crate::event::{Class, Event, Failure, Outcome};
 use crate::exceptions::KUP;
@@ -23,7 +24,7 @@ use crate::scheduler::{Operation, Scheduler, StepState, UnfinishedWork};
 /// The steps of a rollback.
 #[derive(Clone, Debug, Default)]
 pub(super) struct RollbackQueue {
-    next: VecDeque<StepId>,
+    pub(super) next: VecDeque<StepId>,
     /// The steps whose undo has failed, and those that must stay because the control plane has such a step.
     not_undone: Vec<StepId>,
 }
@@ -72,11 +73,16 @@ impl Scheduler {
 
     /// Finds the steps to undo, and sorts them.
     fn queue_rollback(&mut self) {
-        let mut steps: Vec<(StepId, u32)> = Vec::new();
         // Without the undone steps, the order could change when a rollback is resumed. It would then start with another node,
         // although the last one is still drained.
         let counts = |id: &StepId| self.can_undo(*id) || self.state.step(*id).state == StepState::Undone;
-        for id in self.plan.ids().filter(counts) {
+        self.queue_undos(self.plan.ids().filter(counts).collect());
+    }
+
+    /// Sorts steps for a rollback, and queues those that can be undone.
+    pub(super) fn queue_undos(&mut self, ids: Vec<StepId>) {
+        let mut steps: Vec<(StepId, u32)> = Vec::new();
+        for id in ids {
             // A step that never ended counts as the newest.
             let place = self.state.step(id).end_place;
             steps.push((id, if place == 0 { u32::MAX } else { place }));
@@ -89,9 +95,15 @@ impl Scheduler {
 
     /// Starts the next undo of the rollback, or ends the rollback.
     pub(super) fn undo_next(&mut self) {
-        if !self.run.undos.is_empty() {
+        if !self.run.undos.is_empty() || self.start_next_undo() {
             return;
         }
+        let is_clean = self.state.steps.iter().all(|step| step.state != StepState::UndoFailed);
+        self.finish(if is_clean { Outcome::Compensated } else { Outcome::Failed });
+    }
+
+    /// Starts the next undo of the queue. Returns false if none is left that may start.
+    pub(super) fn start_next_undo(&mut self) -> bool {
         while let Some(id) = self.run.rollback.next.pop_front() {
             let not_undone = &self.run.rollback.not_undone;
             if not_undone.iter().any(|failed| self.holds_back(*failed, id)) {
@@ -100,12 +112,12 @@ impl Scheduler {
             // The node of the failed undo may be down, so the control plane could lose its quorum with another one.
             let is_on_control_plane = |id: StepId| self.server_of(id).is_some();
             if !is_on_control_plane(id) || !not_undone.iter().copied().any(is_on_control_plane) {
-                return self.undo_step(id, false);
+                self.undo_step(id, false);
+                return true;
             }
             self.run.rollback.not_undone.push(id);
         }
-        let is_clean = self.state.steps.iter().all(|step| step.state != StepState::UndoFailed);
-        self.finish(if is_clean { Outcome::Compensated } else { Outcome::Failed });
+        false
     }
 
     /// Returns the control plane node or the host of etcd on which a step runs, or to whose lane it belongs.
@@ -180,8 +192,10 @@ impl Scheduler {
         if let Some(undo) = self.run.undos.get_mut(&step) {
             undo.waits = false;
         }
-        self.run.abandoned.remove(&step);
         self.emit(Event::UndoStarted { step, attempt });
+        // The undo ends the attempt of its step, and can end those of later steps.
+        let state = &self.state;
+        self.run.abandoned.retain(|id| matches!(state.step(*id).state, StepState::Running { .. }));
         self.start_lawful_undo(step);
     }
 
@@ -205,7 +219,9 @@ impl Scheduler {
                 key: with_round(self.plan.step(step).key.clone(), record.round),
                 attempt: record.attempt,
             }),
-            rolls_back: self.state.rollback_started,
+            rolls_back: self.rolls_back(step),
+            health: self.wait_before_undo(step),
+            awaits_server: self.ends_restore(step),
         }
     }
 
@@ -214,7 +230,7 @@ impl Scheduler {
         self.last_drain(law::undo_needs_drained(self.plan.step(id))?, id)
     }
 
-    /// Returns the timeout of an undo attempt. It may have to drain the node first.
+    /// Returns the timeout of an undo attempt. It may have to drain the node first, or wait for its health.
     pub(super) fn undo_timeout(&self, id: StepId) -> u64 {
         let step = self.plan.step(id);
         let drain = self.drain_before_undo(id).map_or(0, |drain| self.plan.step(drain).timeout);
@@ -222,7 +238,8 @@ impl Scheduler {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
             _ => step.timeout,
         };
-        own.saturating_add(drain)
+        let awaits_health = self.wait_before_undo(id).is_some() || self.ends_restore(id);
+        own.saturating_add(drain).saturating_add(if awaits_health { HEALTH_TIMEOUT } else { 0 })
     }
 
     /// Handles the answer of an undo attempt.
@@ -277,8 +294,10 @@ impl Scheduler {
         undo.tries = undo.tries.after(&failure, self.now);
         if !undo.tries.can_help(&failure, false) || !undo.tries.allow_more(attempt, policy, timeout, self.now)
         {
-            if self.state.rollback_started {
+            if self.rolls_back(step) {
                 self.run.rollback.not_undone.push(step);
+            }
+            if self.state.rollback_started {
                 self.drain_no_other_node(step);
             } else if let AfterStop::Pause(reason) = &mut self.run.after_stop {
                 let key = &self.plan.step(step).key;
@@ -296,10 +315,11 @@ impl Scheduler {
         }
     }
 
-    fn end_undo(&mut self, step: StepId, event: Event) {
+    pub(super) fn end_undo(&mut self, step: StepId, event: Event) {
         self.clear_timeout(step);
         let retry = self.run.undos.remove(&step).is_some_and(|undo| undo.retry);
         self.emit(event);
+        self.restoring_undo_ended(step);
         if retry {
             self.run.ready.push_back(Vertex::Step(step));
         }
@@ -311,7 +331,7 @@ impl Scheduler {
     }
 
     /// Returns whether the step may have made a change that was not undone.
-    fn has_changed(&self, id: StepId) -> bool {
+    pub(super) fn has_changed(&self, id: StepId) -> bool {
         match self.state.step(id).state {
             StepState::Done => self.state.step(id).changed,
             StepState::Undoing | StepState::UndoFailed => true,

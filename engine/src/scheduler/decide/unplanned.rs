@@ -125,7 +125,10 @@ impl Scheduler {
             return false;
         }
         let cause = state.late.iter().find(|late| late.step == id).map_or(id, |late| late.cause);
-        let mut ahead = state.late.iter().take_while(|late| late.step != id);
+        // A later step in the lane waits for one that runs again.
+        let can_come_first = |late: StepId| late < id || !state.redo.contains(&id);
+        let ahead = state.late.iter().take_while(|late| late.step != id);
+        let mut ahead = ahead.filter(|late| can_come_first(late.step));
         // The late drain of one node does not hold another node, because it may wait for the `uncordon` of that node.
         ahead.any(|late| {
             let lane = self.plan.lane_node(self.plan.step(late.step).scope);

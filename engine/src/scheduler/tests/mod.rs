@@ -7,6 +7,7 @@ mod deadlocks;
 mod failures;
 mod hooks;
 mod laws;
+mod node_rollback;
 mod operator;
 mod random_plan;
 mod random_runs;

@@ -30,7 +30,8 @@ struct World {
     answers: BTreeMap<(u64, u64), Input>,
     sent: u64,
     calm: bool,
-    undone: Vec<StepId>,
+    /// The undone steps, each with the lane that went back alone.
+    undone: Vec<(StepId, Option<ScopeId>)>,
     /// Whether kup was killed, interrupted or asked to roll back since its last start.
     disturbed: bool,
     /// Whether an operator can answer, since the last start of kup.
@@ -147,7 +148,7 @@ impl World {
             }
             Operation::Undo { step, attempt, ref before, .. } => {
                 assert_eq!(*before, Value::Text("was".into()), "what the first probe found");
-                self.undone.push(step);
+                self.undone.push((step, node_rollback::lane_in_rollback(&self.journal)));
                 let leaves = failure.is_some() && self.dice.chance(10);
                 if failure.is_none() || leaves {
                     self.done[step.0 as usize] = false;
@@ -193,7 +194,7 @@ impl World {
             if let Event::AttemptStarted { step: id, .. } | Event::StepSkipped { step: id, .. } = &event {
                 // A step that runs again may be undone again. A step that was skipped after its undo no
                 // longer matters for the order.
-                self.undone.retain(|undone| undone != id);
+                self.undone.retain(|(undone, _)| undone != id);
             }
             if let Event::ApprovalAsked { gate, .. } = &event
                 && self.attended
@@ -340,6 +341,7 @@ impl World {
             "{event:?} behind the end"
         );
         stops::check_direction(&self.journal, event);
+        node_rollback::check(&self.plan, &self.journal, &self.done, event);
         let vertex = match event {
             Event::AttemptStarted { step: id, .. } => {
                 assert!(!self.is_left_out(self.plan.step(*id).scope), "{event:?}, and it is left out");
@@ -359,10 +361,11 @@ impl World {
         for before in self.plan.graph.neighbors_directed(vertex, petgraph::Direction::Incoming) {
             assert!(is_complete(self.plan.graph[before]), "{event:?} before {:?}", self.plan.graph[before]);
         }
-        assert!(
-            !happened(&|e| e == event) || matches!(event, Event::AttemptStarted { .. }),
-            "{event:?} happens twice"
-        );
+        let can_repeat = match event {
+            Event::StepSkipped { .. } => happened(&|e| matches!(e, Event::NodeRollbackStarted { .. })),
+            _ => matches!(event, Event::AttemptStarted { .. }),
+        };
+        assert!(!happened(&|e| e == event) || can_repeat, "{event:?} happens twice");
         if let Event::AttemptStarted { step: id, .. } = event {
             self.check_held(*id);
             assert!(!happened(&|e| e == event), "an attempt's number is used twice");
@@ -485,7 +488,8 @@ impl World {
             return Input::LockTaken { by, from: "cy".into(), why };
         }
         let step = StepId(self.dice.roll(self.plan.steps.len() as u64) as u32);
-        match self.dice.roll(8) {
+        match self.dice.roll(12) {
+            8.. => Input::RollbackNode { node: format!("n{}", self.dice.roll(3)), by, why },
             0..3 => Input::Skip { step, by, why },
             3..6 => Input::Retry { step, by, why },
             6 => Input::LockTaken { by, from: "cy".into(), why },
@@ -548,7 +552,7 @@ impl World {
         // A retry of one step leaves other failed steps as they are. After an abort, incomplete changes
         // remain if a step before them has no undo.
         let aborted = self.scheduler.state().aborted;
-        self.disturbed = aborted || matches!(first, Input::Retry { .. });
+        self.disturbed = aborted || matches!(first, Input::Retry { .. } | Input::RollbackNode { .. });
         for window in 0..WINDOWS.len() {
             let told = self.clock(window, false);
             assert!(self.put(told, false));
@@ -568,7 +572,8 @@ impl World {
                 kills -= 1;
                 self.disturbed = true;
                 self.restart();
-                input = match self.seed.is_multiple_of(2) {
+                // A Job does not continue a run that a person has paused.
+                input = match self.seed.is_multiple_of(2) || self.scheduler.state().mode == Mode::Paused {
                     true => Input::StartRun { by: "ben".into(), why: String::new() },
                     false => Input::Continue { by: "a Job".into() },
                 };
@@ -636,8 +641,8 @@ impl World {
     /// Lets a user make a decision about the paused run. Returns the input that continues the run.
     fn between(&mut self) -> Input {
         let decided = self.random_decision();
-        if let Input::Retry { .. } = decided {
-            // A retry resumes the run itself, if the step can be retried.
+        if let Input::Retry { .. } | Input::RollbackNode { .. } = decided {
+            // These resume the run themselves, if they are possible.
             return decided;
         }
         assert!(self.put(decided, false));
@@ -701,10 +706,12 @@ impl World {
 
     /// Checks that a step is undone only after the steps that depend on it.
     fn check_undo_order(&self) {
-        let mut taken: Vec<StepId> = Vec::new();
-        for id in &self.undone {
+        for (place, (id, _)) in self.undone.iter().enumerate() {
             let vertex = self.plan.step(*id).vertex;
-            for earlier in &taken {
+            for (earlier, lane) in &self.undone[..place] {
+                if lane.is_some_and(|lane| !self.plan.is_in(self.plan.step(*id).scope, lane)) {
+                    continue;
+                }
                 let upon = petgraph::algo::has_path_connecting(
                     &self.plan.graph,
                     self.plan.step(*earlier).vertex,
@@ -713,7 +720,6 @@ impl World {
                 );
                 assert!(!upon || earlier == id, "{earlier:?} was taken back before {id:?}");
             }
-            taken.push(*id);
         }
     }
 }
@@ -740,6 +746,10 @@ fn random_runs_keep_every_promise() {
             world.check_end();
             let mode = world.scheduler.state().mode;
             *ends.entry(format!("{mode:?}")).or_default() += 1;
+            if mode == Mode::Finished(Outcome::Done) && life < 2 && world.scheduler.can_roll_back_node("n0") {
+                input = Input::RollbackNode { node: "n0".into(), by: "ana".into(), why: String::new() };
+                continue;
+            }
             if let Mode::Finished(Outcome::Done | Outcome::Compensated) = mode {
                 break;
             }

@@ -132,6 +132,8 @@ impl Metrics {
             | Event::StepWaiting { .. }
             | Event::StepSlow { .. }
             | Event::DrainGaveWay { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::NodeRollbackEnded { .. }
             | Event::UndoStarted { .. }
             | Event::UndoRetried { .. }
             | Event::UndoFailed { .. }

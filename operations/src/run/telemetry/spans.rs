@@ -202,6 +202,8 @@ impl Spans {
             | Event::HookEnded { .. }
             | Event::RunPaused { .. }
             | Event::RollbackStarted { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::NodeRollbackEnded { .. }
             | Event::Stopping { .. } => {}
         }
     }

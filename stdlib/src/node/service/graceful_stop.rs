@@ -69,7 +69,7 @@ pub(crate) async fn with_stopped_pods(cx: &Context, host: &Host, mut failure: Fa
     }
     match containers::container(host, "kube-apiserver").await {
         Ok(None) => {
-            failure.add_remark("its static pods stay stopped until a kubelet runs");
+            failure.add_remark("its static pods cannot start without a kubelet");
             failure
         }
         Ok(Some(_)) | Err(_) => failure,

@@ -1,0 +1,54 @@
+//! The steps that belong together when one node goes back: its lane, and the steps that take it out of service and return it.
+
+use std::ops::Range;
+
+use super::{Plan, ScopeId, StepId, service};
+
+impl Plan {
+    /// Returns the outermost lane of a node that contains a scope.
+    pub(crate) fn outer_lane(&self, scope: ScopeId) -> Option<ScopeId> {
+        self.around(scope).filter(|id| self.node_of(*id).is_some()).last()
+    }
+
+    /// Returns the outermost lane of a node that contains a step. Without one, this is its stage or the playbook.
+    pub(crate) fn lane_or_stage(&self, id: StepId) -> ScopeId {
+        let scope = self.step(id).scope;
+        self.outer_lane(scope).or_else(|| self.stage_of(scope)).unwrap_or_default()
+    }
+
+    /// Returns all steps in the [`Plan::lane_or_stage`] of a step, in order.
+    pub(crate) fn steps_beside(&self, id: StepId) -> impl DoubleEndedIterator<Item = StepId> + use<> {
+        let lane = self.lane_or_stage(id);
+        let is_inside = |index: u32| self.is_in(self.step(StepId(index)).scope, lane);
+
+        let mut all = Range { start: id.0, end: id.0 + 1 };
+        while all.start > 0 && is_inside(all.start - 1) {
+            all.start -= 1;
+        }
+        while (all.end as usize) < self.steps.len() && is_inside(all.end) {
+            all.end += 1;
+        }
+        all.map(StepId)
+    }
+
+    /// Returns whether a step only takes its node out of service: a cordon, a drain, `leave service`, or a step in the `before`
+    /// of an attachment that has an `after`.
+    pub(crate) fn takes_out(&self, id: StepId) -> bool {
+        let step = self.step(id);
+        service::kept_out(step).or(service::rotated_out(step)).is_some() || self.attached_point(id).is_some()
+    }
+
+    /// Returns whether a step ends such a step, or waits for the applications afterwards.
+    pub(crate) fn brings_back(&self, id: StepId) -> bool {
+        let step = self.step(id);
+        let node = service::returned(step).or(service::rotated_in(step)).or(step.recovered_node());
+        node.is_some() || self.attached_block(step.scope).is_some_and(|block| block.before.is_some())
+    }
+
+    /// Returns the steps between the `before` that contains a step and its `after`.
+    pub(crate) fn attached_point(&self, id: StepId) -> Option<&Range<u32>> {
+        let before = self.attached_block(self.step(id).scope)?;
+        let after = self.attached.iter().find(|after| after.before == Some(before.scope))?;
+        Some(&after.point)
+    }
+}

@@ -1,0 +1,72 @@
+//! A rollback uncordons a node only if it is healthy. Otherwise the pods of the next node would go there, and would not start.
+
+use dsl::program::Kind;
+use dsl::value::Value;
+
+use crate::claim::Name;
+use crate::event::{Class, Event, Failure};
+use crate::plan::{StepId, service};
+use crate::scheduler::Scheduler;
+
+/// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.
+pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
+
+impl Scheduler {
+    /// Returns the wait that must succeed before a rollback undoes a drain or a cordon. It is the one with which the playbook
+    /// itself returns the node, so kup has the rights for it. A node that the run has not changed needs none.
+    pub(super) fn wait_before_undo(&self, drain: StepId) -> Option<StepId> {
+        let plan = &self.plan;
+        let node = service::kept_out(plan.step(drain)).filter(|_| self.rolls_back(drain))?;
+        let own = || plan.steps_beside(drain).filter(|id| plan.step(*id).node.as_deref() == Some(node));
+
+        let was_changed = |id: StepId| {
+            let record = self.state.step(id);
+            let has_worked = self.has_found_work(id) || record.round > 0 || record.undo_attempt > 0;
+            has_worked && !plan.takes_out(id) && !plan.brings_back(id) && !plan.step(id).only_downloads()
+        };
+        if !own().any(was_changed) {
+            return None;
+        }
+
+        let asks_for_health = |id: &StepId| {
+            let step = plan.step(*id);
+            // A wait with a command or a version can expect the very change that was undone.
+            let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
+            let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
+            step.kind == Kind::Wait && is_plain && follows_node
+        };
+        let later = own().filter(|id| *id > drain);
+        let wait =
+            later.take_while(|id| service::returned(plan.step(*id)).is_none()).find(asks_for_health)?;
+
+        // A user who skips the wait has accepted the node as it is.
+        let is_skipped = self.state.step(wait).skipped_by.is_some() && !self.state.is_excluded(node);
+        (!is_skipped).then_some(wait)
+    }
+
+    /// Handles the undo of a drain whose node is not healthy. The earlier changes of the node can be the cause, so the rollback
+    /// first undoes these, and then tries once more.
+    pub(super) fn stays_cordoned(&mut self, drain: StepId, attempt: u32, failure: Failure) {
+        if !self.is_undoing(drain, attempt) {
+            return;
+        }
+        let failure = Failure { class: Class::Final, ..failure };
+
+        let plan = self.plan.clone();
+        let lane = plan.lane_or_stage(drain);
+        let next = &mut self.run.rollback.next;
+        let in_lane = next.iter().take_while(|id| plan.lane_or_stage(**id) == lane).count();
+        let may_repair = |id: &StepId| {
+            plan.step(*id).node.as_deref() == service::kept_out(plan.step(drain)) && !plan.takes_out(*id)
+        };
+        if !next.iter().take(in_lane).any(may_repair) {
+            return self.undone(drain, attempt, Err(failure));
+        }
+
+        let (repairs, others): (Vec<StepId>, Vec<StepId>) = next.drain(..in_lane).partition(may_repair);
+        for id in repairs.into_iter().chain([drain]).chain(others).rev() {
+            next.push_front(id);
+        }
+        self.end_undo(drain, Event::UndoFailed { step: drain, failure });
+    }
+}

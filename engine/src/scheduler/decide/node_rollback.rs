@@ -1,0 +1,194 @@
+//! Rolls back one node: undoes its last lane, back to the last step that has no undo. The run first lets its running steps
+//! finish, and pauses afterwards. A resumed run does the undone steps again, unless a user leaves the node out.
+
+use std::collections::BTreeSet;
+
+use super::lifecycle::AfterStop;
+use crate::event::Event;
+use crate::plan::{ScopeId, StepId, Undo};
+use crate::scheduler::{Mode, Scheduler, StepState};
+use crate::stop::{Stop, StopCause};
+
+impl Scheduler {
+    /// Returns whether a rollback of this node can start or continue.
+    pub fn can_roll_back_node(&self, node: &str) -> bool {
+        if self.state.goes_back() {
+            return false;
+        }
+        if let Some(other) = self.node_in_rollback() {
+            return other == node;
+        }
+        let Some(change) = self.last_change_of(node) else { return false };
+
+        // If the node is back in service and only its way out has an undo, the rollback would drain it for nothing.
+        let plan = &self.plan;
+        let is_back = |id: StepId| plan.brings_back(id) && self.state.step(id).state == StepState::Done;
+        let is_in_service = plan.steps_beside(change).any(is_back);
+        let counts = |id: &StepId| !is_in_service || !(plan.takes_out(*id) || plan.brings_back(*id));
+        self.undos_beside(change).iter().any(counts)
+    }
+
+    /// Returns the node whose rollback has started and has not ended.
+    pub fn node_in_rollback(&self) -> Option<&str> {
+        self.plan.node_of(self.state.node_rollback?)
+    }
+
+    /// Returns the nodes that were rolled back alone, and that the run has not changed again.
+    pub fn rolled_back_nodes(&self) -> Vec<&str> {
+        self.state.rolled_back_lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).collect()
+    }
+
+    /// Returns the nodes that can go back, and have a problem in the part that can be undone: a step or an undo has failed, or
+    /// an aborted run has left a change unfinished.
+    pub fn failed_nodes_that_can_go_back(&self) -> Vec<&str> {
+        let plan = &self.plan;
+        let mut seen = BTreeSet::new();
+        let mut nodes = Vec::new();
+        for id in plan.ids() {
+            let record = self.state.step(id);
+            let is_unfinished =
+                matches!(record.state, StepState::Running { .. } | StepState::BackingOff { .. });
+            let is_given_up = self.state.aborted && is_unfinished && self.has_found_work(id);
+            if !record.failed && record.state != StepState::UndoFailed && !is_given_up {
+                continue;
+            }
+
+            let Some(node) = plan.node_of(plan.lane_or_stage(id)) else { continue };
+            let can_be_undone = self.end_of_way_back(id).is_none_or(|end| end < id) || self.can_undo(id);
+            if can_be_undone && seen.insert(node) && self.can_roll_back_node(node) {
+                nodes.push(node);
+            }
+        }
+        nodes
+    }
+
+    /// Returns the steps that a rollback of a node would undo now, in the order of the plan.
+    pub fn undos_of_node(&self, node: &str) -> Vec<StepId> {
+        self.last_change_of(node).map(|change| self.undos_beside(change)).unwrap_or_default()
+    }
+
+    /// Returns the last change in the lane of a node that its rollback cannot undo.
+    pub fn end_of_way_back_of(&self, node: &str) -> Option<StepId> {
+        self.end_of_way_back(self.last_change_of(node)?)
+    }
+
+    /// Returns the last step in the lanes of a node that has changed it, also if it was undone since.
+    fn last_change_of(&self, node: &str) -> Option<StepId> {
+        let plan = &self.plan;
+        let is_change = |id: &StepId| {
+            let has_worked = self.has_changed(*id) || self.state.step(*id).undo_attempt > 0;
+            let lane = || plan.lane_or_stage(*id);
+            let is_meant = || self.state.node_rollback.is_none_or(|begun| begun == lane());
+            has_worked && !plan.step(*id).only_downloads() && plan.node_of(lane()) == Some(node) && is_meant()
+        };
+        plan.ids().filter(is_change).last()
+    }
+
+    /// Returns the last change in the lane of a step that must stay: it has no undo, or other nodes have built on it.
+    fn end_of_way_back(&self, beside: StepId) -> Option<StepId> {
+        let has_no_undo = |id: StepId| matches!(self.plan.step(id).undo, Undo::OneWay(_));
+        let mut steps = self.plan.steps_beside(beside);
+        steps.rfind(|id| self.has_changed(*id) && (has_no_undo(*id) || self.is_built_upon(*id)))
+    }
+
+    /// Returns whether a step has changed the whole cluster, and a change outside of its lane has followed this.
+    fn is_built_upon(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let lane = plan.lane_or_stage(id);
+        for claim in plan.step(id).ensures.iter().filter(|claim| claim.subject() == "cluster") {
+            for later in plan.ids().skip(id.0 as usize) {
+                let step = plan.step(later);
+                let uses_it = step.needs.contains(claim) || step.follows.contains(claim);
+                if uses_it && !plan.is_in(step.scope, lane) && self.has_changed(later) {
+                    return true;
+                }
+            }
+        }
+        false
+    }
+
+    /// Returns the steps in the lane of a step that can be undone. Before the end of the way back, these are only the steps
+    /// that keep the node out of service.
+    pub(super) fn undos_beside(&self, beside: StepId) -> Vec<StepId> {
+        let plan = &self.plan;
+        let mut steps: Vec<StepId> = plan.steps_beside(beside).filter(|id| self.can_undo(*id)).collect();
+        if let Some(end) = self.end_of_way_back(beside) {
+            let lasts_beyond = |id: StepId| plan.attached_point(id).is_none_or(|point| point.end > end.0);
+            steps.retain(|id| *id > end || (*id < end && plan.takes_out(*id) && lasts_beyond(*id)));
+        }
+        steps
+    }
+
+    /// Handles a request to roll back one node.
+    pub(super) fn roll_back_node(&mut self, node: String, by: String, why: String) {
+        if !self.can_roll_back_node(&node) || self.run.ending.is_some() {
+            return;
+        }
+        let is_stopping = self.run.active && self.state.mode == Mode::Stopping;
+
+        if self.state.node_rollback.is_none()
+            && let Some(change) = self.last_change_of(&node)
+        {
+            let scope = self.plan.lane_or_stage(change);
+            self.emit(Event::NodeRollbackStarted { node, scope, by: by.clone(), why: why.clone() });
+        }
+        if !is_stopping {
+            self.stop_for_node_rollback(by, why);
+        }
+    }
+
+    /// Lets the running steps finish, also those of an earlier process.
+    pub(super) fn stop_for_node_rollback(&mut self, by: String, why: String) {
+        let then = AfterStop::Pause(self.unfinished_node_rollback());
+        let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
+        if self.run.active {
+            return self.stop_for(stop, then);
+        }
+        self.activate(by, why, false);
+        self.stop_resumed_run(stop, then);
+    }
+
+    fn unfinished_node_rollback(&self) -> String {
+        format!("the rollback of {} is not complete", self.node_in_rollback().unwrap_or_default())
+    }
+
+    /// Starts the next undo of the node, in a run that has stopped. Returns false if the run need not wait for one.
+    pub(super) fn continue_node_rollback(&mut self) -> bool {
+        let Some(node) = self.node_in_rollback().map(str::to_string) else { return false };
+        if self.run.interrupts > 0 || self.state.goes_back() {
+            return false;
+        }
+
+        if !self.run.has_queued_node {
+            self.run.has_queued_node = true;
+            self.set_pause_reason(self.unfinished_node_rollback());
+            self.queue_undos(self.undos_of_node(&node));
+        }
+        if self.start_next_undo() {
+            return true;
+        }
+
+        let complete = self.undos_of_node(&node).is_empty();
+        if complete {
+            self.set_pause_reason(match self.end_of_way_back_of(&node) {
+                Some(end) => format!("{node} is rolled back; `{}` stays", self.plan.step(end).short_text()),
+                None => format!("{node} is rolled back"),
+            });
+        }
+        self.run.has_queued_node = false;
+        self.emit(Event::NodeRollbackEnded { node, complete });
+        false
+    }
+
+    fn set_pause_reason(&mut self, text: String) {
+        if let AfterStop::Pause(reason) = &mut self.run.after_stop {
+            *reason = text;
+        }
+    }
+
+    /// Returns whether the undo of a step belongs to a rollback, of the run or of its node.
+    pub(super) fn rolls_back(&self, id: StepId) -> bool {
+        let contains_it = |lane: ScopeId| self.plan.is_in(self.plan.step(id).scope, lane);
+        self.state.rollback_started || self.state.node_rollback.is_some_and(contains_it)
+    }
+}

@@ -1,0 +1,96 @@
+//! The order of the steps that run again after their node has gone back. They run one at a time, before the later steps of their
+//! lane. A lane that had ended waits until the open lanes have ended, and then runs alone.
+
+use crate::plan::{ScopeId, StepId, Vertex};
+use crate::scheduler::{Scheduler, StepState};
+
+impl Scheduler {
+    /// Returns whether a vertex must wait for steps that run again. If so, it is kept. For an `each` that is open,
+    /// `Open` stands for its next lanes.
+    pub(super) fn must_await_redo(&mut self, vertex: Vertex) -> bool {
+        let must_wait = self.awaits_redo(vertex);
+        if must_wait && !self.run.awaiting_redo.contains(&vertex) {
+            self.run.awaiting_redo.push(vertex);
+        }
+        must_wait
+    }
+
+    /// Returns a vertex that has waited, and can start now.
+    pub(super) fn next_after_redo(&mut self) -> Option<Vertex> {
+        loop {
+            let place = self.run.awaiting_redo.iter().position(|vertex| !self.awaits_redo(*vertex))?;
+            match self.run.awaiting_redo.remove(place) {
+                Vertex::Open(each) if self.state.scope(each).opened => self.open_lanes(each),
+                vertex => return Some(vertex),
+            }
+            if let Some(vertex) = self.run.ready.pop_front() {
+                return Some(vertex);
+            }
+        }
+    }
+
+    fn awaits_redo(&self, vertex: Vertex) -> bool {
+        let plan = &self.plan;
+        if self.state.redo.is_empty() {
+            return false;
+        }
+        match vertex {
+            Vertex::Open(each) if self.state.scope(each).opened => self.awaits_ended_lane(each),
+            // A `when` can need the result of such a step. The vertices have the order of the text.
+            Vertex::Open(scope) => self.state.redo.iter().any(|id| {
+                plan.step(*id).vertex < plan.scope(scope).open && plan.is_in(scope, plan.lane_or_stage(*id))
+            }),
+            Vertex::Close(scope) => self.state.redo.iter().any(|id| plan.is_in(plan.step(*id).scope, scope)),
+            Vertex::Step(id) => self.step_awaits_redo(id),
+        }
+    }
+
+    fn step_awaits_redo(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let scope = plan.step(id).scope;
+        // The steps that run again can wait for these.
+        if self.state.repeated_checks.contains(&id)
+            || (self.state.is_late(id) && plan.outer_lane(scope).is_none())
+        {
+            return false;
+        }
+        if self.state.redo.range(..id).any(|earlier| plan.is_in(scope, plan.lane_or_stage(*earlier))) {
+            return true;
+        }
+        if !self.state.redo.contains(&id) {
+            return !self.state.is_late(id) && self.awaits_ended_lane(scope);
+        }
+        self.is_in_ended_lane(id) && (self.next_in_ended_lane() != Some(id) || self.has_other_work())
+    }
+
+    /// Returns whether a scope outside of the open lanes must wait for a lane that runs again.
+    fn awaits_ended_lane(&self, scope: ScopeId) -> bool {
+        let is_in_open_lane = self.plan.outer_lane(scope).is_some_and(|lane| self.is_open(lane));
+        !is_in_open_lane && self.next_in_ended_lane().is_some()
+    }
+
+    fn next_in_ended_lane(&self) -> Option<StepId> {
+        self.state.redo.iter().copied().find(|id| self.is_in_ended_lane(*id))
+    }
+
+    /// Returns whether a step runs again in a lane that had ended. A step that is skipped disturbs no other one.
+    fn is_in_ended_lane(&self, id: StepId) -> bool {
+        self.state.scope(self.plan.lane_or_stage(id)).closed && self.state.step(id).skipped_by.is_none()
+    }
+
+    /// Returns whether the lane of a node is open, or a change is in progress.
+    fn has_other_work(&self) -> bool {
+        let plan = &self.plan;
+        let is_changing = |id: StepId| {
+            let state = self.state.step(id).state;
+            plan.step(id).can_change()
+                && matches!(state, StepState::Running { .. } | StepState::BackingOff { .. })
+        };
+        plan.scope_ids().any(|id| plan.node_of(id).is_some() && self.is_open(id))
+            || plan.ids().any(is_changing)
+    }
+
+    fn is_open(&self, scope: ScopeId) -> bool {
+        self.state.scope(scope).opened && !self.state.scope(scope).closed
+    }
+}

@@ -1,0 +1,71 @@
+//! Records the steps that must run again, because a step was undone after its successors had started. They keep their place
+//! in the graph, where they count as passed. `decide/redo.rs` gives them their order.
+
+use dsl::program::Effect;
+
+use super::state::{State, StepState};
+use crate::plan::{Plan, StepId, Undo};
+
+impl State {
+    /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.
+    pub(super) fn note_undo(&mut self, plan: &Plan, undone: StepId) {
+        if self.rollback_started || !matches!(self.step(undone).state, StepState::Done | StepState::Skipped) {
+            return;
+        }
+        self.add_redo(plan, undone);
+
+        let block = |id: StepId| plan.attached_block(plan.step(id).scope).map(|block| block.scope);
+        let only_returns_node = plan.takes_out(undone);
+        for id in plan.steps_beside(undone).filter(|id| *id != undone) {
+            let is_later = id > undone;
+            let is_in_same_block = block(id).is_some() && block(id) == block(undone);
+            let is_outdated = is_in_same_block || (is_later && (!only_returns_node || plan.brings_back(id)));
+
+            match self.step(id).state {
+                StepState::Running { .. } | StepState::BackingOff { .. } if is_later => {
+                    self.end_attempt(plan, id)
+                }
+                StepState::Done if is_outdated && self.can_repeat(plan, id) => self.repeat(plan, id),
+                _ => {}
+            }
+        }
+    }
+
+    fn add_redo(&mut self, plan: &Plan, id: StepId) {
+        self.redo.insert(id);
+        if let Some(node) = self.left_out_node(plan, id) {
+            self.step_mut(id).skipped_by.get_or_insert(format!("{node} was left out"));
+        }
+    }
+
+    /// Returns whether a step that has succeeded can run again without an undo. Later steps may have used its result.
+    fn can_repeat(&self, plan: &Plan, id: StepId) -> bool {
+        let step = plan.step(id);
+        step.gives.is_none() && (step.undo == Undo::Nothing || !self.step(id).changed)
+    }
+
+    /// Lets a step that has succeeded run again, such as the restart after an installation.
+    fn repeat(&mut self, plan: &Plan, id: StepId) {
+        self.add_redo(plan, id);
+        self.passed_checks.retain(|(check, _)| *check != id);
+
+        let step = plan.step(id);
+        let record = self.set(id, StepState::Waiting);
+        record.changed = false;
+        record.undo_state = None;
+        // A reboot must not find the note of its first time. A command of the user that runs only once must find it.
+        if step.undo == Undo::Nothing && step.effect != Effect::Reads && !step.is_custom() {
+            record.round = record.attempt;
+        }
+    }
+
+    /// Ends an attempt for which the run no longer waits. Otherwise a resumed run would continue it before the undone step.
+    fn end_attempt(&mut self, plan: &Plan, id: StepId) {
+        let step = plan.step(id);
+        let has_change =
+            step.can_change() && step.undo != Undo::Nothing && self.step(id).undo_state.is_some();
+        let record = self.set(id, if has_change { StepState::Failed } else { StepState::Waiting });
+        record.reason = Default::default();
+        record.handle = None;
+    }
+}

@@ -1,0 +1,84 @@
+//! Checks whether a run or one of its nodes can be rolled back. A refusal has the commands that work instead.
+
+use engine::event::Outcome;
+
+use crate::record::next_command::node_rollbacks;
+use crate::record::run_record::RunRecord;
+use crate::run::decision::find_node;
+use crate::{Context, Error, Exit, Result, shell_word};
+
+/// Fails if a run has made a change without an undo.
+pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
+    let scheduler = saved.scheduler();
+    let end = scheduler.point_of_no_return().filter(|_| !scheduler.state().rollback_started);
+    let Some((step, why)) = end else { return Ok(()) };
+
+    let key = &saved.plan().step(step).key;
+    let text = format!("run {} cannot be rolled back: `{key}` has no undo: {why}", saved.id());
+    let mut error = Error::new(Exit::Blocked, text).hint("nothing was changed");
+
+    let mut commands: Vec<String> = node_rollbacks(saved).into_iter().map(|command| command.line).collect();
+    if commands.is_empty() {
+        // The last nodes of the inventory are workers.
+        let mut nodes = saved.stored.inventory.nodes.keys().rev();
+        commands
+            .extend(nodes.find(|node| scheduler.can_roll_back_node(node)).map(|node| for_node(saved, node)));
+    }
+    for command in commands {
+        error = error.hint(format!("one node can still go back: `{}`", saved.options.complete(&command)));
+    }
+    Err(with_new_runs(saved, error))
+}
+
+/// Opens the run in which a node goes back.
+pub fn open_for_node(cx: &Context, run: Option<&str>, node: &str) -> Result<RunRecord> {
+    let saved =
+        RunRecord::open_to_change(cx, run, |run| format!("kup rollback {run} --node {}", shell_word(node)))?;
+    find_node(&saved, node)?;
+    Ok(saved)
+}
+
+/// Returns whether a node has gone back as far as it can, alone or with the whole run.
+pub fn is_rolled_back(saved: &RunRecord, node: &str) -> bool {
+    saved.scheduler().rolled_back_nodes().contains(&node) || saved.outcome() == Some(Outcome::Compensated)
+}
+
+/// Fails if a node cannot go back alone.
+pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
+    let scheduler = saved.scheduler();
+    let run = saved.id();
+    if scheduler.can_roll_back_node(node) {
+        return Ok(());
+    }
+    if saved.state().goes_back() {
+        let error =
+            Error::usage(format!("{node} cannot go back alone: all of run {run} is being rolled back"));
+        return Err(error.hint(format!("continue with `{}`", saved.command("rollback"))));
+    }
+    if let Some(other) = scheduler.node_in_rollback() {
+        let error = Error::usage(format!("{node} cannot go back yet: the rollback of {other} has not ended"));
+        return Err(
+            error.hint(format!("finish it first: `{}`", saved.options.complete(&for_node(saved, other))))
+        );
+    }
+
+    let why = match scheduler.end_of_way_back_of(node) {
+        Some(end) => format!("`{}` cannot be undone on one node", saved.plan().step(end).key),
+        None => format!("run {run} has no change to undo in a lane of this node"),
+    };
+    let error =
+        Error::new(Exit::Blocked, format!("{node} cannot be rolled back: {why}")).hint("nothing was changed");
+    Err(match scheduler.point_of_no_return() {
+        None => error.hint(format!("the whole run can go back: `{}`", saved.command("rollback"))),
+        Some(_) => with_new_runs(saved, error),
+    })
+}
+
+fn for_node(saved: &RunRecord, node: &str) -> String {
+    format!("kup rollback {} --node {}", saved.id(), shell_word(node))
+}
+
+/// Adds the playbooks that go back after the point of no return.
+fn with_new_runs(_saved: &RunRecord, error: Error) -> Error {
+    error
+}

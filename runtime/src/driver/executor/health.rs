@@ -1,0 +1,82 @@
+//! Waits around an undo: until a node is healthy before its uncordon, and until a server works again after its restore.
+
+use std::pin::pin;
+use std::sync::{Mutex, PoisonError};
+use std::time::Duration;
+
+use engine::event::Failure;
+use engine::law::Severity;
+use engine::plan::StepId;
+use engine::reason::Reason;
+use engine::scheduler::{Call, HEALTH_TIMEOUT, Input};
+
+use super::Executor;
+use crate::action::Sources;
+use crate::driver::within;
+
+/// How often a wait reports its reason, in milliseconds. A healthy node needs less time, so it has no report.
+const REPORT_INTERVAL: u64 = 10_000;
+
+/// How often kup asks a server that is starting.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+impl Executor {
+    /// Runs the step `wait` for the undo of a drain. Fails if the node must stay cordoned.
+    pub(in crate::driver) async fn await_health(
+        &self,
+        drain: StepId,
+        attempt: u32,
+        wait: Option<StepId>,
+    ) -> Result<(), Failure> {
+        let Some(wait) = wait else { return Ok(()) };
+        let step = self.plan.step(wait);
+        let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
+        let job = self.step(wait, attempt, vec![call])?;
+
+        let last = Mutex::new(Reason::default());
+        let last = || last.lock().unwrap_or_else(PoisonError::into_inner);
+        let on_wait = |reason, _| *last() = reason;
+        let mut work = pin!(self.run_to_end(&job, &on_wait));
+        let mut result = None;
+        for _ in 0..HEALTH_TIMEOUT / REPORT_INTERVAL {
+            result = within(&*self.session.ports.clock, REPORT_INTERVAL, &mut work).await;
+            if result.is_some() {
+                break;
+            }
+            self.send(Input::Waiting(drain, attempt, last().clone()));
+        }
+
+        let cause = match result {
+            Some(Ok(_)) => {
+                self.send(Input::Waiting(drain, attempt, Reason::default()));
+                return Ok(());
+            }
+            Some(Err(failure)) => failure.reason(),
+            None => last().clone(),
+        };
+        let node = step.node.as_deref().unwrap_or_default();
+        let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
+        Err(failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback")))
+    }
+
+    /// Waits until the API server and the member of etcd on the node of a step work.
+    pub(super) async fn await_server(&self, step: StepId, attempt: u32) -> Result<(), Failure> {
+        let node = self.plan.step(step).node.as_deref().unwrap_or_default();
+        let clock = &self.session.ports.clock;
+        let end = clock.now() + Duration::from_millis(HEALTH_TIMEOUT);
+
+        // Without a cluster, kup cannot ask the servers.
+        while let Some(cluster) = self.live_cluster(Sources::Servers).await
+            && let Some(problem) = cluster.problem_of(node)
+            && problem.severity != Severity::Node
+        {
+            if clock.now() >= end {
+                let text = format!("{node} has its old version again, but its servers do not work");
+                return Err(Failure::last(text).because(problem.reason.clone()));
+            }
+            self.send(Input::Waiting(step, attempt, problem.reason.clone()));
+            clock.sleep(POLL_INTERVAL).await;
+        }
+        Ok(())
+    }
+}

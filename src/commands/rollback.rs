@@ -1,0 +1,109 @@
+//! `kup rollback [RUN]`: undoes the changes of a run, or with `--node` those of one node.
+
+use engine::event::Outcome;
+use engine::scheduler::{Input, Mode};
+use operations::environment::reachability::Required;
+use operations::identity::whoami;
+use operations::record::control_socket::Request;
+use operations::record::run_record::RunRecord;
+use operations::run::decision::{find_node, reason};
+use operations::run::launch::{self, Claim};
+use operations::run::rollback::{is_rolled_back, must_have_way_back, node_must_have_way_back, open_for_node};
+use operations::wording::count;
+use operations::{Exit, Result, one_line};
+
+use crate::cli::Cli;
+use crate::commands::control::hand_over;
+use crate::run::next_steps::{print_next_commands, report_changed_files};
+
+/// Rolls back a run. It starts even if kup cannot reach the `unreachable` nodes.
+pub(crate) fn rollback(
+    cli: &Cli,
+    run: Option<&str>,
+    why: Option<&str>,
+    unreachable: Vec<String>,
+    yes: bool,
+) -> Result<Exit> {
+    let console = cli.console;
+    let why = reason(why)?;
+    let saved = RunRecord::open_for_rollback(&cli.context, run)?;
+    unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
+    let name = saved.id();
+    let scheduler = saved.scheduler();
+    if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
+        console.say(&format!("run {name} was rolled back already"));
+        return Ok(Exit::Done);
+    }
+    must_have_way_back(&saved)?;
+    console.must_be_able_to_ask(yes, "kup status")?;
+    report_changed_files(cli, &saved);
+    let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
+    console.confirm(yes, &question)?;
+    if yes {
+        console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
+    }
+    if saved.has_other_process() {
+        let text =
+            "asked to roll back: running steps will finish, no new ones will start, and then all are undone";
+        return hand_over(cli, &saved, &[Request::Rollback { by: whoami(), why }], text);
+    }
+    let inputs = vec![Input::Rollback { by: whoami(), why }];
+    let required = Required::AllNodes { except: unreachable };
+    launch::resume_if_reachable(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own, &required)
+}
+
+/// Rolls back one node of a run. The run is paused afterwards, but the command has succeeded if the node is back.
+pub(crate) fn rollback_node(
+    cli: &Cli,
+    run: Option<&str>,
+    node: &str,
+    why: Option<&str>,
+    yes: bool,
+) -> Result<Exit> {
+    let console = cli.console;
+    let why = reason(why)?;
+    let saved = open_for_node(&cli.context, run, node)?;
+    let name = saved.id().to_string();
+    if is_rolled_back(&saved, node) {
+        console.say(&format!("{node} was rolled back already"));
+        print_next_commands(cli, &saved);
+        return Ok(Exit::Done);
+    }
+    node_must_have_way_back(&saved, node)?;
+
+    console.must_be_able_to_ask(yes, "kup status")?;
+    report_changed_files(cli, &saved);
+    console.say(&one_line(&what_goes_back(&saved, node)));
+    console.confirm(yes, &format!("Roll back {node} in {}?", saved.in_question()))?;
+
+    if saved.has_other_process() {
+        let text = format!(
+            "asked to roll back {node}: running steps will finish first, and the run pauses afterwards"
+        );
+        let request = Request::RollbackNode { node: node.to_string(), by: whoami(), why };
+        return hand_over(cli, &saved, &[request], &text);
+    }
+    let inputs = vec![Input::RollbackNode { node: node.to_string(), by: whoami(), why }];
+    let required = Required::Node(node.to_string());
+    let saved = saved.with_repaired_files();
+    let exit = launch::resume_if_reachable(&cli.context, cli, saved, inputs, Claim::Own, &required)?;
+
+    let saved = RunRecord::open(&cli.context, Some(&name))?;
+    Ok(if is_rolled_back(&saved, node) { Exit::Done } else { exit })
+}
+
+/// Describes what the rollback of a node undoes, and what stays.
+fn what_goes_back(saved: &RunRecord, node: &str) -> String {
+    let scheduler = saved.scheduler();
+    let text = |id| format!("`{}`", saved.plan().step(id).short_text());
+    let steps: Vec<String> = scheduler.undos_of_node(node).into_iter().rev().map(text).collect();
+
+    let mut line = format!("{node} has {} to undo", count(steps.len(), "step"));
+    if !steps.is_empty() {
+        line.push_str(&format!(": {}", steps.join(", ")));
+    }
+    if let Some(end) = scheduler.end_of_way_back_of(node) {
+        line.push_str(&format!("; {} and the changes before it stay", text(end)));
+    }
+    line
+}
