@@ -47,13 +47,23 @@ impl Settings {
     }
 }
 
-/// The size of a workload before the run took its first pod.
+/// The size of a workload before the run took its pods.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Count {
     /// The number of its ready pods.
     pub ready: u32,
     /// The number of pods that its controller wanted.
     pub wanted: u32,
+    /// Whether a person has accepted that a drain evicts its last ready pod.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub may_stop: bool,
+}
+
+impl Count {
+    /// Returns how many of the ready pods remain if the controller wants this number now. A scale-down can remove any of them.
+    pub fn kept(self, wanted: u32) -> u32 {
+        self.ready.saturating_sub(self.wanted.saturating_sub(wanted))
+    }
 }
 
 /// The problems of an operator's object, each with its size. A larger one is worse.
@@ -134,9 +144,14 @@ impl Notes {
                 self.nodes.insert(noted.node.clone(), noted.before.clone()?);
                 Some(&noted.node)
             }
+            Event::RunStarted => {
+                for accepted in &plan.accepted {
+                    self.accept(&accepted.finding);
+                }
+                None
+            }
             Event::FindingAccepted(accepted) => {
-                let place = accepted.finding.strip_prefix(NOT_RECOVERED)?.strip_prefix('@')?;
-                self.accepted.insert(place.to_string());
+                self.accept(&accepted.finding);
                 None
             }
             Event::StepDone { step, .. } => match returned_node(plan, *step) {
@@ -147,6 +162,12 @@ impl Notes {
             Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
             Event::NodeLeftOut { node, .. } => self.forget(node),
             _ => None,
+        }
+    }
+
+    fn accept(&mut self, finding: &str) {
+        if let Some((NOT_RECOVERED, place)) = finding.split_once('@') {
+            self.accepted.insert(place.to_string());
         }
     }
 

@@ -4,6 +4,7 @@
 mod forecast;
 mod gates;
 mod harm;
+mod last_pod;
 mod marks;
 mod random_shapes;
 mod recovery;
@@ -52,6 +53,11 @@ fn shape(workers: usize, workloads: &[&str]) -> String {
         "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{{ name = \"w\", count = {workers} }}]\nworkload = [{}]\n",
         workloads.join(", ")
     )
+}
+
+/// Returns a cluster whose second worker joins after the pods of a workload have started on the first one.
+fn crowded(workload: &str) -> String {
+    format!("{}join = [{{ node = \"w2\", after = \"10s\" }}]\n", shape(1, &[workload]))
 }
 
 /// A run on a simulated cluster.

@@ -4,11 +4,6 @@ use serde_json::json;
 
 use super::*;
 
-/// Returns a cluster whose second worker joins after the pods of a workload have started on the first one.
-fn crowded(workload: &str) -> String {
-    format!("{}join = [{{ node = \"w2\", after = \"10s\" }}]\n", shape(1, &[workload]))
-}
-
 #[tokio::test(start_paused = true)]
 async fn the_pods_of_one_workload_leave_a_node_in_rounds() {
     for (workload, fewest) in [

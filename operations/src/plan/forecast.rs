@@ -28,7 +28,8 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
         }
     }
     play_through(planned, Durations::of_last_run(cx, args, ""));
-    for name in planned.drains.dangers.iter().filter(|danger| danger.accepted).filter_map(Danger::finding) {
+    let losses = planned.drains.dangers.iter().filter(|danger| danger.accepted).filter_map(Danger::finding);
+    for name in losses.chain(planned.drains.given_up.iter().cloned()) {
         let all = Arc::make_mut(&mut planned.plan).accepted.iter_mut();
         all.filter(|accepted| accepted.finding == name).for_each(|accepted| accepted.found = true);
     }

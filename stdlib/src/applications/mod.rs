@@ -33,11 +33,14 @@ use tokio::sync::watch;
 
 pub(crate) use self::controller::Controller;
 use self::pods::Pods;
-pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE};
+pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE, workload_of};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
 pub(crate) use self::workloads::allowance;
 use crate::verb::*;
+
+/// How far the time of the watch is ahead of the run's clock. That clock begins with the process, and most pods are older.
+const HEAD_START: Duration = Duration::from_secs(365 * 24 * 3600);
 
 /// Watches the applications for one process of a run.
 pub(crate) struct Watch {
@@ -85,7 +88,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     }
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
     let mut state = State { notes, ..State::default() };
-    noted.iter().for_each(|node| state.note_changed(node, session.ports.clock.now()));
+    noted.iter().for_each(|node| state.note_changed(node, HEAD_START + session.ports.clock.now()));
     Some(Arc::new(Watch {
         plan,
         settings,
@@ -112,7 +115,7 @@ impl Watch {
     }
 
     fn now(&self) -> Duration {
-        self.session.ports.clock.now()
+        HEAD_START + self.session.ports.clock.now()
     }
 
     /// Returns whether the cluster is simulated.

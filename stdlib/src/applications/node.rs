@@ -111,11 +111,7 @@ impl Watch {
             // `wait healthy` has already seen that the static pods are stable.
             let settle = if parts(name).1 == "DaemonSet" { settle } else { Duration::ZERO };
             let reason = match &pod {
-                Some(Pod { ready_since: Some(since), .. })
-                    if since.is_zero() || self.now() >= *since + settle =>
-                {
-                    continue;
-                }
+                Some(pod) if pod.is_steady(settle, self.now()) => continue,
                 Some(Pod { ready_since: Some(_), .. }) => {
                     let reason =
                         format!("{} on {node} must stay Ready for {}", title(name), duration_value(settle));

@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::ops::Bound;
 use std::sync::Arc;
 
 use indexmap::IndexMap;
@@ -11,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
+use super::HEAD_START;
 use super::controller::Controller;
 use crate::verb::*;
 
@@ -69,6 +71,13 @@ pub(super) struct Pod {
     pub(super) is_replaced: bool,
 }
 
+impl Pod {
+    /// Returns whether it has been Ready for long enough.
+    pub(super) fn is_steady(&self, settle: Duration, now: Duration) -> bool {
+        self.ready_since.is_some_and(|since| since <= now.saturating_sub(settle))
+    }
+}
+
 /// What happens to the pods of a workload in a drain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Role {
@@ -96,6 +105,8 @@ pub(super) struct Workload {
     pub(super) start_allowed: Duration,
     /// Its controller, and when kup read it.
     pub(super) controller: Option<(Controller, Duration)>,
+    /// Whether it has got more pods than the controller wanted when kup read it.
+    pub(super) has_grown: bool,
     /// The number of pods that are not ending.
     pub(super) living: u32,
     pub(super) ending: u32,
@@ -108,8 +119,8 @@ pub(super) struct Workload {
     pub(super) reserved: u32,
     /// The living pods that are not Ready.
     unready: BTreeSet<Arc<str>>,
-    /// The pods that may not have been Ready for long enough, with the time since which they are.
-    fresh: Vec<(Duration, Arc<str>)>,
+    /// How many of the available pods have been Ready since each time.
+    ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
     pub(super) taken: BTreeMap<String, u32>,
     /// The highest number of steady pods since the last eviction, and when it was reached.
@@ -127,6 +138,16 @@ impl Workload {
             && self.controller.as_ref().is_none_or(|(controller, _)| !controller.is_ignored)
     }
 
+    /// Returns how many pods its controller wants, if kup knows this.
+    pub(super) fn wanted(&self) -> Option<u32> {
+        self.controller.as_ref()?.0.wanted
+    }
+
+    /// Returns how many pods it should have. The `replicas` of an operator need not be its number of pods.
+    pub(super) fn size(&self) -> u32 {
+        self.wanted().filter(|_| self.api_version == "apps/v1").unwrap_or(self.living)
+    }
+
     /// Returns how long its pods must be Ready before they count.
     pub(super) fn settle(&self) -> Duration {
         self.controller.as_ref().map_or(SETTLE, |(controller, _)| controller.min_ready.max(SETTLE))
@@ -139,9 +160,9 @@ impl Workload {
 
     /// Returns the number of those that have been Ready for long enough.
     pub(super) fn steady(&self, now: Duration) -> u32 {
-        let settle = self.settle();
-        let fresh = self.fresh.iter().filter(|(since, _)| now < *since + settle).count();
-        self.available() - fresh as u32
+        let too_late = (Bound::Excluded(now.saturating_sub(self.settle())), Bound::Unbounded);
+        let fresh: u32 = self.ready_since.range(too_late).map(|(_, pods)| pods).sum();
+        self.available() - fresh
     }
 }
 
@@ -217,7 +238,7 @@ impl Pods {
         }
     }
 
-    /// Applies a pod of a list or of the watch. `clock` has the time of the run's clock and of the wall.
+    /// Applies a pod of a list or of the watch. The last argument has the time of the watch and of the wall.
     pub(super) fn apply(
         &mut self,
         object: &PodObject<'_>,
@@ -234,9 +255,9 @@ impl Pods {
             let ready = condition("Ready").filter(|ready| ready.status == "True" && !is_ending);
             let since = |ready: &Condition<'_>| match &old {
                 Some(old) => old.ready_since.unwrap_or(now),
-                // The clock of the run may have begun less than a moment ago.
-                None if ready.age(wall) < SETTLE => now.checked_sub(ready.age(wall)).unwrap_or(now),
-                None => now.checked_sub(ready.age(wall)).unwrap_or(LONG_AGO),
+                // A simulated cluster begins at the same moment as its clock. Its first pods stand for old ones.
+                None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
+                None => now.saturating_sub(ready.age(wall)),
             };
             Pod {
                 name: old.as_ref().map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
@@ -255,13 +276,15 @@ impl Pods {
         self.remove(&metadata.uid);
         for workload in old.iter().chain(&new).map(|pod| pod.workload) {
             self.changed.insert(workload);
-            let workload = &mut self.workloads[workload];
-            let settle = workload.settle();
-            workload.fresh.retain(|(since, _)| now < *since + settle);
-            workload.changed_at = now;
+            self.workloads[workload].changed_at = now;
         }
         if let Some(pod) = new {
+            let index = pod.workload;
             self.insert(Arc::from(&*metadata.uid), pod);
+            let workload = &mut self.workloads[index];
+            if old.is_none() && workload.wanted().is_some_and(|wanted| workload.living > wanted) {
+                workload.has_grown = true;
+            }
         }
     }
 
@@ -284,7 +307,7 @@ impl Pods {
             Some(_) if pod.is_leaving => workload.leaving += 1,
             Some(since) => {
                 workload.reserved += u32::from(node.is_reserved);
-                workload.fresh.extend((since != LONG_AGO).then(|| (since, uid.clone())));
+                *workload.ready_since.entry(since).or_default() += 1;
             }
             None if pod.is_ending => {}
             None => drop(workload.unready.insert(uid.clone())),
@@ -301,9 +324,11 @@ impl Pods {
         *if pod.is_ending { &mut workload.ending } else { &mut workload.living } -= 1;
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving -= 1,
-            Some(_) => {
+            Some(since) => {
                 workload.reserved -= u32::from(node.is_reserved);
-                workload.fresh.retain(|(_, other)| **other != *uid);
+                if let Some(pods @ 2..) = workload.ready_since.remove(&since) {
+                    workload.ready_since.insert(since, pods - 1);
+                }
             }
             None => drop(workload.unready.remove(uid)),
         }
@@ -348,10 +373,7 @@ impl Pods {
     }
 }
 
-/// The time since which a pod is Ready if this was before the start of the run's clock.
-const LONG_AGO: Duration = Duration::ZERO;
-
-/// Returns the API version, the kind and the name of a pod's workload. A ReplicaSet counts as its Deployment.
+/// Returns the API version, the kind and the name of a pod's workload.
 fn identity<'p>(
     metadata: &'p Metadata<'_>,
     owner: Option<&'p OwnerReference>,
@@ -362,7 +384,14 @@ fn identity<'p>(
     {
         return ("apps/v1", "Deployment", deployment);
     }
-    let Some(owner) = owner else { return ("v1", "Pod", &metadata.name) };
+    owner.map_or(("v1", "Pod", &metadata.name), |owner| workload_of(owner, labels))
+}
+
+/// Returns the same for a pod with this controller and these labels. A ReplicaSet counts as its Deployment.
+pub(crate) fn workload_of<'p>(
+    owner: &'p OwnerReference,
+    labels: &BTreeMap<String, String>,
+) -> (&'p str, &'p str, &'p str) {
     let of_set = OWNERS_OF_SETS.iter().filter(|_| owner.kind == "ReplicaSet").find_map(
         |(label, api_version, kind)| {
             let name = owner.name.strip_suffix(labels.get(*label)?)?.strip_suffix('-')?;

@@ -3,6 +3,7 @@
 
 use super::controller::title;
 use super::waiting::{Look, Obstacle};
+use super::workloads::Moment;
 use super::{State, Watch};
 use crate::checks::MOST_NAMED;
 use crate::verb::*;
@@ -92,7 +93,7 @@ impl Watch {
             let state = self.state();
             note.takes.keys().filter_map(|name| state.pods.workloads.get_index_of(name)).collect()
         };
-        self.read_controllers(&workloads, false).await?;
+        self.read_controllers(&workloads, Moment::Look).await?;
         let of_workloads = {
             let mut state = self.state();
             self.count_accepted(&mut state, node);
@@ -101,6 +102,7 @@ impl Watch {
         if let Some(obstacle) = of_workloads {
             return Ok(Look::Blocked(obstacle));
         }
+        self.count_healed(&mut self.state(), node, &workloads);
         if let Some(live) = api::find_live_node(&self.kube, node).await?
             && let Some(obstacle) = self.obstacle_on_node(&live, &note).await?
         {

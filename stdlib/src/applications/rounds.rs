@@ -5,6 +5,7 @@ use super::controller::parts;
 use super::follow::Sight;
 use super::pods::Role;
 use super::waiting::Obstacle;
+use super::workloads::Moment;
 use super::{State, Watch};
 use crate::verb::*;
 
@@ -37,24 +38,40 @@ enum Decision {
 }
 
 impl State {
+    /// Counts a pod as missing from now on.
+    fn evict(&mut self, uid: &str, now: Duration) {
+        self.pods.set_leaving(uid, true);
+        if let Some(index) = self.pods.get(uid).map(|pod| pod.workload) {
+            let workload = &mut self.pods.workloads[index];
+            workload.progress = (workload.steady(now), now);
+        }
+    }
+
     fn decide(&mut self, uid: &str, surges: bool, now: Duration) -> Decision {
         self.pods.set_leaving(uid, false);
         let Some(pod) = self.pods.get(uid).cloned() else { return Decision::Evict };
         let index = pod.workload;
         let workload = &self.pods.workloads[pod.workload];
-        let Some(since) = pod.ready_since.filter(|_| workload.role == Role::Moves) else {
+        if pod.ready_since.is_none() || workload.role != Role::Moves {
             return Decision::Evict;
-        };
+        }
+
         let (_, kind, _) = parts(self.pods.name(index));
-        let others = workload.steady(now) - u32::from(now >= since + workload.settle());
+        let others = workload.steady(now) - u32::from(pod.is_steady(workload.settle(), now));
         let controller =
             workload.controller.as_ref().filter(|_| kind == "Deployment" && workload.living == 1);
-        if !pod.is_replaced && controller.is_some_and(|(controller, _)| controller.surges(surges)) {
+        let may_stop = self.count(index).may_stop;
+        if !pod.is_replaced
+            && !may_stop
+            && controller.is_some_and(|(controller, _)| controller.surges(surges))
+        {
             return Decision::Surge;
         }
-        if (self.need(index) < 2 && !pod.is_replaced) || others >= self.floor(index) {
+        let is_kept = self.keeps_last_pod(index) || (pod.is_replaced && !may_stop);
+        if (self.need(index) < 2 && !is_kept) || others >= self.floor(index) {
             return Decision::Evict;
         }
+
         let is_last = workload.available() == 1;
         let quiet = now.saturating_sub(workload.changed_at);
         if workload.ending > 0 || workload.available() < workload.ready {
@@ -64,14 +81,14 @@ impl State {
             workload.available() > others + 1 || self.pods.unready(index).any(|pod| !pod.is_homeless);
         let has_homeless = self.pods.unready(index).any(|pod| pod.is_homeless);
         let has_budget = workload.has_budget;
-        // Pods that were not Ready before may never be, so they are no reason to wait.
-        let is_complete = workload.available() >= self.need(index)
-            && !pod.is_replaced
-            && workload.available() == others + 1;
+        // If no drain has taken the other pods, even one that finds no node is no reason to give this one up.
+        let has_lost_to_drains =
+            self.need(index) > 1 && workload.taken.values().sum::<u32>() > workload.reserved;
+        let is_only_one = is_last && !has_lost_to_drains && !pod.is_replaced;
         let obstacle = self.shortage(index, now);
+
         match (has_homeless, is_last) {
-            _ if is_complete => Decision::Evict,
-            _ if is_starting => Decision::Wait(obstacle),
+            _ if is_starting || is_only_one => Decision::Wait(obstacle),
             (true, true) if has_budget => Decision::Evict,
             (true, true) if quiet < NO_NODE => Decision::Wait(obstacle),
             (true, true) => Decision::NoNode(obstacle),
@@ -86,7 +103,7 @@ impl Watch {
     /// Decides about a pod on a node. `surges` is the setting of the drain. Fails if its workload has stopped making progress.
     pub(crate) async fn round(&self, node: &str, uid: &str, surges: bool) -> Result<Round> {
         self.wait_of(node);
-        let unread = {
+        let workload = {
             let state = self.state();
             match &state.sight {
                 Sight::Forbidden => return Ok(Round::Evict),
@@ -95,37 +112,36 @@ impl Watch {
                 Sight::Watching | Sight::Listed(_) => {}
             }
             let workload = state.pods.get(uid).map(|pod| pod.workload);
-            workload.filter(|index| {
-                state.pods.workloads[*index].role == Role::Moves
-                    && state.pods.workloads[*index].controller.is_none()
-            })
+            workload.filter(|index| state.pods.workloads[*index].role == Role::Moves)
         };
-        // A resumed drain has had its turn in another process.
-        if let Some(index) = unread {
-            self.read_budgets().await?;
-            self.read_controllers(&[index], false).await?;
+
+        if let Some(index) = workload {
+            // A resumed drain has had its turn in another process.
+            if self.state().pods.workloads[index].controller.is_none() {
+                self.read_budgets().await?;
+            }
+            self.read_controllers(&[index], Moment::Eviction).await?;
         }
+
         let decision = {
             let mut state = self.state();
             let now = self.now();
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
-            match state.decide(uid, surges, now) {
-                Decision::Surge => return Ok(Round::Surge),
+            let decision = match state.decide(uid, surges, now) {
+                Decision::Surge => Decision::Surge,
                 decision if is_replaced || !self.settings.only_warns => decision,
                 _ => Decision::Evict,
+            };
+            // No other drain may decide before it sees that this pod leaves.
+            if let Decision::Evict = decision {
+                state.evict(uid, now);
             }
+            decision
         };
-        self.carry_out(decision, node, uid).await
-    }
 
-    /// Counts a pod as evicted, or finds out why it waits.
-    async fn carry_out(&self, decision: Decision, node: &str, uid: &str) -> Result<Round> {
         Ok(match decision {
-            Decision::Evict => {
-                self.evict(uid);
-                Round::Evict
-            }
+            Decision::Evict => Round::Evict,
             Decision::Surge => Round::Surge,
             Decision::Delay(reason) => Round::Wait(reason),
             Decision::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
@@ -140,13 +156,7 @@ impl Watch {
 
     /// Records that a drain evicts a pod.
     pub(crate) fn evict(&self, uid: &str) {
-        let mut state = self.state();
-        let now = self.now();
-        state.pods.set_leaving(uid, true);
-        if let Some(index) = state.pods.get(uid).map(|pod| pod.workload) {
-            let workload = &mut state.pods.workloads[index];
-            workload.progress = (workload.steady(now), now);
-        }
+        self.state().evict(uid, self.now());
     }
 
     /// Records that the API has not accepted the eviction of a pod.

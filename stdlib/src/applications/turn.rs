@@ -10,8 +10,8 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use super::controller::{parts, title};
 use super::gates::Operators;
 use super::pods::Role;
-use super::waiting::{Look, Obstacle};
-use super::workloads::OwnPods;
+use super::waiting::{Look, Obstacle, Subject};
+use super::workloads::{Moment, OwnPods};
 use super::{State, Watch, marks};
 use crate::scheduling::budget_index::BudgetIndex;
 use crate::scheduling::selects;
@@ -34,6 +34,10 @@ impl State {
     fn can_spare(&self, index: usize, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
         let workload = &self.pods.workloads[index];
         let need = self.need(index);
+        if need == 1 && own.ready == 1 && workload.available() == 1 && self.keeps_last_pod(index) {
+            // Its eviction would wait, so the node stays in service.
+            return false;
+        }
         if need == 0 || workload.has_budget {
             return true;
         }
@@ -103,9 +107,7 @@ impl State {
         for (index, own) in self.workloads_on(node, now) {
             let name = self.pods.name(index);
             let workload = &self.pods.workloads[index];
-            let mut count = self.count(index);
-            // A workload that was broken or accepted may have healed since.
-            count.ready = count.ready.max(workload.available().min(count.wanted));
+            let count = self.count(index);
             if self.notes.counts.get(name) != Some(&count) {
                 counts.insert(name.to_string(), count);
             }
@@ -143,10 +145,15 @@ impl Watch {
         }
         let workloads: Vec<usize> = self.state().workloads_on(node, self.now()).into_keys().collect();
         self.read_budgets().await?;
-        self.read_controllers(&workloads, false).await?;
+        self.read_controllers(&workloads, Moment::Look).await?;
         let obstacle = |state: &mut State| {
             self.count_accepted(state, node);
-            state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns)
+            let obstacle = state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns)?;
+            if let Subject::Workload(index) = obstacle.subject {
+                let count = state.count(index);
+                self.count_once(state, node, &obstacle.place, count);
+            }
+            Some(obstacle)
         };
         if let Some(obstacle) = obstacle(&mut self.state()) {
             return Ok(Look::Blocked(obstacle));

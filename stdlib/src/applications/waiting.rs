@@ -9,6 +9,7 @@ use runtime::applications::OnWait;
 use super::Watch;
 use super::controller::parts;
 use super::follow::Sight;
+use super::workloads::Moment;
 use crate::finding::NOT_RECOVERED;
 use crate::health::pod::{not_ready_anywhere, start_causes};
 use crate::verb::*;
@@ -46,6 +47,8 @@ pub(super) struct Obstacle {
     pub(super) since: Duration,
     /// Its own time limit, if that is longer than the usual one.
     pub(super) limit: Duration,
+    /// Whether a user who accepts it gives up the last ready pod of a workload.
+    pub(super) keeps_last_pod: bool,
 }
 
 /// The kind of an obstacle.
@@ -69,6 +72,7 @@ impl Obstacle {
             pod: None,
             since: Duration::ZERO,
             limit: Duration::ZERO,
+            keeps_last_pod: false,
         }
     }
 }
@@ -155,10 +159,10 @@ impl Watch {
         if let Some((reason, _)) = wait.shown.filter(|(_, at)| now < *at + SHOWN_FOR) {
             return Ok(reason);
         }
-        let mut reason = obstacle.reason;
+        let mut reason = obstacle.reason.clone();
         if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
-            drop(self.read_controllers(&[index], true).await);
+            drop(self.read_controllers(&[index], Moment::Wait).await);
         }
         if let Some((name, its_node)) = &obstacle.pod {
             let (namespace, ..) = parts(&obstacle.place);
@@ -181,7 +185,7 @@ impl Watch {
             }
         }
         if stalled >= limit {
-            return Err(not_recovered(&obstacle.place, &reason, limit));
+            return Err(not_recovered(&obstacle, &reason, limit));
         }
         let reason = reason.awaiting(Awaited::Applications);
         if let Some(wait) = self.state().waits.get_mut(node) {
@@ -211,9 +215,13 @@ pub(crate) fn startup_allowance(pod: &Pod) -> Duration {
 }
 
 /// Returns the failure for something that has made no progress for too long.
-fn not_recovered(place: &str, reason: &Reason, limit: Duration) -> Failure {
+fn not_recovered(obstacle: &Obstacle, reason: &Reason, limit: Duration) -> Failure {
     let failure = Failure::last(format!("no progress for {}", duration_value(limit))).waiting_for(reason);
-    let finding = NOT_RECOVERED.at(place, &failure.message);
-    let hint = "kup takes no further pods of it; repair it or accept it as it is, then resume the run";
+    let finding = NOT_RECOVERED.at(&obstacle.place, &failure.message);
+    let hint = if obstacle.keeps_last_pod {
+        "kup keeps its last ready pod; repair it, then resume the run. If you accept it instead, kup evicts this pod too"
+    } else {
+        "kup takes no further pods of it; repair it or accept it as it is, then resume the run"
+    };
     Failure { findings: vec![finding], pauses: true, ..failure.with_hint(hint) }
 }

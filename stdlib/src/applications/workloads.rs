@@ -6,7 +6,7 @@ use engine::applications::{Count, Noted};
 use futures::{StreamExt, TryStreamExt};
 
 use super::controller::{self, Controller, Found, parts, title};
-use super::pods::{Role, Workload};
+use super::pods::Role;
 use super::waiting::{Obstacle, Subject};
 use super::{State, Watch};
 use crate::verb::*;
@@ -14,7 +14,7 @@ use crate::verb::*;
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;
 
-/// After this time, kup reads the controller of a workload again that has too few pods. It may have been scaled down.
+/// After this time, kup reads the controller of a workload again that has too few pods, or only one. It may have been scaled.
 const FEWER_PODS: Duration = Duration::from_secs(10);
 
 /// The same for a workload whose pods exist. A user may have exempted it.
@@ -24,6 +24,17 @@ const UNREADY_PODS: Duration = Duration::from_secs(60);
 /// Deployment also takes a quarter. The pods of other kinds often need a majority.
 pub(crate) fn allowance(has_equal_pods: bool, need: u32) -> u32 {
     if has_equal_pods { (need / 4).max(1) } else { 1 }
+}
+
+/// The moment at which kup needs a controller. It decides how old the last answer may be.
+#[derive(Clone, Copy)]
+pub(super) enum Moment {
+    /// kup compares the pods with their notes.
+    Look,
+    /// A drain is about to evict a pod.
+    Eviction,
+    /// A step waits for the workload.
+    Wait,
 }
 
 /// The pods of a workload on one node.
@@ -43,38 +54,49 @@ impl State {
             if workload.role == Role::Moves && workload.is_awaited() {
                 let own = all.entry(pod.workload).or_default();
                 own.ready += u32::from(pod.ready_since.is_some());
-                own.steady +=
-                    u32::from(pod.ready_since.is_some_and(|since| now >= since + workload.settle()));
+                own.steady += u32::from(pod.is_steady(workload.settle(), now));
             }
         }
         all
     }
 
-    /// Returns the size of a workload before the run: the noted one, or else the one that kup would note now.
+    /// Returns the size of a workload as kup would note it now. It is the noted one, unless the workload has been scaled or has
+    /// healed since.
     pub(super) fn count(&self, index: usize) -> Count {
         let workload = &self.pods.workloads[index];
-        let noted = self.notes.counts.get(self.pods.name(index)).copied();
-        noted.unwrap_or_else(|| {
-            let wanted = wanted(workload);
-            // The `replicas` of an operator need not be its number of pods.
-            let most = wanted.filter(|_| workload.api_version == "apps/v1").unwrap_or(workload.living);
-            Count {
-                ready: workload.ready_at_start.max(workload.ready).min(most),
-                wanted: wanted.unwrap_or(most),
-            }
-        })
+        let Some(noted) = self.notes.counts.get(self.pods.name(index)) else {
+            let ready = workload.ready_at_start.max(workload.ready).min(workload.size());
+            return Count { ready, wanted: workload.wanted().unwrap_or(workload.size()), may_stop: false };
+        };
+
+        let wanted = workload.wanted().unwrap_or(noted.wanted);
+        let ready = noted.kept(wanted).max(workload.available().min(wanted));
+        Count { ready, wanted, may_stop: noted.may_stop && ready < 2 }
     }
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
     pub(super) fn need(&self, index: usize) -> u32 {
+        if self.is_protected(index) { self.count(index).ready } else { 0 }
+    }
+
+    /// Returns whether the rules apply to a workload.
+    fn is_protected(&self, index: usize) -> bool {
         let workload = &self.pods.workloads[index];
+        workload.is_awaited()
+            && workload.controller.as_ref().is_none_or(|(controller, _)| !controller.is_deleted)
+    }
+
+    /// Returns whether the last ready pod of a workload stays until another one is ready. This depends on the pods that it
+    /// wants, and not on those that it had: an earlier run may have broken the others.
+    pub(super) fn keeps_last_pod(&self, index: usize) -> bool {
         let count = self.count(index);
-        if !workload.is_awaited()
-            || workload.controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted)
-        {
-            return 0;
-        }
-        count.ready.saturating_sub(count.wanted.saturating_sub(wanted(workload).unwrap_or(count.wanted)))
+        let has_several = self.pods.workloads[index].size().max(count.ready) > 1;
+        self.is_protected(index) && has_several && !count.may_stop
+    }
+
+    /// Returns whether only its last ready pod is in the way. A user who accepts the workload then gives this pod up.
+    fn is_about_last_pod(&self, index: usize) -> bool {
+        self.pods.workloads[index].available() == 1 && self.need(index) < 2
     }
 
     /// Returns how many ready pods a workload must keep during drains.
@@ -101,7 +123,9 @@ impl State {
     pub(super) fn shortage(&mut self, index: usize, now: Duration) -> Obstacle {
         let name = self.pods.name(index).to_string();
         let need = self.need(index);
+        let keeps_last_pod = self.is_about_last_pod(index);
         let workload = &mut self.pods.workloads[index];
+        let size = workload.size();
         let steady = workload.steady(now);
         let available = workload.available();
         let settle = workload.settle();
@@ -109,44 +133,68 @@ impl State {
             workload.progress = (steady, now);
         }
         let since = workload.progress.1;
-        let has_all_pods = workload.living >= need;
+        let has_all_pods = workload.living >= if keeps_last_pod { size.max(need) } else { need };
         let is_ending = workload.ending > 0;
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
         let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).to_string()));
+        let has = match available >= need && size > 1 {
+            true => format!("{} has {} of {size}", title(&name), count(available, "ready pod")),
+            false => format!("{} has {}, {need} before", title(&name), count(available, "ready pod")),
+        };
         let reason = match &pod {
             None if available > steady => {
                 format!("the new pods of {} must stay Ready for {}", title(&name), duration_value(settle))
                     .into()
             }
             None if !has_all_pods && !is_ending => {
-                Reason::from(has(&name, available, need)).because("its controller has not created a new pod")
+                Reason::from(has).because("its controller has not created a new pod")
             }
-            Some(_) if available >= need => format!("{} starts a new pod first", title(&name)).into(),
-            _ => has(&name, available, need).into(),
+            Some(_) if available >= need && size < 2 => {
+                format!("{} starts a new pod first", title(&name)).into()
+            }
+            _ => has.into(),
         };
-        Obstacle { subject: Subject::Workload(index), place: name, reason, pod, since, limit: Duration::ZERO }
+        Obstacle {
+            subject: Subject::Workload(index),
+            pod,
+            since,
+            keeps_last_pod,
+            ..Obstacle::other(&name, reason)
+        }
+    }
+
+    fn must_read_controller(&self, index: usize, moment: Moment, now: Duration) -> bool {
+        let workload = &self.pods.workloads[index];
+        let Some((_, read_at)) = &workload.controller else { return true };
+        if workload.has_grown {
+            return true;
+        }
+
+        let age = now.saturating_sub(*read_at);
+        match moment {
+            Moment::Look => false,
+            // A controller can want a second pod, and fail to create it.
+            Moment::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
+            Moment::Wait if workload.living < self.need(index) => age >= FEWER_PODS,
+            Moment::Wait => age >= UNREADY_PODS,
+        }
     }
 
     /// Returns the workloads that a user has accepted, with as many ready pods as they have now.
-    pub(super) fn accepted_counts(&self) -> BTreeMap<String, Count> {
-        let lowered = |name: &String| {
-            let (index, _, workload) =
-                self.pods.workloads.get_full(name).filter(|(.., found)| found.role == Role::Moves)?;
-            let count = self.count(index);
-            let missing = self.need(index).saturating_sub(workload.available());
-            Some((name.clone(), Count { ready: count.ready - missing, ..count }))
-        };
-        self.notes.accepted.iter().filter_map(lowered).collect()
+    fn accepted_counts(&self) -> BTreeMap<String, Count> {
+        let mut counts = BTreeMap::new();
+        for name in &self.notes.accepted {
+            let Some((index, _, workload)) = self.pods.workloads.get_full(name) else { continue };
+            if workload.role == Role::Moves {
+                let count = self.count(index);
+                let ready = count.ready.min(workload.available());
+                let may_stop = count.may_stop || self.is_about_last_pod(index);
+                counts.insert(name.clone(), Count { ready, may_stop, ..count });
+            }
+        }
+        counts
     }
-}
-
-fn wanted(workload: &Workload) -> Option<u32> {
-    workload.controller.as_ref()?.0.wanted
-}
-
-fn has(workload: &str, ready: u32, need: u32) -> String {
-    format!("{} has {}, {need} before", title(workload), count(ready, "ready pod"))
 }
 
 impl Watch {
@@ -158,16 +206,34 @@ impl Watch {
         }
     }
 
-    /// Reads the controllers of those of some workloads that kup has not read. With `again`, also those that may have changed.
-    pub(super) async fn read_controllers(&self, workloads: &[usize], again: bool) -> Result<()> {
+    /// Protects the only pod of some workloads again, if a user has given up the one before it.
+    pub(super) fn count_healed(&self, state: &mut State, node: &str, workloads: &[usize]) {
+        let mut counts = BTreeMap::new();
+        for index in workloads {
+            let count = state.count(*index);
+            if count.may_stop && count.ready == count.wanted {
+                counts.insert(state.pods.name(*index).to_string(), Count { may_stop: false, ..count });
+            }
+        }
+        if !counts.is_empty() {
+            self.record(state, Noted { node: node.to_string(), counts, ..Noted::default() });
+        }
+    }
+
+    /// Notes the size of a workload for which a step waits, unless it has a note. The next process would take it as normal.
+    pub(super) fn count_once(&self, state: &mut State, node: &str, name: &str, count: Count) {
+        if !state.notes.counts.contains_key(name) {
+            let counts = BTreeMap::from([(name.to_string(), count)]);
+            self.record(state, Noted { node: node.to_string(), counts, ..Noted::default() });
+        }
+    }
+
+    /// Reads the controllers of those of some workloads that kup has not read, or that may have changed.
+    pub(super) async fn read_controllers(&self, workloads: &[usize], moment: Moment) -> Result<()> {
         let due = || {
             let state = self.state();
             let now = self.now();
-            let is_due = |index: &&usize| {
-                let workload = &state.pods.workloads[**index];
-                let age = if workload.living < state.need(**index) { FEWER_PODS } else { UNREADY_PODS };
-                workload.controller.as_ref().is_none_or(|(_, at)| again && now >= *at + age)
-            };
+            let is_due = |index: &&usize| state.must_read_controller(**index, moment, now);
             let read = |index: &usize| {
                 // After a resume, a workload can have no pod that names its API version.
                 let version = Some(state.pods.workloads[*index].api_version.as_str())
@@ -196,7 +262,9 @@ impl Watch {
                 }
                 Found::UnknownKind => Controller::default(),
             };
-            state.pods.workloads[index].controller = Some((controller, self.now()));
+            let workload = &mut state.pods.workloads[index];
+            workload.controller = Some((controller, self.now()));
+            workload.has_grown = false;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
 use crate::api;
-use crate::applications::{IGNORED, startup_allowance};
+use crate::applications::{IGNORED, startup_allowance, workload_of};
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
@@ -104,6 +104,12 @@ type Labels = Arc<BTreeMap<String, String>>;
 pub(super) struct App {
     /// The namespace and the name of the workload.
     pub(super) name: String,
+    /// The name that a run has for the workload: `NAMESPACE/KIND/NAME`. Empty for a pod without a controller.
+    pub(super) workload: String,
+    /// How many pods its controller wants, if kup knows this.
+    pub(super) wanted: Option<usize>,
+    /// Whether it wants several pods and has only one that is Ready, which a run does not evict.
+    pub(super) has_last_pod: bool,
     /// Whether its pods end by themselves.
     pub(super) is_job: bool,
     /// Whether its pods have an identity: they belong to a StatefulSet or to an operator.
@@ -268,7 +274,11 @@ impl Cluster {
         });
         let kind = owner.map(|owner| owner.kind.as_str());
         let is_stateful = !matches!(kind, None | Some("ReplicaSet" | "ReplicationController"));
-        let app = App { name, is_job: kind == Some("Job"), is_stateful, ..App::default() };
+        let workload = owner.map_or(String::new(), |owner| {
+            let (_, kind, name) = workload_of(owner, metadata.labels.as_ref().unwrap_or(&BTreeMap::new()));
+            format!("{}/{kind}/{name}", api::namespace(metadata))
+        });
+        let app = App { name, workload, is_job: kind == Some("Job"), is_stateful, ..App::default() };
         self.apps.insert_full(known.to_string(), app).0
     }
 

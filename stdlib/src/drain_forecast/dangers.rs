@@ -121,7 +121,7 @@ impl Played<'_> {
             Pause::Blocked => !is_explained,
             // A longer timeout would not help.
             Pause::Budget => !blocked.contains(app),
-            Pause::SlowStop | Pause::NoNode => true,
+            Pause::SlowStop | Pause::NoNode | Pause::LastPod => true,
         });
         nodes.iter().filter_map(|(key, nodes)| self.pause(*key, nodes, floors[key.0])).collect()
     }
@@ -153,6 +153,10 @@ impl Played<'_> {
             Pause::Blocked => (
                 "its disruption budget does not release its pods".to_string(),
                 "add a node that can run them, or use a smaller `batch`".to_string(),
+            ),
+            Pause::LastPod => (
+                "only one of its pods is Ready. kup keeps this pod until another one is Ready".to_string(),
+                format!("repair it, or let it stop with `--accept {} --why \"...\"`", app.finding()),
             ),
         };
         let at = if certain { format!(" at {}", self.names(nodes)) } else { String::new() };

@@ -120,6 +120,8 @@ pub struct PlanForecast {
     pub order: Option<BetterOrder>,
     /// The applications that stop only because of the size of a batch, each with the key of a drain.
     pub stopped: Vec<(String, Finding)>,
+    /// The accepted findings with which a drain evicts the last ready pod of an application.
+    pub given_up: Vec<String>,
     /// Why the forecast does not consider some objects, or why there is none.
     pub unknown: Vec<String>,
     /// What else can disturb the drains.
@@ -254,13 +256,14 @@ pub async fn of_plan(
     let surge =
         plan.steps.iter().any(|step| step.drains() && step.args.get("surge") == Some(&Value::Bool(true)));
     expect_waits(kube, &mut cluster, waits, surge).await;
+    let given_up = cluster.find_last_pods(plan);
     let drains = cluster.clone().forecast(&turns);
     let stopped = stopped_by_batches(&cluster, &turns, &drains);
     let warnings = warnings::all(kube, plan, &cluster, &drains).await;
     let order = has_choice.then(|| order::better(&cluster, inventory, &turns, &drains)).flatten();
     cluster.connect();
     let cluster = Some(Arc::new(cluster));
-    PlanForecast { cluster, drains, order, stopped, unknown, warnings, ..PlanForecast::default() }
+    PlanForecast { cluster, drains, order, stopped, given_up, unknown, warnings, ..PlanForecast::default() }
 }
 
 /// Lets the forecast of a cluster follow the settings `health` and `surge`, and the annotations of its controllers.

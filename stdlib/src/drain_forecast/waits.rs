@@ -3,9 +3,12 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use engine::plan::Plan;
+
 use super::cluster::{App, Cluster};
 use super::drains::Progress;
 use crate::applications::{Controller, SETTLE, allowance};
+use crate::finding::NOT_RECOVERED;
 
 /// How long a new pod must be Ready before it counts, in milliseconds.
 pub(super) const SETTLE_MS: u64 = SETTLE.as_millis() as u64;
@@ -22,6 +25,11 @@ impl App {
     pub(super) fn can_spare(&self, ready: usize, reserved: usize, own: usize) -> bool {
         let has_enough = |floor| (reserved == 0 && ready >= self.need) || ready >= floor + reserved + own;
         self.has_budget || self.floor().is_none_or(has_enough)
+    }
+
+    /// Returns the name with which a person accepts it as it is.
+    pub(super) fn finding(&self) -> String {
+        NOT_RECOVERED.at(&self.workload, "").name()
     }
 
     /// Returns how long a pod needs until it is Ready, in milliseconds.
@@ -48,9 +56,40 @@ impl Cluster {
             let controller = controllers.get(&app.name);
             app.is_awaited =
                 waits && !app.is_ignored && controller.is_none_or(|controller| !controller.is_ignored);
+            app.wanted = controller.and_then(|controller| controller.wanted).map(|wanted| wanted as usize);
             app.min_ready = controller.map_or(0, |controller| controller.min_ready.as_millis() as u64);
             app.surges = !app.is_stateful && controller.is_some_and(|controller| controller.surges(surge));
         }
+    }
+
+    /// Finds the applications whose last ready pod a run keeps. Returns the accepted findings with which the plan gives some up.
+    pub(super) fn find_last_pods(&mut self, plan: &Plan) -> Vec<String> {
+        let mut ready = vec![0; self.apps.len()];
+        for pod in &self.pods {
+            ready[pod.app] += usize::from(pod.is_ready && pod.is_replaced);
+        }
+
+        // During a rollout, a Deployment is several applications.
+        let mut totals: HashMap<String, (usize, usize)> = HashMap::new();
+        for (app, ready) in self.apps.values().zip(&ready).filter(|(app, _)| app.is_awaited) {
+            let (all_ready, all_pods) = totals.entry(app.workload.clone()).or_default();
+            *all_ready += ready;
+            *all_pods += app.pods;
+        }
+
+        let mut accepted = Vec::new();
+        for (app, ready) in self.apps.values_mut().zip(ready) {
+            let Some((1, pods)) = totals.get(&app.workload) else { continue };
+            if ready == 0 || app.wanted.unwrap_or(*pods) < 2 {
+                continue;
+            }
+            if plan.acceptance(&app.finding()).is_some() {
+                accepted.push(app.finding());
+            } else {
+                app.has_last_pod = true;
+            }
+        }
+        accepted
     }
 
     /// Returns whether a pod must stay until more pods of its application are ready.

@@ -56,7 +56,7 @@ fn broken_before(cluster: &Cluster) -> Option<String> {
     cluster.pods.iter().filter(|pod| pod.is_ready).for_each(|pod| *ready.entry(pod.app).or_default() += 1);
     let apps =
         cluster.apps.values().enumerate().map(|(index, app)| (app, ready.get(&index).copied().unwrap_or(0)));
-    let broken = apps.filter(|(app, ready)| app.is_awaited && *ready < app.pods);
+    let broken = apps.filter(|(app, ready)| app.is_awaited && !app.has_last_pod && *ready < app.pods);
     let broken: Vec<String> =
         broken.map(|(app, ready)| format!("{} has {ready} of {}", app.name, app.pods)).collect();
     (!broken.is_empty()).then(|| {

@@ -103,6 +103,8 @@ pub(super) enum Pause {
     NoNode,
     /// A disruption budget never releases a pod.
     Blocked,
+    /// An application has only one of its pods, and kup keeps this one.
+    LastPod,
 }
 
 #[derive(Clone, Copy)]

@@ -118,6 +118,12 @@ impl Timeline {
             self.seen.apps[app].lasts +=
                 self.apps[app].lowest_since.take().map_or(0, |since| self.now - since);
             self.schedule(settle, Change::Steady(pod));
+
+            let counts = &mut self.cluster.apps[app];
+            if counts.has_last_pod && counts.ready > 1 {
+                counts.has_last_pod = false;
+                counts.need = counts.ready;
+            }
         }
         self.app_changed(app);
         if !self.refused.is_empty() {

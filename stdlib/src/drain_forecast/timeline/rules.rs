@@ -71,7 +71,8 @@ impl Timeline {
                 return !self.cluster.apps[*app].has_budget && state.taken.keys().any(is_recovering);
             }
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
-            !self.cluster.apps[*app].can_spare(self.steady(*app), reserved, *own)
+            let counts = &self.cluster.apps[*app];
+            counts.has_last_pod || !counts.can_spare(self.steady(*app), reserved, *own)
         };
         own.into_iter().filter(must_wait).map(|(app, _)| app)
     }
@@ -276,7 +277,13 @@ impl Timeline {
                 drain.timed_since = None;
             }
             Some(drain) if drain.follows.is_some() => drain.follows = None,
-            Some(drain) => self.cordon(node, drain),
+            Some(drain) => match task.awaited.filter(|app| self.cluster.apps[*app].has_last_pod) {
+                Some(app) => {
+                    self.cluster.apps[app].has_last_pod = false;
+                    cause = Pause::LastPod;
+                }
+                None => self.cordon(node, drain),
+            },
             None => {
                 if let Some(app) = task.awaited {
                     self.cluster.apps[app].need = self.steady(app);
