@@ -66,6 +66,17 @@ impl Count {
     }
 }
 
+/// All workloads of a cluster, as `note workloads` has counted them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Baseline {
+    /// The folder of its file, as the playbook names it. A run can have several.
+    pub folder: String,
+    /// When they were counted, in RFC 3339.
+    pub at: String,
+    /// The Deployments, DaemonSets and StatefulSets.
+    pub workloads: BTreeMap<String, Count>,
+}
+
 /// The problems of an operator's object, each with its size. A larger one is worse.
 pub type Problems = BTreeMap<String, u64>;
 
@@ -106,7 +117,7 @@ pub struct NodeNote {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Noted {
-    /// The node that is drained next, or whose applications the run waits for.
+    /// The node that is drained next, or whose applications the run waits for. Empty for a step of the whole cluster.
     pub node: String,
     /// That node before its drain.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -117,6 +128,9 @@ pub struct Noted {
     /// The same for the objects of operators.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub objects: BTreeMap<String, Problems>,
+    /// All workloads, for the last wait of the run.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Baseline>,
 }
 
 /// All notes of a run. A workload or an object has the name `NAMESPACE/KIND/NAME`.
@@ -130,6 +144,12 @@ pub struct Notes {
     pub nodes: BTreeMap<String, NodeNote>,
     /// The workloads and objects whose state a person has accepted. Each leaves this set when it is counted again.
     pub accepted: BTreeSet<String>,
+    /// All that a person has accepted so far, each with its count before the first time. The default stands for no count.
+    pub before_accepting: BTreeMap<String, Count>,
+    /// The baselines by their folder.
+    pub baselines: BTreeMap<String, Baseline>,
+    /// How many pods of each workload the drains have taken from nodes that were then left out.
+    pub left_out: BTreeMap<String, u32>,
 }
 
 impl Notes {
@@ -141,6 +161,9 @@ impl Notes {
                     .retain(|name| !noted.counts.contains_key(name) && !noted.objects.contains_key(name));
                 self.counts.extend(noted.counts.clone());
                 self.objects.extend(noted.objects.clone());
+                if let Some(baseline) = &noted.baseline {
+                    self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
+                }
                 self.nodes.insert(noted.node.clone(), noted.before.clone()?);
                 Some(&noted.node)
             }
@@ -160,13 +183,20 @@ impl Notes {
             },
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
             Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
-            Event::NodeLeftOut { node, .. } => self.forget(node),
+            Event::NodeLeftOut { node, .. } => {
+                for (name, pods) in &self.nodes.get(node)?.takes {
+                    *self.left_out.entry(name.clone()).or_default() += pods;
+                }
+                self.forget(node)
+            }
             _ => None,
         }
     }
 
     fn accept(&mut self, finding: &str) {
         if let Some((NOT_RECOVERED, place)) = finding.split_once('@') {
+            let count = self.counts.get(place).copied().unwrap_or_default();
+            self.before_accepting.entry(place.to_string()).or_insert(count);
             self.accepted.insert(place.to_string());
         }
     }

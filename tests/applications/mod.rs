@@ -5,6 +5,7 @@ mod forecast;
 mod gates;
 mod harm;
 mod last_pod;
+mod last_wait;
 mod marks;
 mod random_shapes;
 mod recovery;

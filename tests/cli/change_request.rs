@@ -235,12 +235,9 @@ fn an_accepted_loss_of_data_stays_at_the_top_with_its_reason() {
 fn a_run_can_end_without_the_only_node_that_a_pod_can_use() {
     let kup = Kup::new().with("c.toml", database("one_per_node = true").replace("count = 4", "count = 3"));
     kup.enter(&format!("{UP} --fault F23@w3 --yes")).exits(3);
-    let paused = kup.enter("resume --without w3 --yes").exits(3);
-    let skip =
-        paused.stderr.lines().find_map(|line| line.strip_prefix("next: kup skip ")).expect("a proposal");
-    kup.enter(&format!("skip {skip}")).exits(0);
-    kup.enter("resume --yes").exits(0).says("except w3").says("--only w3");
-    kup.enter("status").prints("not recovered yet: lowest 2 of 3 ready").prints(" skipped");
+    let ran = kup.enter("resume --without w3 --yes").exits(0).says("except w3").says("--only w3");
+    ran.says("2 of 3 pods are ready, 3 before; the run has left out w3");
+    kup.enter("status").prints("not recovered yet: 2 of 3 ready");
 }
 
 #[test]

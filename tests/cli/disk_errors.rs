@@ -39,9 +39,11 @@ fn a_full_disk_ends_the_run_and_keeps_all_records() {
     let ran = with_limit(&kup, RUN, limit).exits(6).says("cannot write `").says("kup resume");
     // All records on the disk are readable, and kup has printed no event that is not on the disk.
     let shown = kup.run(&format!("show {}", run_id(&kup))).exits(0).stdout;
-    // The last write can contain two records, of which only the first one fits. kup prints neither of them.
-    let more = shown.strip_prefix(&ran.stdout).map(|rest| rest.lines().count());
-    assert!(more.is_some_and(|lines| lines <= 1), "{shown}\n{}", ran.stdout);
+    // One write has the records of one moment. If only the first ones fit, kup prints none of them.
+    let more = shown.strip_prefix(&ran.stdout).unwrap_or_else(|| panic!("{shown}\n{}", ran.stdout));
+    let mut times: Vec<&str> = more.lines().filter_map(|line| line.split(' ').next()).collect();
+    times.dedup();
+    assert!(times.len() <= 1, "{more}");
     assert!(ran.stdout.contains(" done kubeadm upgrade apply"), "{}", ran.stdout);
 }
 

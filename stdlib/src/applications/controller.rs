@@ -98,7 +98,7 @@ pub(super) fn parts(name: &str) -> (&str, &str, &str) {
 }
 
 /// Returns a name for people: `StatefulSet shop/db`.
-pub(super) fn title(name: &str) -> String {
+pub(crate) fn title(name: &str) -> String {
     match parts(name) {
         ("", kind, name) => format!("{kind} {name}"),
         (namespace, kind, name) => format!("{kind} {namespace}/{name}"),

@@ -9,8 +9,8 @@ use futures::AsyncBufReadExt;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 
-use super::Watch;
 use super::pods::PodObject;
+use super::{Watch, baseline};
 use crate::verb::*;
 
 const PATH: &str = "/api/v1/pods";
@@ -88,7 +88,7 @@ impl Sight {
 impl Watch {
     /// Returns when a step first asks about the pods.
     pub(super) async fn await_first_look(&self) {
-        if self.drains.is_empty() {
+        if self.drains.is_empty() && !baseline::is_awaited_in(&self.plan) {
             return std::future::pending().await;
         }
         while self.state().waits.is_empty() {

@@ -4,9 +4,11 @@
 //!   before the cordon   turn.rs      the node waits until its workloads can spare its pods, and is noted
 //!   during the drain    rounds.rs    a pod leaves only if enough others are ready
 //!   after the uncordon  recovery.rs  `wait applications` compares the cluster with the note
+//!   at the end          baseline.rs  `wait workloads` compares all workloads with their numbers before the run
 //!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
 //! ```
 
+pub(crate) mod baseline;
 mod controller;
 mod follow;
 pub mod gates;
@@ -31,7 +33,7 @@ use runtime::applications::{Applications, Observation, OnWait, WatchedRun};
 use runtime::session::Session;
 use tokio::sync::watch;
 
-pub(crate) use self::controller::Controller;
+pub(crate) use self::controller::{Controller, title};
 use self::pods::Pods;
 pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE, workload_of};
 use self::waiting::Wait;
@@ -76,14 +78,14 @@ struct State {
     warnings: BTreeMap<String, bool>,
 }
 
-/// Creates the watch of a run, unless an older version has made its plan, or it changes nothing in a cluster.
+/// Creates the watch of a run, unless an older version has made its plan, or it has nothing to watch.
 pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     let WatchedRun { plan, session, notes, measures, send } = run;
     let settings = plan.applications.clone()?;
     let kube = session.ports.kube.clone()?;
     let drains = plan.drain_starts();
     let measures = measures && plan.steps.iter().any(|step| step.changes() && step.touches_cluster());
-    if drains.is_empty() && !measures {
+    if drains.is_empty() && !measures && !baseline::is_awaited_in(&plan) {
         return None;
     }
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();

@@ -177,8 +177,13 @@ impl Pods {
 
     /// Returns the pods of a node that are not ending.
     pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
+        self.all_on(node).filter(|pod| !pod.is_ending)
+    }
+
+    /// Returns all pods of a node.
+    pub(super) fn all_on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         let uids = self.nodes.get(node).into_iter().flat_map(|node| &node.uids);
-        uids.map(|uid| &self.by_uid[uid]).filter(|pod| !pod.is_ending)
+        uids.map(|uid| &self.by_uid[uid])
     }
 
     /// Returns the living pods of a workload that are not Ready.

@@ -181,7 +181,10 @@ impl Watch {
         let counts = state.note_pods(node, &mut note, self.now());
         let objects = state.objects_to_note(&objects);
         if known.as_ref() != Some(&note) || !counts.is_empty() || !objects.is_empty() {
-            self.record(&mut state, Noted { node: node.to_string(), before: Some(note), counts, objects });
+            self.record(
+                &mut state,
+                Noted { node: node.to_string(), before: Some(note), counts, objects, baseline: None },
+            );
         }
         state.waits.remove(node);
         Ok(Look::Ready)

@@ -83,6 +83,8 @@ pub(super) struct Wait {
     pub(super) began: Duration,
     /// Since when the objects of operators have been healthy.
     pub(super) healthy_since: Option<Duration>,
+    /// How long it may make no progress, if its step has its own limit.
+    pub(super) limit: Option<Duration>,
     /// The last reason, and when kup made it.
     shown: Option<(Reason, Duration)>,
 }
@@ -150,7 +152,7 @@ impl Watch {
         let now = self.now();
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
         let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
-        let usual = Duration::from_millis(self.settings.recovery_timeout);
+        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout));
         let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
         let of_probes =
             workload.map_or(Duration::ZERO, |index| self.state().pods.workloads[index].start_allowed);

@@ -1,15 +1,17 @@
 //! `note workloads`, `save workloads`, `wait workloads` and `check workloads`: save how many pods of each Deployment,
-//! DaemonSet and StatefulSet are ready to a file on the local machine, and later compare the current numbers with it.
-//! This shows which workloads the upgrade broke, and which ones were already broken before.
+//! DaemonSet and StatefulSet are ready, and later compare the current numbers with them. This shows which workloads the
+//! upgrade broke, and which ones were already broken before.
 //!
 //! ```text
-//! note, save:  list the workloads -> CLUSTER-RUN-workloads.json
-//! wait, check: list them again    -> worse if fewer pods are ready than before, and fewer than are wanted now
+//! note, save:  list the workloads -> the journal, and CLUSTER-RUN-workloads.json for other runs
+//! wait:        list them again    -> the watch of the applications judges them
+//! check:       list them again    -> worse if fewer pods are ready than in the file, and fewer than are wanted now
 //! ```
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use engine::applications::{Baseline, Count};
 use engine::plan;
 use jiff::Timestamp;
 use k8s_openapi::api::apps::v1::{DaemonSet, Deployment, StatefulSet};
@@ -17,6 +19,8 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::ObjectMeta;
 use serde::Serialize;
 
+use crate::applications::baseline::{Reported, Verdict};
+use crate::applications::{IGNORED, Watch, title};
 use crate::checks::MOST_NAMED;
 use crate::etcd::snapshot::unprivileged;
 use crate::health::heartbeat::stale_pod;
@@ -28,7 +32,7 @@ use crate::verb::*;
 /// Implements `note workloads`, which a later step of the run needs, and `save workloads`, which runs in any case.
 pub(crate) struct SaveWorkloads;
 
-/// Implements `wait workloads`, which uses the file of the same run.
+/// Implements `wait workloads`, which uses the baseline of the same run.
 pub(crate) struct WaitWorkloads;
 
 /// How often the workloads are polled. Each time, all of them are listed.
@@ -37,19 +41,16 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// The state that `wait workloads` waits for.
 const AS_BEFORE: &str = "as many pods are ready as before";
 
+const NO_BASELINE: &str =
+    "the numbers of `note workloads` are not on this machine, so kup expects all pods to be ready";
+
 /// The content of the file.
 #[derive(Debug, Serialize, Deserialize)]
-struct Baseline {
+struct Saved {
     cluster: String,
     run: String,
     at: String,
     workloads: Vec<Workload>,
-}
-
-impl Baseline {
-    fn time(&self) -> Result<Timestamp> {
-        self.at.parse().map_err(|_| Failure::last("`at` in the file of the workloads is not a time"))
-    }
 }
 
 /// The state of a workload.
@@ -59,6 +60,9 @@ struct Workload {
     name: String,
     wanted: i32,
     ready: i32,
+    /// Whether an annotation exempts it from the waits. The file does not have this.
+    #[serde(skip)]
+    is_ignored: bool,
     /// The selector of its pods. The file does not have it.
     #[serde(skip)]
     selector: LabelSelector,
@@ -68,7 +72,17 @@ impl Workload {
     fn new(kind: &str, metadata: &ObjectMeta, selector: &LabelSelector, wanted: i32, ready: i32) -> Workload {
         let kind = kind.to_string();
         let name = api::full_name(metadata);
-        Workload { kind, name, wanted, ready, selector: selector.clone() }
+        let is_ignored = api::annotation(metadata, IGNORED.0) == Some(IGNORED.1);
+        Workload { kind, name, wanted, ready, is_ignored, selector: selector.clone() }
+    }
+
+    /// Returns its name in the notes of a run.
+    fn key(&self) -> String {
+        self.name.replacen('/', &format!("/{}/", self.kind), 1)
+    }
+
+    fn count(&self) -> Count {
+        Count { ready: self.ready.unsigned_abs(), wanted: self.wanted.unsigned_abs(), may_stop: false }
     }
 
     /// Returns a pod that is not Ready, with its node and the cause.
@@ -79,6 +93,13 @@ impl Workload {
 
     fn text(&self) -> String {
         format!("{} {}: {} of {} pods are ready", self.kind, self.name, self.ready, self.wanted)
+    }
+}
+
+impl Saved {
+    fn baseline(&self, folder: String) -> Baseline {
+        let workloads = self.workloads.iter().map(|row| (row.key(), row.count())).collect();
+        Baseline { folder, at: self.at.clone(), workloads }
     }
 }
 
@@ -113,7 +134,13 @@ impl Action for SaveWorkloads {
         let at = timestamp(cx.ports.clock.wall()).to_string();
         let cluster = cx.inventory.cluster.clone();
         let run = cx.run_id.to_string();
-        let text = serde_json::to_string_pretty(&Baseline { cluster, run, at, workloads });
+        let saved = Saved { cluster, run, at, workloads };
+        // Only the journal moves with a run to another machine.
+        if let Some(watch) = Watch::of(cx) {
+            watch.note_baseline(saved.baseline(folder_as_written(cx, "into")));
+        }
+
+        let text = serde_json::to_string_pretty(&saved);
         let text = text.map_err(|error| Failure::last(format!("cannot write what was seen: {error}")))?;
         here.write(&path.display().to_string(), &format!("{text}\n"), 0o600).await?;
         Ok(Progress::Done(result))
@@ -127,12 +154,14 @@ impl Action for WaitWorkloads {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        read(cx, &file_of_run(cx, "noted")?).await?;
+        if let Some(watch) = Watch::of(cx) {
+            watch.forget_wait(cx);
+        }
         Ok(pending(&Value::Number(0), "checking the workloads", Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
-        let before = read(cx, &file_of_run(cx, "noted")?).await?;
+        let noted = baseline_of_run(cx).await?;
         let kube = api::client(&cx.ports)?;
         let now = match list(&kube).await {
             Ok(now) => now,
@@ -142,31 +171,77 @@ impl Action for WaitWorkloads {
             }
             Err(failure) => return Err(failure),
         };
-        let (found, first) = compare(&before, &now, cx.inventory.excluded.len());
+
+        let is_known = noted.is_some();
+        let before = noted.unwrap_or_else(|| complete(cx, &now));
+        let (worse, warnings) = match judge(cx, &kube, &before, &now).await? {
+            Verdict::Waits(reason) => (Some(reason), Vec::new()),
+            Verdict::Passes(warnings) if is_last_check(passes) => {
+                (stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await, warnings)
+            }
+            Verdict::Passes(warnings) => (None, warnings),
+        };
+
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
-        let mut worse = None;
-        if let Some(first) = first {
-            let pod = first.pod_not_ready(&kube).await.unwrap_or_default();
-            let reason = Reason::from(join_first(&found.against)).because(pod);
-            worse = Some(ending_with(&reason, &cordoned(&cx.inventory)));
-        } else if is_last_check(passes) {
-            worse = stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await;
-        }
-        let summary = summary(&before, found.notes);
+        let summary = summary(&before, compare(&before, &now, cx.inventory.excluded.len()).0.notes);
         match steady(passes, worse, AS_BEFORE, &summary, POLL_INTERVAL) {
             Progress::Done(_) => {
-                check_events::since(cx, before.time()?).await.conclude(summary, "").map(Progress::Noted)
+                let summary =
+                    if warnings.is_empty() { summary } else { "some workloads lack pods".to_string() };
+                let note = check_events::since(cx, time(&before.at)?).await.conclude(summary, "")?;
+                let unknown = (!is_known).then(|| NO_BASELINE.to_string());
+                Ok(Progress::Noted(note.with_warnings(unknown.into_iter().chain(warnings))))
             }
             waiting @ (Progress::Pending { .. } | Progress::Noted(_)) => Ok(waiting),
         }
     }
 }
 
+/// Returns the baseline of `note workloads`. Up to kup 0.4.0, a run had it only in the file, which may be on another machine.
+async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
+    let folder = folder_as_written(cx, "noted");
+    if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
+        return Ok(Some(baseline));
+    }
+    let saved = find(cx, &file_of_run(cx, "noted")?).await?;
+    Ok(saved.map(|saved| saved.baseline(folder)))
+}
+
+/// Returns a baseline in which each workload has all its pods.
+fn complete(cx: &Context, now: &[Workload]) -> Baseline {
+    let mut workloads = BTreeMap::new();
+    for row in now {
+        let count = row.count();
+        workloads.insert(row.key(), Count { ready: count.wanted, ..count });
+    }
+    Baseline { folder: String::new(), at: timestamp(cx.ports.clock.wall()).to_string(), workloads }
+}
+
+/// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
+async fn judge(cx: &Context, kube: &kube::Client, before: &Baseline, now: &[Workload]) -> Result<Verdict> {
+    let remark = cordoned(&cx.inventory);
+    if let Some(watch) = Watch::of(cx) {
+        let mut all = Vec::new();
+        for row in now {
+            let name = row.key();
+            let before = before.workloads.get(&name).copied();
+            all.push(Reported { name, now: row.count(), before, is_ignored: row.is_ignored });
+        }
+        return watch.judge_all(cx, &all, &remark).await;
+    }
+
+    let (found, first) = compare(before, now, cx.inventory.excluded.len());
+    let Some(first) = first else { return Ok(Verdict::Passes(Vec::new())) };
+    let pod = first.pod_not_ready(kube).await.unwrap_or_default();
+    let reason = Reason::from(join_first(&found.against)).because(pod);
+    Ok(Verdict::Waits(ending_with(&reason, &remark)))
+}
+
 /// Implements `check workloads`.
 pub(crate) async fn check(cx: &Context) -> Result<String> {
     let before = match cx.args.get("before") {
         None | Some(Value::None) => None,
-        Some(_) => Some(read(cx, &args::path(cx, "before")?).await?),
+        Some(_) => Some(read(cx, &args::path(cx, "before")?).await?.baseline(String::new())),
     };
     let now = list(&api::client(&cx.ports)?).await?;
     let Some(before) = before else {
@@ -213,24 +288,37 @@ fn file_of_run(cx: &Context, folder: &str) -> Result<PathBuf> {
     Ok(args::path(cx, folder)?.join(file))
 }
 
-/// Returns when a file was saved.
-pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp> {
-    read(cx, path).await?.time()
+/// Returns the folder of this file as the playbook names it, which is the same on each machine.
+fn folder_as_written(cx: &Context, folder: &str) -> String {
+    cx.args.get(folder).map(Value::to_string).unwrap_or_default()
 }
 
-async fn read(cx: &Context, path: &Path) -> Result<Baseline> {
-    let shown = path.display().to_string();
-    let text = Host::here(cx).read(&shown).await?.ok_or_else(|| {
-        Failure::last(format!("there is no {shown}"))
+/// Returns when a file was saved.
+pub(super) async fn saved_at(cx: &Context, path: &Path) -> Result<Timestamp> {
+    time(&read(cx, path).await?.at)
+}
+
+fn time(at: &str) -> Result<Timestamp> {
+    at.parse().map_err(|_| Failure::last("`at` in the file of the workloads is not a time"))
+}
+
+async fn read(cx: &Context, path: &Path) -> Result<Saved> {
+    find(cx, path).await?.ok_or_else(|| {
+        Failure::last(format!("there is no {}", path.display()))
             .with_hint("it is written by `note workloads` in this run, or by `save workloads` in another one")
-    })?;
-    let baseline: Baseline = serde_json::from_str(&text)
+    })
+}
+
+async fn find(cx: &Context, path: &Path) -> Result<Option<Saved>> {
+    let shown = path.display().to_string();
+    let Some(text) = Host::here(cx).read(&shown).await? else { return Ok(None) };
+    let saved: Saved = serde_json::from_str(&text)
         .map_err(|error| Failure::last(format!("{shown} is not what `save workloads` writes: {error}")))?;
-    if baseline.cluster != cx.inventory.cluster {
+    if saved.cluster != cx.inventory.cluster {
         return Err(Failure::last(format!("{shown} is of another cluster"))
             .with_hint("name the file of this one, or another kubeconfig"));
     }
-    Ok(baseline)
+    Ok(Some(saved))
 }
 
 async fn list(kube: &kube::Client) -> Result<Vec<Workload>> {
@@ -258,15 +346,14 @@ async fn list(kube: &kube::Client) -> Result<Vec<Workload>> {
 /// Returns findings for the workloads that are worse than before, and the first one of them. A workload that was scaled since
 /// then does not count as worse. The pods of a DaemonSet may be missing on left-out nodes.
 fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Findings, Option<&'w Workload>) {
-    let left_out = i32::try_from(left_out).unwrap_or(i32::MAX);
     let mut findings = Findings::default();
     let mut first = None;
-    let mut gone: BTreeMap<(&str, &str), &Workload> =
-        before.workloads.iter().map(|row| ((row.kind.as_str(), row.name.as_str()), row)).collect();
-    let missing = |row: &Workload| if row.kind == "DaemonSet" { left_out } else { 0 };
+    let mut gone = before.workloads.clone();
+    let missing = |row: &Workload| if row.kind == "DaemonSet" { left_out as u32 } else { 0 };
     for row in now {
-        match gone.remove(&(row.kind.as_str(), row.name.as_str())) {
-            Some(was) if row.ready + missing(row) < row.wanted.min(was.ready) => {
+        let count = row.count();
+        match gone.remove(&row.key()) {
+            Some(was) if count.ready + missing(row) < count.wanted.min(was.ready) => {
                 findings.refuse_text(format!("{}, {} of {} before", row.text(), was.ready, was.wanted));
                 first = first.or(Some(row));
             }
@@ -275,7 +362,7 @@ fn compare<'w>(before: &Baseline, now: &'w [Workload], left_out: usize) -> (Find
             Some(_) | None => {}
         }
     }
-    gone.values().for_each(|row| findings.note(format!("{} {} is gone", row.kind, row.name)));
+    gone.keys().for_each(|name| findings.note(format!("{} is gone", title(name))));
     (findings, first)
 }
 
@@ -394,6 +481,19 @@ mod tests {
                 .to_string()
                 .starts_with("as many pods of 2 workloads")
         );
+    }
+
+    #[tokio::test]
+    async fn without_its_file_an_old_run_waits_for_all_pods() {
+        let fixture = Fixture::default();
+        let cx = step(&fixture, "noted");
+        web(&fixture, 3, 2);
+        let progress = WaitWorkloads.poll(&cx, &Value::Number(1)).await;
+        assert!(matches!(progress, Ok(Progress::Pending { .. })), "{progress:?}");
+
+        web(&fixture, 3, 3);
+        let text = perform(&WaitWorkloads, &cx).await.unwrap().to_string();
+        assert!(text.contains(NO_BASELINE), "{text}");
     }
 
     #[tokio::test]

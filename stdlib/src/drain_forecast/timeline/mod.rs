@@ -45,7 +45,7 @@ pub struct Timeline {
     drained: HashMap<usize, Vec<usize>>,
     /// When kube-proxy has its new version on all nodes.
     proxies_at: u64,
-    /// When the last pod that is starting will be Ready.
+    /// When the last pod that is starting will be Ready, of those for which a run waits.
     all_ready_at: u64,
     ended: Vec<StepId>,
     seen: Seen,

@@ -93,7 +93,9 @@ impl Timeline {
         let time = self.start_time(app);
         self.cluster.start(pod, node);
         self.new_pods.entry(pod).or_default().ready_at = Some(self.now + time);
-        self.all_ready_at = self.all_ready_at.max(self.now + time);
+        if self.cluster.apps[app].is_awaited {
+            self.all_ready_at = self.all_ready_at.max(self.now + time);
+        }
         self.apps[app].starting += 1;
         self.schedule(time, Change::Ready(pod));
         self.app_changed(app);

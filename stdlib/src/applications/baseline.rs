@@ -1,0 +1,200 @@
+//! Judges all workloads for `wait workloads`, with the rules of the waits after a drain. So it does not wait for a workload that a
+//! user has accepted or exempted, or for the pods of a node that is left out.
+
+use engine::applications::{Baseline, Count, Noted};
+use engine::plan::{self, Plan};
+
+use super::controller::{parts, title};
+use super::pods::{Pod, Role};
+use super::waiting::{Look, Obstacle};
+use super::{State, Watch};
+use crate::finding::NOT_RECOVERED;
+use crate::verb::*;
+
+/// The timeout in the header of `wait workloads`. Any other one is the choice of the playbook, and replaces `recovery_timeout`.
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// A workload as its controller reports it.
+pub(crate) struct Reported {
+    /// `NAMESPACE/KIND/NAME`.
+    pub(crate) name: String,
+    pub(crate) now: Count,
+    /// Its count in the baseline. A new workload has none.
+    pub(crate) before: Option<Count>,
+    /// Whether an annotation of the controller exempts it.
+    pub(crate) is_ignored: bool,
+}
+
+/// The result of one look at all workloads.
+pub(crate) enum Verdict {
+    Waits(Reason),
+    /// The warnings name the workloads that lack pods, and why kup does not wait for them.
+    Passes(Vec<String>),
+}
+
+/// Returns whether a plan compares the workloads with a baseline.
+pub(super) fn is_awaited_in(plan: &Plan) -> bool {
+    plan.steps.iter().any(|step| step.action == "wait workloads")
+}
+
+impl Reported {
+    fn describe(&self, before: u32) -> String {
+        let Count { ready, wanted, .. } = self.now;
+        format!("{}: {ready} of {wanted} pods are ready, {before} before", title(&self.name))
+    }
+}
+
+impl State {
+    /// Returns the most ready pods that the run has noted for a workload, without those that were scaled away.
+    fn noted_pods(&self, workload: &Reported) -> u32 {
+        let counts = workload.before.iter().chain(self.notes.counts.get(&workload.name));
+        counts.map(|count| count.kept(workload.now.wanted)).max().unwrap_or(0).min(workload.now.wanted)
+    }
+
+    /// Returns why kup does not wait for a workload that has fewer ready pods than `before`.
+    fn excuse(&self, workload: &Reported, before: u32, left_out: &[String]) -> Option<String> {
+        let Reported { name, now, .. } = workload;
+        if workload.is_ignored || self.pods.workloads.get(name).is_some_and(|own| own.has_ignored_pods) {
+            return Some("an annotation exempts it".to_string());
+        }
+
+        let mut need = before;
+        if self.notes.accepted.contains(name) {
+            // The watch has no count for it.
+            need = 0;
+        } else if self.notes.before_accepting.contains_key(name) {
+            need = self.notes.counts.get(name).map_or(0, |count| count.kept(now.wanted));
+        }
+        if now.ready >= need {
+            return Some("a user has accepted this".to_string());
+        }
+
+        let is_enough = now.ready + self.pods_of_left_out_nodes(workload, left_out) >= now.wanted;
+        let nodes: Vec<&str> = left_out.iter().map(String::as_str).collect();
+        is_enough.then(|| format!("the run has left out {}", plan::names(&nodes)))
+    }
+
+    /// Returns how many missing pods of a workload belong to nodes that are left out.
+    fn pods_of_left_out_nodes(&self, workload: &Reported, left_out: &[String]) -> u32 {
+        let mut pods = match parts(&workload.name) {
+            (_, "DaemonSet", _) => left_out.len() as u32,
+            _ => self.notes.left_out.get(&workload.name).copied().unwrap_or(0),
+        };
+        let Some(index) = self.pods.workloads.get_index_of(&workload.name) else { return pods };
+
+        let there = left_out.iter().flat_map(|node| self.pods.all_on(node));
+        pods =
+            pods.max(there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count() as u32);
+
+        // A pod that has found another node must start there.
+        let elsewhere = self.unready_in_service(index, left_out).filter(|pod| !pod.is_homeless).count();
+        pods.min(workload.now.wanted.saturating_sub(workload.now.ready + elsewhere as u32))
+    }
+
+    fn unready_in_service(&self, index: usize, left_out: &[String]) -> impl Iterator<Item = &Pod> {
+        self.pods.unready(index).filter(move |pod| left_out.iter().all(|node| node != self.pods.node_of(pod)))
+    }
+
+    fn obstacle_of(&mut self, name: &str, reason: String, left_out: &[String], now: Duration) -> Obstacle {
+        let Some(index) = self.pods.workloads.get_index_of(name) else {
+            return Obstacle::other(name, reason);
+        };
+        let obstacle = self.shortage(index, now);
+
+        let pod =
+            self.unready_in_service(index, left_out).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
+        let pod = pod.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).to_string()));
+        Obstacle { reason: reason.into(), pod: pod.or(obstacle.pod), ..obstacle }
+    }
+}
+
+impl Watch {
+    /// Writes a baseline to the journal.
+    pub(crate) fn note_baseline(&self, baseline: Baseline) {
+        self.record(&mut self.state(), Noted { baseline: Some(baseline), ..Noted::default() });
+    }
+
+    /// Returns the baseline that the journal has for a folder.
+    pub(crate) fn baseline(&self, folder: &str) -> Option<Baseline> {
+        self.state().notes.baselines.get(folder).cloned()
+    }
+
+    /// Lets the time limit of a step begin again.
+    pub(crate) fn forget_wait(&self, cx: &Context) {
+        self.state().waits.remove(&cx.key);
+    }
+
+    /// Compares all workloads with their notes. Fails if one of them has stopped making progress. `remark` ends each reason.
+    pub(crate) async fn judge_all(&self, cx: &Context, all: &[Reported], remark: &str) -> Result<Verdict> {
+        let mut short = Vec::new();
+        for workload in all {
+            let before = self.state().noted_pods(workload);
+            if workload.now.ready < before {
+                short.push((workload, before));
+            }
+        }
+        let Some((first, before)) = short.first() else { return Ok(Verdict::Passes(Vec::new())) };
+        if self.settings.only_warns {
+            let warn = |(workload, before): &(&Reported, u32)| {
+                format!("{}; `health` is `warn`", workload.describe(*before))
+            };
+            return Ok(Verdict::Passes(short.iter().map(warn).collect()));
+        }
+
+        // A run without drains begins to follow the pods only now.
+        if let Some(Look::Unknown(why)) = self.look_without_pods(&cx.key) {
+            return Ok(Verdict::Waits(Reason::from(first.describe(*before)).because(why)));
+        }
+
+        let (mut obstacles, warnings) = self.sort_shortages(cx, &short, remark);
+        // The one that has made no progress for longest reaches its time limit first.
+        obstacles.sort_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since));
+        if obstacles.is_empty() {
+            return Ok(Verdict::Passes(warnings));
+        }
+
+        let first = obstacles.remove(0);
+        match self.explain(&cx.key, first).await {
+            Ok(reason) => Ok(Verdict::Waits(reason)),
+            Err(mut failure) => {
+                // One command can then accept them all.
+                let others =
+                    obstacles.iter().map(|other| NOT_RECOVERED.at(&other.place, other.reason.to_string()));
+                failure.findings.extend(others);
+                Err(failure)
+            }
+        }
+    }
+
+    /// Returns an obstacle or a warning for each workload that has fewer ready pods than the number beside it.
+    fn sort_shortages(
+        &self,
+        cx: &Context,
+        short: &[(&Reported, u32)],
+        remark: &str,
+    ) -> (Vec<Obstacle>, Vec<String>) {
+        let left_out = &cx.inventory.excluded;
+        let mut state = self.state();
+        self.count_accepted(&mut state, "");
+        if let Some(wait) = state.waits.get_mut(&cx.key) {
+            // A playbook without drains has no `recovery_timeout`.
+            let has_own_limit = cx.timeout != DEFAULT_TIMEOUT || self.settings.recovery_timeout == 0;
+            wait.limit = has_own_limit.then_some(cx.timeout);
+        }
+
+        let mut obstacles = Vec::new();
+        let mut warnings = Vec::new();
+        for (workload, before) in short {
+            let text = workload.describe(*before);
+            if let Some(excuse) = state.excuse(workload, *before, left_out) {
+                warnings.push(format!("{text}; {excuse}"));
+                continue;
+            }
+            if state.pods.workloads.get(&workload.name).is_some_and(|own| own.role == Role::Moves) {
+                self.count_once(&mut state, "", &workload.name, Count { ready: *before, ..workload.now });
+            }
+            obstacles.push(state.obstacle_of(&workload.name, text + remark, left_out, self.now()));
+        }
+        (obstacles, warnings)
+    }
+}
