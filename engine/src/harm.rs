@@ -29,12 +29,19 @@ pub struct Measured {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Reading {
-    /// It works. A workload has more ready pods than its lowest number so far.
+    /// It works. A workload has all its ready pods. In a journal of kup 0.4.0, it has more than its lowest number so far.
     Ok,
     /// A request has failed.
     Failed,
     /// A workload has its lowest number of ready pods so far.
     Low {
+        /// The number of ready pods.
+        ready: u32,
+        /// The number that it had before.
+        before: u32,
+    },
+    /// A workload lacks pods, but has had fewer.
+    Short {
         /// The number of ready pods.
         ready: u32,
         /// The number that it had before.
@@ -79,6 +86,17 @@ pub struct Outages {
     pub not_measured: u64,
     /// The start and the length of the longest outage.
     pub longest: Option<(u64, u64)>,
+}
+
+/// The pods that a workload still lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Missing {
+    /// The number of ready pods.
+    pub ready: u32,
+    /// The number before.
+    pub before: u32,
+    /// How long it has had this number.
+    pub lasted: u64,
 }
 
 /// The worst moment of a workload.
@@ -160,7 +178,20 @@ impl Harm {
         }
     }
 
-    /// Returns the worst moment of each workload that has lacked pods. Those without any pod come first, and then those that lacked most for longest.
+    /// Returns the pods that a workload lacked when kup last looked.
+    pub fn missing(&self, workload: &str) -> Option<Missing> {
+        let last = self.periods.get(workload)?.last()?;
+        let (Reading::Low { ready, before } | Reading::Short { ready, before }) = last.state else {
+            return None;
+        };
+
+        // A later process reports a workload again if it still lacks pods.
+        let sight = self.periods.get(WORKLOADS)?.last()?;
+        (last.to == sight.to).then(|| Missing { ready, before, lasted: self.length(last) })
+    }
+
+    /// Returns the worst moment of each workload that has lacked pods. Those that still lack some come first, then those without
+    /// any pod, and then those that lacked most for longest.
     pub fn lowest(&self) -> Vec<(&str, Lowest)> {
         let of = |periods: &[Period]| {
             let mut lowest: Option<Lowest> = None;
@@ -177,11 +208,12 @@ impl Harm {
         };
         let all = self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), of(periods)?)));
         let mut all: Vec<(&str, Lowest)> = all.collect();
-        all.sort_by_key(|(_, low)| {
+        all.sort_by_cached_key(|(name, low)| {
             // One pod of three that is missing for an hour matters more than one of two for some seconds.
             let missing =
                 u64::from(low.before.saturating_sub(low.ready)) * 1000 / u64::from(low.before.max(1));
-            (low.ready > 0, low.before == 1, std::cmp::Reverse(missing.saturating_mul(low.lasted.max(1))))
+            let size = std::cmp::Reverse(missing.saturating_mul(low.lasted.max(1)));
+            (self.missing(name).is_none(), low.ready > 0, low.before == 1, size)
         });
         all
     }

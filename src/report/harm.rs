@@ -1,6 +1,6 @@
 //! The harm that a run has measured, as lines for people and as JSON.
 
-use engine::harm::{API, Harm, Lowest, Outages, Reading, WORKLOADS};
+use engine::harm::{API, Harm, Lowest, Missing, Outages, Reading, WORKLOADS};
 use engine::plan::{Plan, Step};
 use operations::one_line;
 use operations::record::summary::{Activity, RunSummary};
@@ -21,7 +21,7 @@ const SHORTEST_GAP: u64 = 1000;
 pub(crate) struct HarmLine {
     /// The API, and each address of the setting `url`.
     pub(super) addresses: Vec<AddressLine>,
-    /// The workloads that have lacked ready pods, the worst one first.
+    /// The workloads that have lacked ready pods. Those that still do come first, and then the worst one.
     pub(super) workloads: Vec<WorkloadLine>,
     /// The time in which kup saw the pods. If it is 0, `workloads` says nothing.
     workloads_measured: u64,
@@ -64,6 +64,9 @@ pub(super) struct WorkloadLine {
     /// Whether it still had this number when kup last looked.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     still: bool,
+    /// The pods that it lacked when kup last looked.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    now: Option<Missing>,
     /// Whether it had this number again later, which can have another cause.
     #[serde(skip)]
     is_repeated: bool,
@@ -91,28 +94,31 @@ impl HarmLine {
             lasted,
             during: running_at(plan, run, from),
             drains: drains_at(plan, run, name, from),
-            still: is_still_low(harm, name),
+            still: harm.missing(name).is_some_and(|now| now.ready == ready),
+            now: harm.missing(name),
             is_repeated: harm.periods[name]
                 .iter()
                 .any(|period| period.from > from && period.state == Reading::Low { ready, before }),
         };
-        let mut lowest = harm.lowest();
-        lowest.sort_by_key(|(name, _)| !is_still_low(harm, name));
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
             addresses: harm.outages().map(address).collect(),
-            workloads: lowest.into_iter().take(most_workloads).map(workload).collect(),
+            workloads: harm.lowest().into_iter().take(most_workloads).map(workload).collect(),
             workloads_measured: sight.measured,
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
         })
     }
 
-    /// Returns a name and a sentence for each address and workload, and for what was not measured.
+    /// Returns a name and a sentence for each address and workload, and for what was not measured. What is missing now comes first.
     pub(super) fn rows(&self) -> Vec<(String, String)> {
+        let (missing, recovered): (Vec<_>, Vec<_>) =
+            self.workloads.iter().partition(|line| line.now.is_some());
         let mut rows: Vec<(String, String)> =
-            self.addresses.iter().map(|line| (line.address.clone(), line.text())).collect();
-        rows.extend(self.workloads.iter().map(|line| (line.workload.clone(), line.text())));
+            missing.iter().map(|line| (line.workload.clone(), line.text())).collect();
+        rows.extend(self.addresses.iter().map(|line| (line.address.clone(), line.text())));
+        rows.extend(recovered.iter().map(|line| (line.workload.clone(), line.text())));
+
         let sight = match (self.workloads_measured, self.workloads_not_measured) {
             (0, _) => Some("not measured".to_string()),
             (_, unseen @ SHORTEST_GAP..) => Some(format!("not measured for {}", took(unseen))),
@@ -151,16 +157,16 @@ impl WorkloadLine {
             [node] => format!(", {first}because of the drain of {node}"),
             nodes => format!(", {first}because of the drains of {}", first_of(nodes)),
         };
-        let still = if self.still { "not recovered yet: " } else { "" };
-        format!("{still}lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted))
+        let lowest =
+            format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted));
+        match self.now {
+            None => lowest,
+            Some(_) if self.still && !self.is_repeated => format!("not recovered yet: {lowest}"),
+            Some(Missing { ready, before, lasted }) => {
+                format!("not recovered yet: {ready} of {before} ready, for {}; {lowest}", took(lasted))
+            }
+        }
     }
-}
-
-/// Returns whether the lowest number of a workload has lasted as long as kup has watched the pods.
-fn is_still_low(harm: &Harm, workload: &str) -> bool {
-    let last = |subject: &str| harm.periods.get(subject)?.last();
-    let both = last(workload).zip(last(WORKLOADS));
-    both.is_some_and(|(own, sight)| matches!(own.state, Reading::Low { .. }) && own.to == sight.to)
 }
 
 fn during(steps: &[String]) -> String {

@@ -36,6 +36,29 @@ fn the_last_screen_the_status_and_the_report_have_the_figures() {
 }
 
 #[test]
+fn the_pods_that_are_missing_now_come_first() {
+    // The drains of a batch take more pods for a moment than stay away on the broken node.
+    let kup = Kup::new().with("c.toml", shape(8, &[r#"name = "web", replicas = 24, startup = "30s""#]));
+    kup.run("upgrade v1.34.2 --sim c.toml --fault F25@w7 --set batch=3 --yes").exits(3);
+
+    let web = harm(&kup)["workloads"][0].take();
+    let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());
+    assert!(lowest < now && now < 24, "{web}");
+    kup.run("status")
+        .prints("harm:\n  shop/Deployment/web")
+        .prints(&format!("not recovered yet: {now} of 24 ready, for "));
+}
+
+#[test]
+fn a_pod_whose_loss_a_user_has_accepted_is_still_missing() {
+    let kup = Kup::new().with("c.toml", shape(2, &[&DATABASE.replace("90s", "720h")]));
+    kup.run(&format!("{REBOOT_ALL} --only w1")).exits(3);
+    kup.run("resume --yes --accept not-recovered@shop/StatefulSet/db --why known").exits(0);
+    let now = harm(&kup)["workloads"][0]["now"].take();
+    assert_eq!((&now["ready"], &now["before"]), (&1.into(), &2.into()));
+}
+
+#[test]
 fn a_spent_budget_pauses_the_run_after_its_node_and_the_totals_stay() {
     let kup = Kup::new().with("c.toml", shape(2, &[DATABASE]));
     kup.run(&format!("{REBOOT_ALL} --set api_harm=5s"))

@@ -31,7 +31,9 @@ pub(super) fn rows(out: &mut String, history: &History, axis: &Axis) {
                 Reading::Ok => ("measured", "measured".to_string()),
                 Reading::Failed => ("outage", "failed".to_string()),
                 Reading::Low { ready: 0, .. } => ("outage", "no ready pod".to_string()),
-                Reading::Low { ready, before } => ("few-pods", format!("{ready} of {before} pods ready")),
+                Reading::Low { ready, before } | Reading::Short { ready, before } => {
+                    ("few-pods", format!("{ready} of {before} pods ready"))
+                }
                 Reading::NotMeasured => continue,
             };
             let length = harm.length(period);
@@ -50,7 +52,7 @@ pub(super) fn legend(history: &History) -> &'static str {
         true => "",
         false => concat!(
             "<span><i class=\"measured\"></i>measured</span><span><i class=\"outage\"></i>outage</span>",
-            "<span><i class=\"few-pods\"></i>fewest ready pods so far</span>",
+            "<span><i class=\"few-pods\"></i>too few ready pods</span>",
         ),
     }
 }

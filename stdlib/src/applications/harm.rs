@@ -9,6 +9,7 @@ use kube::client::Body;
 use runtime::applications::Observation;
 
 use super::pods::Role;
+use super::workloads::Moment;
 use super::{State, Watch};
 use crate::health::address;
 use crate::verb::*;
@@ -17,6 +18,9 @@ const INTERVAL: Duration = Duration::from_secs(1);
 
 /// A request without an answer in this time has failed.
 const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// After this time without a change, kup records any number of missing pods. A large workload changes too often to record each one.
+const LASTING: Duration = Duration::from_secs(15);
 
 /// How many nodes kup tries to reach if all requests fail.
 const WITNESSES: usize = 3;
@@ -131,8 +135,8 @@ impl Watch {
             if state.pods.workloads[index].role != Role::Moves {
                 continue;
             }
+
             let need = state.need(index);
-            let count = state.count(index);
             let workload = &mut state.pods.workloads[index];
             if workload.available() >= need && workload.reserved == 0 {
                 // The pods of earlier drains are back, so they excuse nothing any more.
@@ -141,24 +145,98 @@ impl Watch {
             if !self.measures {
                 continue;
             }
-            // Pods that have ended without a drain and without a successor were scaled away.
-            let before = count.ready.min(workload.living + workload.taken.values().sum::<u32>());
-            let before = if workload.is_awaited() { before.min(need) } else { before };
-            let ready = workload.ready;
-            let reading = match workload.lowest {
-                Some((lowest, true)) if ready == lowest && ready < before => continue,
-                known if ready < before && known.is_none_or(|(lowest, _)| ready <= lowest) => {
-                    workload.lowest = Some((ready, true));
-                    Reading::Low { ready, before }
-                }
-                Some((lowest, true)) => {
-                    workload.lowest = Some((lowest, false));
-                    Reading::Ok
-                }
-                _ => continue,
-            };
-            self.record_reading(state.pods.name(index), reading, Duration::ZERO);
+
+            if state.pods.workloads[index].ready < state.pods_before(index) {
+                state.short.insert(index);
+            } else {
+                state.short.remove(&index);
+            }
+            if let Some(reading) = state.new_reading(index, false) {
+                self.record_reading(state.pods.name(index), reading, Duration::ZERO);
+            }
         }
+    }
+
+    /// Records the workloads that have lacked the same pods for a while, as long as the run lasts.
+    pub(super) async fn record_lasting_shortages(&self) {
+        if !self.measures {
+            return;
+        }
+        loop {
+            self.await_work().await;
+            self.session.ports.clock.sleep(LASTING / 3).await;
+
+            // Only its controller knows whether a pod that does not exist is missing.
+            let unexplained: Vec<usize> = {
+                let state = self.state();
+                let lasting = state.lasting_shortages(self.now()).into_iter();
+                lasting.filter(|index| state.expected_pods(*index) < state.pods_before(*index)).collect()
+            };
+            if self.read_controllers(&unexplained, Moment::Wait).await.is_err() {
+                continue;
+            }
+
+            let mut state = self.state();
+            for index in state.lasting_shortages(self.now()) {
+                state.short.remove(&index);
+                if let Some(reading) = state.new_reading(index, true) {
+                    let ago = self.now() - state.pods.workloads[index].changed_at;
+                    self.record_reading(state.pods.name(index), reading, ago);
+                }
+            }
+        }
+    }
+}
+
+impl State {
+    /// Returns how many ready pods a workload had before. A pod whose loss a user has accepted is still missing.
+    fn pods_before(&self, index: usize) -> u32 {
+        if self.pods.workloads[index].controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted)
+        {
+            return 0;
+        }
+        let count = self.count(index);
+        let unaccepted = self.notes.before_accepting.get(self.pods.name(index));
+        count.ready.max(unaccepted.map_or(0, |first| first.kept(count.wanted)))
+    }
+
+    /// Returns how many pods of a workload kup expects at most. Pods that have ended without a drain and without a successor
+    /// were scaled away, unless the controller has said otherwise since.
+    fn expected_pods(&self, index: usize) -> u32 {
+        let workload = &self.pods.workloads[index];
+        let seen = workload.living + workload.taken.values().sum::<u32>();
+        let is_current =
+            workload.controller.as_ref().is_some_and(|(_, read_at)| *read_at > workload.changed_at);
+        if is_current { seen.max(workload.size()) } else { seen }
+    }
+
+    fn lasting_shortages(&self, now: Duration) -> Vec<usize> {
+        self.short
+            .iter()
+            .copied()
+            .filter(|index| now >= self.pods.workloads[*index].changed_at + LASTING)
+            .collect()
+    }
+
+    /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
+    fn new_reading(&mut self, index: usize, is_lasting: bool) -> Option<Reading> {
+        let before = self.pods_before(index).min(self.expected_pods(index));
+        let workload = &mut self.pods.workloads[index];
+        let ready = workload.ready;
+        let last = workload.reading.unwrap_or(Reading::Ok);
+
+        let reading = match last {
+            _ if ready >= before => Reading::Ok,
+            Reading::Low { ready: known, .. } | Reading::Short { ready: known, .. } if known == ready => last,
+            _ if workload.lowest.is_none_or(|lowest| ready <= lowest) => {
+                workload.lowest = Some(ready);
+                Reading::Low { ready, before }
+            }
+            _ if is_lasting || matches!(last, Reading::Low { .. }) => Reading::Short { ready, before },
+            _ => last,
+        };
+        workload.reading = Some(reading);
+        (reading != last).then_some(reading)
     }
 }
 

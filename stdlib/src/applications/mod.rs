@@ -74,6 +74,8 @@ struct State {
     back_since: HashMap<String, Duration>,
     /// The wait of each node.
     waits: HashMap<String, Wait>,
+    /// The workloads that lack pods, until the journal has their number.
+    short: BTreeSet<usize>,
     /// What kup cannot watch, and whether a step has said so.
     warnings: BTreeMap<String, bool>,
 }
@@ -200,7 +202,7 @@ impl Applications for Watch {
             }
             self.follow_pods().await;
         };
-        futures::join!(pods, self.measure());
+        futures::join!(pods, self.measure(), self.record_lasting_shortages());
     }
 
     fn note(&self, event: &Event) {

@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
 use std::sync::Arc;
 
+use engine::harm::Reading;
 use indexmap::IndexMap;
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
@@ -127,8 +128,10 @@ pub(super) struct Workload {
     pub(super) progress: (u32, Duration),
     /// When one of its pods last changed.
     pub(super) changed_at: Duration,
-    /// The lowest number of ready pods that the run has recorded, and whether the workload still has it.
-    pub(super) lowest: Option<(u32, bool)>,
+    /// The lowest number of ready pods that this process has recorded.
+    pub(super) lowest: Option<u32>,
+    /// The last reading that it has recorded.
+    pub(super) reading: Option<Reading>,
 }
 
 impl Workload {
