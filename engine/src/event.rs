@@ -299,13 +299,13 @@ pub enum Event {
     },
     /// The run noted how healthy the applications of a node are before its drain. `counts` has the workloads whose pods it
     /// takes for the first time, and those that a user has accepted. `objects` has the
-    /// problems that the objects of operators have already.
+    /// problems that the objects of operators have already. `baseline` has all workloads, as `note workloads` has counted them.
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
     ApplicationsNoted(Box<Noted>),
     /// Something that the run measures has changed, `ago` milliseconds before the event. `of` is `API`, an address,
     /// `workloads` or one workload. `state` is `ok`, `failed`, `not_measured`, or `low` while a workload has its lowest number of
-    /// ready pods so far: `ready` instead of `before`.
+    /// ready pods so far: `ready` instead of `before`. It is `short` while the workload lacks pods, but has had fewer.
     /// `{"type":"measured","of":"API","state":"failed","ago":2000}`
     /// `{"type":"measured","of":"shop/StatefulSet/db","state":"low","ready":2,"before":3,"ago":400}`
     Measured(Measured),
