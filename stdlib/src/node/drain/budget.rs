@@ -37,7 +37,8 @@ pub(super) async fn causes(
     if let Some(causes) = on_failed_node(kube, &pods).await {
         return Some((causes, if nodes.is_empty() { only_own() } else { nodes }));
     }
-    let causes = on_sick_pod(kube, &pods, &nodes).await.unwrap_or_else(|| on_numbers(budget, &pods));
+    let causes = on_sick_pod(kube, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
+    let causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
     let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
     Some((causes, if allows_none { only_own() } else { nodes }))
 }
@@ -96,6 +97,20 @@ async fn on_sick_pod(kube: &kube::Client, pods: &[Pod], cordoned: &[String]) -> 
         return Some(reason);
     }
     Some(reason.because(format!("kup has cordoned {}, where this pod could run", first_of(cordoned, NODES))))
+}
+
+/// Returns a pod that a budget counts as evicted although it is not ending. The API notes an eviction in the budget before it deletes
+/// the pod, and a client that is killed in between leaves this note: `DeletionTimeout` in pkg/controller/disruption/disruption.go.
+fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Problem {
+    let noted = budget.status.as_ref()?.disrupted_pods.as_ref()?;
+    let mut living = pods.iter().filter(|pod| pod.metadata.deletion_timestamp.is_none());
+    let pod = living.find(|pod| noted.contains_key(api::name(&pod.metadata)))?;
+
+    let name = api::full_name(&pod.metadata);
+    Some(
+        format!("an eviction of pod {name} did not finish, and the budget counts it as missing for up to 2m")
+            .into(),
+    )
 }
 
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.

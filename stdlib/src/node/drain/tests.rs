@@ -248,6 +248,23 @@ async fn explains_what_a_disruption_budget_waits_for() {
 }
 
 #[tokio::test]
+async fn names_an_unfinished_eviction_that_uses_up_a_disruption_budget() {
+    let cluster = cluster();
+    let status = json!({ "currentHealthy": 2, "desiredHealthy": 2, "disruptionsAllowed": 0, "expectedPods": 3,
+        "disruptedPods": { "db-2": "2026-11-21T11:59:50Z" } });
+    let selector = json!({ "matchLabels": { "app": "db" } });
+    let budget =
+        json!({ "metadata": named("shop", "db"), "spec": { "selector": selector }, "status": status });
+    cluster.put("/apis/policy/v1/namespaces/shop/poddisruptionbudgets/db", budget);
+    cluster.pod("shop", "db-2", "w2", |pod| pod["metadata"]["labels"] = json!({ "app": "db" }));
+    cluster.answer(EVICT_DB, 429, held());
+
+    let cx = context(&cluster, "w1", &[]).await;
+    let (_, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
+    assert!(reason.contains("2 must stay <- an eviction of pod shop/db-2 did not finish"), "{reason}");
+}
+
+#[tokio::test]
 async fn names_the_failed_node_whose_pod_uses_up_a_disruption_budget() {
     let cluster = cluster();
     for node in ["w2", "w3"] {
