@@ -15,6 +15,7 @@ mod language;
 mod laws;
 mod linear_time;
 mod node_rollback;
+mod rebuild;
 mod rehearsal;
 mod released;
 mod rights;

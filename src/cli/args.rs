@@ -647,6 +647,13 @@ pub(crate) enum RunsAction {
         /// The file from `kup runs pack`.
         file: PathBuf,
     },
+    /// Repairs a node in the simulated cluster of a run: removes its faults, and starts what is down.
+    Repair {
+        /// The node.
+        node: String,
+        /// The run [default: the last one].
+        run: Option<String>,
+    },
 }
 
 /// Actions on fleets.

@@ -1,8 +1,9 @@
 //! `kup runs`: lists all runs, with the latest one last. `kup runs prune`, `pack` and `unpack` remove, export and
-//! import runs.
+//! import runs. `kup runs repair` repairs a node of a simulated one.
 
 use std::path::Path;
 
+use operations::environment::simulation;
 use operations::options::hint::Kind;
 use operations::record::run_record::RunRecord;
 use operations::record::{key, next_command};
@@ -23,6 +24,7 @@ pub(crate) fn runs(cli: &Cli, action: Option<RunsAction>) -> Result<Exit> {
         Some(RunsAction::Prune { keep }) => prune(cli, keep),
         Some(RunsAction::Pack { run, file }) => pack(cli, &run, &file),
         Some(RunsAction::Unpack { file }) => unpack(cli, &file),
+        Some(RunsAction::Repair { node, run }) => repair(cli, &node, run.as_deref()),
     }
 }
 
@@ -121,5 +123,17 @@ fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
     if proposals.iter().any(|command| command.kind == Some(Kind::Resume)) {
         cli.console.next(&saved.command("takeover"));
     }
+    Ok(Exit::Done)
+}
+
+fn repair(cli: &Cli, node: &str, run: Option<&str>) -> Result<Exit> {
+    let saved = RunRecord::open(&cli.context, run)?;
+    simulation::repair(&cli.context, &saved, node)?;
+    cli.console.say(&format!(
+        "repaired {} in the simulated cluster of run {}",
+        printable(node),
+        printable(saved.id())
+    ));
+    cli.console.next(&saved.command("status"));
     Ok(Exit::Done)
 }

@@ -219,7 +219,7 @@ pub struct StepRecord {
     /// The result, if the step did its work in this run and its verb has a result.
     pub(super) value: Option<Value>,
     /// The handle of work that continues in the background.
-    pub(super) handle: Option<Value>,
+    pub handle: Option<Value>,
     /// The failed attempts since the retries were last counted from the start.
     pub(super) tries: Tries,
     /// The number of the last attempt to undo the step.

@@ -3,7 +3,7 @@
 
 pub mod reachability;
 pub mod same_machines;
-pub(crate) mod simulation;
+pub mod simulation;
 pub mod sudo;
 mod tool_env;
 

@@ -20,7 +20,7 @@ use stdlib::hosts::{Host, Role};
 
 use self::history::History;
 pub(crate) use self::history::runs_on_cluster;
-use self::shape::{parse_fault, parse_shape};
+use self::shape::{must_have_node, parse_fault, parse_shape};
 use crate::error::reason;
 use crate::options::RunOptions;
 use crate::options::sim::{OF_RUN, SIMULATION_FILE};
@@ -177,7 +177,7 @@ impl Simulation {
     }
 
     /// Returns the cluster of the run, after its start.
-    pub(crate) fn started(&self) -> Option<&sim::Cluster> {
+    pub fn started(&self) -> Option<&sim::Cluster> {
         self.started.get()
     }
 
@@ -260,6 +260,18 @@ impl Simulation {
         let history = History::new(first).into();
         Ok(Simulation { shape: line.shape, seed: line.seed, faults, started: OnceLock::new(), history })
     }
+}
+
+/// Repairs a node in the simulated cluster of a run, for all later commands. See [`sim::Cluster::repair`].
+pub fn repair(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
+    if !saved.is_simulated() {
+        let error = Error::usage(format!("run {} is not simulated", saved.id()));
+        return Err(error.hint(format!("kup repairs only simulated nodes; `kup why {node}` shows the cause")));
+    }
+
+    let simulation = Simulation::load(&saved.folder)?;
+    must_have_node(&simulation.shape, node, Error::usage)?;
+    simulation.history.get().map_or(Ok(()), |history| history.repair(cx, node))
 }
 
 /// Returns the folder of another run on the same simulated cluster.

@@ -1,27 +1,33 @@
 //! Rebuilds a simulated cluster by repeating what the journal of a run records. The journal determines what
 //! is done and when. So the cluster is restored even if the user has changed the playbook since, and no
 //! approval is requested a second time.
+//!
+//! Simulated commands take random times, so the repetition can be late. It never cuts work short to catch up, because
+//! the cluster would lack the changes of that work, and a broken node would be healthy again.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::mpsc;
-use tokio::task::JoinHandle;
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::action::{Actions, Progress};
 use crate::port::Clock;
 use crate::session::Session;
 use engine::event::{Event, Failure};
 use engine::plan::StepId;
-use engine::scheduler::{Operation, Scheduler};
+use engine::reason::{Awaited, Reason};
+use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
 
 use super::executor::{Calls, Executor};
-use super::within;
+use super::{millis, within};
 
-/// The maximum time that a repeated step needs to get as far as it did before it failed or was interrupted, in
-/// milliseconds.
+/// The time in which work that has just started takes its first step, in milliseconds.
 const MOMENT: u64 = 1;
+
+/// How much longer than in the original run an attempt can take to reach its failure, in milliseconds.
+const SLACK: u64 = 30_000;
 
 /// Repeats the events of a run on a new simulated cluster. `scheduler` must be new, too. Returns the steps that
 /// succeeded in the original run but fail now. If there are any, the rebuilt cluster differs from the original.
@@ -34,20 +40,22 @@ pub async fn rebuild(
     let clock = session.ports.clock.clone();
     // The states in the journal need them. A missing one is reported by the step that uses it.
     let _ = session.secrets.reveal_all(scheduler.plan()).await;
-    let results = mpsc::unbounded_channel().0;
-    let mut executor = Executor::new(scheduler.plan().clone(), actions, session, results);
-    // A drain evicts its pods in the same rounds as before.
-    let _watch = executor.watch_applications(&scheduler.state().applications);
-    let mut executor = Arc::new(executor);
+    let (mut executor, mut _watch) = start_executor(&scheduler, &actions, &session);
     let at_once = failed_at_once(events);
-    let start = clock.now();
-    let mut under_way = UnderWay::default();
+    let mut start = clock.now();
+    let mut under_way = UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new() };
     let mut failed = Vec::new();
     for (at, event) in events {
+        if let Event::RunResumed { .. } = event {
+            under_way.end_process().await;
+            start = clock.now().saturating_sub(Duration::from_millis(under_way.at));
+        }
+
         let rest = (start + Duration::from_millis(*at)).saturating_sub(clock.now());
         if !rest.is_zero() {
             clock.sleep(rest).await;
         }
+        under_way.at = *at;
         failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
         if let Some(applications) = &executor.applications {
@@ -58,17 +66,41 @@ pub async fn rebuild(
                     || scheduler.state().node_rollback.is_some(),
             );
         }
+        if let Event::SettingsChanged(_) = event {
+            // The process that followed had the plan with the new settings.
+            (executor, _watch) = start_executor(&scheduler, &actions, &session);
+        }
         if let Event::NodeLeftOut { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
-        let Some(operation) = operation_of(event, &scheduler, &at_once) else { continue };
-        let calls = executor.calls(&scheduler, &operation);
-        under_way.begin(operation, calls, &executor);
+
+        let operations = match event {
+            Event::RunResumed { .. } => followed_work(&scheduler),
+            event => Vec::from_iter(operation_of(event, &scheduler, &at_once)),
+        };
+        for operation in operations {
+            let calls = executor.calls(&scheduler, &operation);
+            under_way.begin(operation, calls, &executor);
+        }
     }
-    // Work that had just started when kup ended must start in the rebuilt cluster, too.
-    clock.sleep(Duration::from_millis(MOMENT)).await;
-    under_way.0.into_values().for_each(|task| task.abort());
+    under_way.end_process().await;
     failed
+}
+
+/// Returns the executor of a run in its current state, and the watch of its applications.
+fn start_executor(
+    scheduler: &Scheduler,
+    actions: &Actions,
+    session: &Session,
+) -> (Arc<Executor>, JoinSet<()>) {
+    let results = mpsc::unbounded_channel().0;
+    let mut executor = Executor::new(scheduler.plan().clone(), actions.clone(), session.clone(), results);
+    // A drain evicts its pods in the same rounds as before.
+    let watch = executor.watch_applications(&scheduler.state().applications);
+    match scheduler.state().excluded_nodes.as_slice() {
+        [] => (Arc::new(executor), watch),
+        excluded => (Arc::new(executor.without(excluded)), watch),
+    }
 }
 
 /// Ends the work whose end an event records. Returns a step that succeeded in the original run, but fails now.
@@ -78,10 +110,9 @@ async fn end_work(
     executor: &Executor,
     scheduler: &Scheduler,
 ) -> Option<(StepId, Failure)> {
-    let clock = &*executor.session.ports.clock;
     match event {
         Event::StepDone { step, .. } | Event::UndoDone { step } => {
-            let ended = under_way.end(*step, clock, executor.plan.step(*step).timeout).await;
+            let ended = under_way.end(*step, executor.plan.step(*step).timeout).await;
             // A check succeeds if a user has accepted all its findings.
             let judged = ended.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
             // If the node has left the cluster, there was nothing to undo in the original run either.
@@ -91,13 +122,23 @@ async fn end_work(
                 return Some((*step, executor.session.secrets.mask_failure(failure)));
             }
         }
-        // The step failed in the original run, or was only probed.
-        Event::WorkFound { step, .. }
-        | Event::AttemptFailed { step, .. }
-        | Event::StepFailed { step, .. }
-        | Event::StepSkipped { step, .. }
-        | Event::UndoRetried { step, .. }
-        | Event::UndoFailed { step, .. } => drop(under_way.end(*step, clock, MOMENT).await),
+        Event::AttemptFailed { step, failure, .. }
+        | Event::StepFailed { step, failure, .. }
+        | Event::UndoRetried { step, failure, .. }
+        | Event::UndoFailed { step, failure } => {
+            // More time could finish the work that a timeout has stopped.
+            let slack = if failure.message.starts_with("timed out after") { 0 } else { SLACK };
+            under_way.stop(*step, slack).await;
+        }
+        Event::WorkFound { step, .. } => match under_way.kind(*step) {
+            Some(Kind::Change) => under_way.stop(*step, SLACK).await,
+            Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
+        },
+        Event::StepSkipped { step, .. } => match under_way.kind(*step) {
+            Some(Kind::Change) => under_way.stop(*step, 0).await,
+            Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
+        },
+        Event::RunFinished { .. } => under_way.finish().await,
         Event::RunStarted
         | Event::RunResumed { .. }
         | Event::ScopeOpened { .. }
@@ -132,8 +173,7 @@ async fn end_work(
         | Event::RollbackStarted { .. }
         | Event::NodeRollbackStarted { .. }
         | Event::NodeRollbackEnded { .. }
-        | Event::Stopping { .. }
-        | Event::RunFinished { .. } => {}
+        | Event::Stopping { .. } => {}
     }
     None
 }
@@ -151,8 +191,44 @@ fn operation_of(
             Operation::Start { step: *step, attempt: *attempt, before: before.clone() }
         }
         Event::UndoStarted { step, .. } => scheduler.undo_operation(*step),
+        Event::StepWaiting { step, attempt, reason } => Operation::DrainAgain {
+            step: *step,
+            attempt: *attempt,
+            drain: lost_drain(scheduler, *step, reason)?,
+        },
         event => scheduler.cleanup(event)?,
     })
+}
+
+/// Returns the drain that a step begins to repeat, if this is why it waits. The journal has only the name of the node.
+fn lost_drain(scheduler: &Scheduler, step: StepId, reason: &Reason) -> Option<StepId> {
+    let is_probing = scheduler.state().step(step).state == StepState::Running { phase: Phase::Probing };
+    if !is_probing || reason.awaited != Some(Awaited::AnotherDrain) || !reason.causes().is_empty() {
+        return None;
+    }
+
+    (0..step.0).rev().map(StepId).find(|id| {
+        let drain = scheduler.plan().step(*id);
+        let is_named = reason.split(' ').any(|word| Some(word) == drain.node.as_deref());
+        drain.drains() && is_named && scheduler.state().step(*id).state != StepState::Waiting
+    })
+}
+
+/// Returns the work that a resumed run continues to follow. No event records this.
+fn followed_work(scheduler: &Scheduler) -> Vec<Operation> {
+    let mut operations = Vec::new();
+    if scheduler.state().rollback_started {
+        return operations;
+    }
+
+    for step in scheduler.plan().ids() {
+        let record = scheduler.state().step(step);
+        if let (StepState::Running { phase: Phase::Following }, Some(handle)) = (record.state, &record.handle)
+        {
+            operations.push(Operation::Follow { step, attempt: record.attempt, handle: handle.clone() });
+        }
+    }
+    operations
 }
 
 /// Returns the attempts that failed in the same moment in which they found work. They changed nothing, but a
@@ -174,24 +250,89 @@ fn failed_at_once(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
 }
 
 /// The steps that are running, being undone or cleaned up.
-#[derive(Default)]
-struct UnderWay(HashMap<StepId, JoinHandle<Result<(), Failure>>>);
+struct UnderWay {
+    clock: Arc<dyn Clock>,
+    /// The time of the last event in the journal, in milliseconds.
+    at: u64,
+    work: BTreeMap<StepId, Work>,
+}
+
+/// An operation that is being repeated.
+struct Work {
+    kind: Kind,
+    task: JoinHandle<Result<(), Failure>>,
+    /// When it began in the journal, in milliseconds.
+    at: u64,
+    /// When it began on the clock.
+    began: Duration,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Kind {
+    Probe,
+    Change,
+    Cleanup,
+}
 
 impl UnderWay {
     fn begin(&mut self, operation: Operation, calls: Calls, executor: &Arc<Executor>) {
         let Some(step) = operation.step() else { return };
+        let kind = match operation {
+            Operation::Probe(..) => Kind::Probe,
+            Operation::Clean { .. } => Kind::Cleanup,
+            _ => Kind::Change,
+        };
         let task = tokio::spawn(repeat(executor.clone(), operation, calls));
-        if let Some(before) = self.0.insert(step, task) {
-            before.abort();
+        if let Some(before) =
+            self.work.insert(step, Work { kind, task, at: self.at, began: self.clock.now() })
+        {
+            before.task.abort();
         }
     }
 
+    fn kind(&self, step: StepId) -> Option<Kind> {
+        self.work.get(&step).map(|work| work.kind)
+    }
+
     /// Ends a step after at most `limit` milliseconds. Returns its failure.
-    async fn end(&mut self, step: StepId, clock: &dyn Clock, limit: u64) -> Option<Failure> {
-        let mut task = self.0.remove(&step)?;
-        let ended = within(clock, limit, &mut task).await;
+    async fn end(&mut self, step: StepId, limit: u64) -> Option<Failure> {
+        let mut task = self.work.remove(&step)?.task;
+        let ended = within(&*self.clock, limit, &mut task).await;
         task.abort();
         ended.map_or(Some(Failure::last("it does not finish")), |ended| ended.ok()?.err())
+    }
+
+    /// Ends a step when it has had as much time as in the original run, and `slack` milliseconds more.
+    async fn stop(&mut self, step: StepId, slack: u64) {
+        let Some(work) = self.work.get(&step) else { return };
+        let due = work.began + Duration::from_millis(self.at.saturating_sub(work.at) + slack);
+        let rest = millis(due.saturating_sub(self.clock.now()));
+        self.end(step, rest.max(MOMENT)).await;
+    }
+
+    /// Ends all work as a run that stops does: it waits only for its clean-ups.
+    async fn finish(&mut self) {
+        for step in Vec::from_iter(self.work.keys().copied()) {
+            if self.kind(step) == Some(Kind::Cleanup) {
+                self.end(step, CLEANUP_TIMEOUT).await;
+            } else {
+                self.stop(step, 0).await;
+            }
+        }
+    }
+
+    /// Ends all work, because the process of kup has ended. Only a killed one still has work.
+    async fn end_process(&mut self) {
+        // Work that had just started when kup ended must start in the rebuilt cluster, too.
+        let mut due = self.clock.now();
+        for work in self.work.values().filter(|work| work.kind == Kind::Change && !work.task.is_finished()) {
+            due = due.max(work.began + Duration::from_millis(self.at.saturating_sub(work.at)));
+        }
+        self.clock.sleep(due - self.clock.now() + Duration::from_millis(MOMENT)).await;
+
+        for work in std::mem::take(&mut self.work).into_values() {
+            work.task.abort();
+        }
     }
 }
 
@@ -209,19 +350,22 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
                 Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
         }
+        Operation::Follow { step, attempt, handle } => {
+            let job = executor.step(step, attempt, calls?)?;
+            let handle = executor.session.secrets.restore_state(handle)?;
+            executor.follow(&job, handle, &|_, _| ()).await.map(drop)
+        }
         Operation::Undo { step, attempt, before, drain, is_drained, unfinished, health, .. } => {
             executor.await_unfinished(step, attempt, unfinished).await?;
             executor.await_health(step, attempt, health).await?;
             executor.undo(step, attempt, calls, &before, drain, is_drained).await
         }
-        // The original run did not wait for it either. On a lost node it takes so long that all later steps would be late.
-        operation @ Operation::Clean { .. } => {
+        // No event has their results.
+        operation @ (Operation::Clean { .. } | Operation::DrainAgain { .. }) => {
             executor.perform(operation, calls).await;
             Ok(())
         }
-        Operation::DrainAgain { .. }
-        | Operation::Follow { .. }
-        | Operation::Cancel(..)
+        Operation::Cancel(..)
         | Operation::ReadCluster
         | Operation::AskServers
         | Operation::AskAboutLane(_)

@@ -15,7 +15,7 @@ use tokio::runtime::{Builder, Runtime};
 use self::hosts::add_hosts;
 use crate::clock::Clock;
 use crate::command::shells::NodeShells;
-use crate::faults::{self, missed};
+use crate::faults::{self, missed, repairs};
 use crate::node::etcd_service;
 use crate::node::kubelet_sync::{self, node_status, pods};
 use crate::shape::{Answer, PackageManager, Shape};
@@ -91,6 +91,12 @@ impl Cluster {
         let mut world = lock(&self.world);
         faults.iter().for_each(|fault| faults::add(&mut world, fault));
         world.shape.answers.extend_from_slice(answers);
+    }
+
+    /// Repairs a node as a person would: removes its faults with all that they have added, and starts what is down. The
+    /// changes of kup stay. The cluster needs some minutes to recover.
+    pub fn repair(&self, node: &str) {
+        repairs::repair(&self.world, node);
     }
 
     /// Returns a sentence for each fault that has not occurred, with the reason or what the fault does.

@@ -1,10 +1,12 @@
 //! Sets faults in a simulated cluster, and reports those that did not occur.
 //!
 //! To add a fault, add a row to the catalogue in `world/fault.rs`, and an arm to `setup_of` in `setups.rs`. If it occurs
-//! later, call `fault_occurs` in the tool that it affects. Longer symptoms have a file in `node/symptoms/`.
+//! later, call `fault_occurs` in the tool that it affects. Longer symptoms have a file in `node/symptoms/`. If it
+//! changes the world, also undo this change in `repairs.rs`.
 
 pub(crate) mod missed;
 mod objects;
+pub(crate) mod repairs;
 mod setups;
 #[cfg(test)]
 mod tests;

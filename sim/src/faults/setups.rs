@@ -17,6 +17,10 @@ use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{COPIED_KUBELET, CRICTL, OTHER_KUBEADM, UNKNOWN_PLUGIN};
 use crate::world::{FaultKind, Node, World};
 
+/// The flag of F62, and the patch that has added it.
+pub(super) const PATCHED_FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
+pub(super) const PATCH_FILE: &str = "/etc/kubernetes/patches/kube-apiserver+json.yaml";
+
 /// Changes a node of the simulated world.
 type Setup = fn(&mut World, &str);
 
@@ -211,11 +215,10 @@ fn change_machine_id(world: &mut World, node: &str) {
 }
 
 fn patch_apiserver(world: &mut World, node: &str) {
-    const FLAG: &str = "--encryption-provider-config=/etc/kubernetes/encryption.yaml";
-    let patch = format!("- op: add\n  path: /spec/containers/0/command/-\n  value: {FLAG}\n");
+    let patch = format!("- op: add\n  path: /spec/containers/0/command/-\n  value: {PATCHED_FLAG}\n");
     let node = &mut world.nodes[node];
-    node.files.write("/etc/kubernetes/patches/kube-apiserver+json.yaml", patch, 0o600);
-    add_flag(node, FLAG);
+    node.files.write(PATCH_FILE, patch, 0o600);
+    add_flag(node, PATCHED_FLAG);
 }
 
 fn add_pod_with_operator(world: &mut World, node: &str) {

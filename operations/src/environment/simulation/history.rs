@@ -35,14 +35,17 @@ pub(super) struct History {
     locked: Mutex<Option<File>>,
 }
 
-/// The time from the start or continuation of a run until another run works on the cluster. Each turn but the first is a line
-/// in the file of the first run.
+/// The time from the start or continuation of a run until another run works on the cluster, or a person repairs a node. Each
+/// turn but the first is a line in the file of the first run.
 #[derive(Serialize, Deserialize)]
 struct Turn {
     #[serde(rename = "turn")]
     run: String,
     /// The number of events that the run had before.
     from: usize,
+    /// The node that a person has repaired before the turn.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    repair: Option<String>,
 }
 
 impl History {
@@ -85,19 +88,32 @@ impl History {
         // kup 0.1.0 wrote other lines, which are not needed.
         let lines = text.lines().filter(|line| line.starts_with("{\"turn\""));
         let later = lines.map(|line| serde_json::from_str(line).map_err(|e| self.error("read", &e.into())));
-        [Ok(Turn { run: self.first.run().to_string(), from: 0 })].into_iter().chain(later).collect()
+        let first = Turn { run: self.first.run().to_string(), from: 0, repair: None };
+        [Ok(first)].into_iter().chain(later).collect()
     }
 
     /// Notes that a run works on the cluster from now on. Returns its name on the nodes. The cluster must be locked.
     pub(super) fn enter(&self, saved: &RunRecord) -> Result<String> {
         let turns = self.turns()?;
         if turns.last().is_none_or(|last| last.run != saved.id()) {
-            let turn = Turn { run: saved.id().to_string(), from: saved.recorded.events.len() };
-            let file = File::options().append(true).open(self.first.path().join(SIMULATION_FILE));
-            file.and_then(|mut file| file.write_all(format!("{}\n", serde_json::json!(turn)).as_bytes()))
-                .map_err(|e| self.error("write", &e))?;
+            self.add_turn(saved, None)?;
         }
         Ok(name(&turns, saved.id()))
+    }
+
+    /// Notes that a person repairs a node now. The last run keeps the cluster, because it may be interrupted.
+    pub(super) fn repair(&self, cx: &Context, node: &str) -> Result<()> {
+        self.lock()?;
+        let last = self.turns()?.pop().map_or_else(|| self.first.run().to_string(), |turn| turn.run);
+        let saved = RunRecord::load(cx, other_run(&self.first, &last)?)?;
+        self.add_turn(&saved, Some(node.to_string()))
+    }
+
+    fn add_turn(&self, saved: &RunRecord, repair: Option<String>) -> Result<()> {
+        let turn = Turn { run: saved.id().to_string(), from: saved.recorded.events.len(), repair };
+        let file = File::options().append(true).open(self.first.path().join(SIMULATION_FILE));
+        file.and_then(|mut file| file.write_all(format!("{}\n", serde_json::json!(turn)).as_bytes()))
+            .map_err(|e| self.error("write", &e))
     }
 
     /// Locks the cluster, creates it, and repeats all turns. `next` has the options of the run that follows, and `own` is its
@@ -127,7 +143,10 @@ impl History {
                 must_be_stopped(saved)?;
             }
             let simulation = Simulation::load(&saved.folder)?;
-            if index > 0 {
+            if let Some(node) = &turn.repair {
+                cluster.repair(node);
+                tokio::time::sleep(BETWEEN_RUNS).await;
+            } else if index > 0 {
                 change_run(&cluster, (turn.from == 0).then_some(&simulation)).await;
             }
             let until = turns[index + 1..].iter().find(|later| later.run == turn.run).map(|later| later.from);
@@ -157,7 +176,7 @@ impl Simulation {
 
 /// Returns the name of a run on the nodes. It does not contain the ID, so that the same seed gives the same journal.
 fn name(turns: &[Turn], run: &str) -> String {
-    match turns.iter().position(|turn| turn.run == run).unwrap_or(turns.len()) {
+    match turns.iter().take_while(|turn| turn.run != run).filter(|turn| turn.repair.is_none()).count() {
         0 => SIMULATED.to_string(),
         index => format!("{SIMULATED}-{}", index + 1),
     }

@@ -70,13 +70,21 @@ pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> 
     let wrong = |why: String| Error::usage(format!("`--fault {text}`: {why}"));
     let fault =
         sim::Fault::parse(text).map_err(|e| wrong(e).hint("a fault looks like `F26@w2`: number and node"))?;
-    if shape.has_node(&fault.node) {
-        let fits = if shape.has_cluster() { Ok(()) } else { fault.check_host() };
-        return fits.map(|()| fault).map_err(wrong);
+    must_have_node(shape, &fault.node, wrong)?;
+    if !shape.has_cluster() {
+        fault.check_host().map_err(wrong)?;
+    }
+    Ok(fault)
+}
+
+/// Fails if a shape lacks a node or a host. `wrong` makes the error from its reason.
+pub(super) fn must_have_node(shape: &sim::Shape, node: &str, wrong: impl Fn(String) -> Error) -> Result<()> {
+    if shape.has_node(node) {
+        return Ok(());
     }
     if !shape.has_cluster() {
         let hint = format!("the hosts are `{}`", shape.hosts.join("`, `"));
-        return Err(wrong(format!("there is no host `{}`", fault.node)).hint(hint));
+        return Err(wrong(format!("there is no host `{node}`")).hint(hint));
     }
     let groups = [shape.control_plane_names(), shape.etcd_hosts()].into_iter();
     let range = |names: Vec<String>| match names.as_slice() {
@@ -86,6 +94,6 @@ pub(super) fn parse_fault(text: &str, shape: &sim::Shape) -> Result<sim::Fault> 
     };
     let nodes: Vec<String> =
         groups.chain(shape.pools.iter().map(sim::Pool::names)).filter_map(range).collect();
-    Err(wrong(format!("the cluster has no node `{}`", fault.node))
+    Err(wrong(format!("the cluster has no node `{node}`"))
         .hint(format!("its nodes are {}", nodes.join(", "))))
 }

@@ -1,0 +1,199 @@
+//! The next command finds a simulated cluster as the last one has left it, until a person repairs it.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use engine::event::{Event, Outcome};
+use engine::inventory::Inventory;
+use engine::plan::Plan;
+use engine::scheduler::Input;
+use operations::options::{GlobalOptions, RunOptions};
+use operations::plan::request::RunRequest;
+use operations::record::run_record::RunRecord;
+use operations::run::launch;
+use operations::run::operator::{Attendance, Operator};
+use operations::{Context, Error, Exit, Listener, Notice, PasswordSource};
+use sim::faults::FaultKind;
+use sim::world::lock;
+use tokio::sync::mpsc::Sender;
+
+use crate::support::{Kup, Ran, side_by_side, tier};
+
+const UPGRADE: &str = "run std/kubeadm-minor --set target=v1.34.2 --yes";
+
+/// The time between two runs on a simulated cluster.
+const BETWEEN_RUNS: Duration = Duration::from_secs(300);
+
+/// A caller without a person.
+struct Unattended;
+
+impl Listener for Unattended {
+    fn notice(&self, _: Notice<'_>) {}
+}
+
+impl PasswordSource for Unattended {
+    fn is_available(&self) -> bool {
+        false
+    }
+
+    fn sudo_password(&self) -> operations::Result<String> {
+        Err(Error::usage("a test has no password"))
+    }
+}
+
+impl Operator for Unattended {
+    fn attend(&self, _: &RunRecord, _: &Arc<Inventory>, _: Sender<Input>) -> Box<dyn Attendance> {
+        Box::new(Unattended)
+    }
+}
+
+impl Attendance for Unattended {
+    fn gives_approvals(&self) -> bool {
+        false
+    }
+
+    fn event(&mut self, _: &Plan, _: u64, _: Option<u64>, _: &Event) {}
+
+    fn stopped(&mut self, _: Exit) {}
+
+    fn ended(&mut self, _: &RunRecord, _: Outcome, _: bool) {}
+}
+
+/// Describes a cluster in lines, without times and random names.
+fn state(request: &RunRequest) -> BTreeSet<String> {
+    let cluster = request.environment.simulation().unwrap().started().unwrap();
+    let world = lock(&cluster.world);
+    let mut lines = BTreeSet::new();
+    for (name, node) in world.nodes.values().map(|node| (&node.name, node)) {
+        let mut add = |line: String| lines.insert(format!("{name}: {line}"));
+        add(format!("up {}, boots {}, etcd {}", node.up, node.boots, world.etcd.is_up(name)));
+        add(format!("kubelet {} {} {:?}", node.kubelet_running, node.kubelet_active, node.kubelet_failure));
+        add(format!("packages {:?}, held {:?}", node.packages.installed, node.packages.held));
+        for fault in &node.faults {
+            add(format!("{:?} has occurred: {}", fault.kind, fault.occurrences > 0));
+        }
+        for path in ["/etc", "/var/lib"].into_iter().flat_map(|folder| node.files.under(folder)) {
+            add(path.replace(char::is_numeric, ""));
+        }
+
+        let Some(object) = world.store.get("nodes", "", name) else { continue };
+        add(format!("spec {}", object["spec"]));
+        for part in ["labels", "annotations"] {
+            for key in object["metadata"][part].as_object().into_iter().flat_map(|all| all.keys()) {
+                add(key.clone());
+            }
+        }
+        if object["spec"]["unschedulable"] == true {
+            add(format!("is drained: {}", world.pods_to_evict(name).is_empty()));
+        }
+    }
+    for ((node, _), pod) in &world.static_pods {
+        lines.insert(format!("{node}: {} runs: {}", pod.image, pod.up));
+    }
+    lines
+}
+
+/// Upgrades a cluster with a fault, and returns how the cluster of the next command differs.
+fn differences(shape: &str, fault: &str) -> Vec<String> {
+    let folder = tempfile::tempdir().unwrap();
+    let global = GlobalOptions { state_dir: Some(folder.path().into()), ..GlobalOptions::default() };
+    let cx = Context { global, listener: Arc::new(Unattended), passwords: Arc::new(Unattended) };
+    let args = RunOptions {
+        file: Some("std/kubeadm-minor".into()),
+        set: vec!["target=v1.34.2".into(), format!("snapshots={}", folder.path().display())],
+        sim: Some(format!("{shape}@v1.33.4")),
+        fault: vec![fault.into()],
+        ..RunOptions::default()
+    };
+
+    let first = RunRequest::read(&cx, &args).unwrap();
+    let left = first.environment.block_on(async {
+        let ports = first.environment.connect(&cx).await?;
+        let Ok(planned) = first.plan_with(&ports, &first.given()?).await else { return Ok(None) };
+        if launch::start(&cx, &Unattended, &first, &args, planned, None).await.is_err() {
+            return Ok(None);
+        }
+        tokio::time::sleep(BETWEEN_RUNS).await;
+        Ok(Some(state(&first)))
+    });
+    // With some faults, no run starts.
+    let Some(left) = left.unwrap() else { return Vec::new() };
+
+    let sim = Some(format!("run:{}", RunRecord::open(&cx, None).unwrap().id()));
+    let next = RunRequest::read(&cx, &RunOptions { sim, fault: Vec::new(), ..args }).unwrap();
+    next.environment.block_on(next.environment.connect(&cx)).unwrap();
+    let found = state(&next);
+
+    let side = |line: &String| if left.contains(line) { "was" } else { "is now" };
+    left.symmetric_difference(&found).map(|line| format!("{shape} {fault} {} {line}", side(line))).collect()
+}
+
+#[test]
+fn the_next_command_finds_the_cluster_that_each_fault_has_left() {
+    let places =
+        [("1+2", "w2"), ("3+3", "cp2"), ("1+3", "cp1"), ("3+1", "cp2"), ("3+2", "w1"), ("1+3", "w2")];
+    let mut cases = Vec::new();
+    // F42 would end this process.
+    for (index, kind) in FaultKind::all().filter(|kind| *kind != FaultKind::Crash).enumerate() {
+        // Each seed tries each fault at another place.
+        for seed in tier::seeds(2).into_iter().take(if tier::is_quick() { 1 } else { places.len() }) {
+            let (shape, node) = places[(index + seed as usize) % places.len()];
+            cases.push((shape, sim::Fault { kind, node: node.to_string() }.to_string()));
+        }
+    }
+
+    let wrong = side_by_side(&cases, |(shape, fault)| differences(shape, fault));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// Returns the ID of the run that a command has worked on. Fails if kup could not rebuild the cluster.
+#[track_caller]
+fn id(ran: &Ran) -> String {
+    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+    let path = ran.stderr.lines().find_map(|line| line.strip_prefix("journal: ")).expect(&ran.stderr);
+    path.rsplit('/').next().unwrap().to_string()
+}
+
+#[test]
+fn a_broken_kubelet_stays_broken_until_it_is_repaired() {
+    for shape in ["1+2", "1+3"] {
+        let kup = Kup::new();
+        let run = id(&kup.run(&format!("{UPGRADE} --sim {shape}@v1.33.4 --fault F23@w2")).exits(3));
+        let validate = format!("plan std/preflight --set target=v1.34.2 --sim run:{run}");
+        kup.run(&validate).exits(4).says("w2 is not Ready");
+        id(&kup.run(&format!("resume {run} --yes")).exits(3));
+
+        kup.run("runs repair w9").exits(2).says("the cluster has no node `w9`");
+        kup.run(&format!("runs repair w2 {run}")).exits(0);
+        id(&kup.run(&format!("resume {run} --yes")).exits(0));
+        kup.run(&format!("run std/validate --set target=v1.34.2 --sim run:{run} --yes")).exits(0);
+    }
+}
+
+#[test]
+fn a_repair_ends_each_fault_that_pauses_an_upgrade() {
+    let cases = [("F16@cp2", "cp3"), ("F25@w1", "w1"), ("F29@w2", "w2"), ("F34@w2", "w2"), ("F56@w2", "w2")];
+    let wrong = side_by_side(&cases, |(fault, culprit)| {
+        let kup = Kup::new();
+        kup.run(&format!("{UPGRADE} --sim 3+2@v1.33.4 --fault {fault}")).exits(3);
+        kup.run(&format!("runs repair {culprit}")).exits(0);
+        let resumed = kup.run("resume --yes");
+        Vec::from_iter((resumed.code != 0).then(|| format!("{fault}: {}", resumed.stderr)))
+    });
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn a_drain_that_a_resumed_run_has_repeated_stays() {
+    let drain = "playbook \"Drain\"\nstage one {\n  drain first(workers)\n  approve \"well?\"\n  \
+        reboot first(workers) { allow undo-or-say-so \"a test\" }\n  approve \"again?\"\n  uncordon first(workers)\n}\n";
+    let uncordon = "playbook \"Uncordon\"\nstage one {\n  \
+        run command \"kubectl uncordon w1\" on=first(workers) { allow undo-or-say-so \"a test\" }\n}\n";
+    let kup = Kup::new().with("drain.kup", drain).with("uncordon.kup", uncordon);
+    let run = id(&kup.run("run drain.kup --sim 1+2@v1.33.4 --yes").exits(3));
+    kup.run(&format!("run uncordon.kup --sim run:{run} --yes")).exits(0);
+    id(&kup.run(&format!("approve {run}")).exits(3).prints("w1 is not drained any more"));
+
+    kup.run(&format!("plan std/preflight --set target=v1.34.2 --sim run:{run}")).says("w1 is cordoned");
+}
