@@ -2,8 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use dsl::program::Program;
 use dsl::value::{Value, Version};
 use engine::claim::Name;
+use engine::exceptions::Exception;
+use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::params::Origin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
@@ -14,10 +17,14 @@ use crate::environment::simulation::Simulation;
 use crate::files::paths::{normalized, short};
 use crate::library::shipped;
 use crate::options::sim::OF_RUN;
+use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
+use crate::package::Project;
 use crate::plan::estimate::about;
+use crate::plan::params;
 use crate::plan::planning::Planned;
 use crate::playbook::compile;
+use crate::record::run_record::RunRecord;
 use crate::wording::count;
 
 /// Stands for the ID of the run, which does not exist yet.
@@ -25,6 +32,9 @@ pub const RUN: &str = "RUN";
 
 const CLUSTER_BACK: &str = "std/rollback-control-plane";
 const WORKERS_BACK: &str = "std/rollback-worker";
+
+/// The beginning of each phase after the point of no return.
+const LATER: &str = "later, ";
 
 /// The settings that would delay a way back, or that belong to the upgrade.
 const NOT_PASSED_ON: [&str; 5] = ["window", "soak", "canary_question", "failures", "target"];
@@ -92,29 +102,10 @@ impl Afterwards<'_> {
                 steps => format!("it does not undo {} with `allow undo-or-say-so`", count(steps, "step")),
             },
         }];
-        let hops = self.hops();
-        if let Some((old, _)) = hops.last().filter(|_| self.upgrades_workers()) {
-            phases.push(Phase {
-                when: "later, for the workers only".to_string(),
-                command: Some(self.command(WORKERS_BACK, &[format!("to={old}")])),
-                is_new_run: true,
-                takes: "about as long as the upgrade of these workers".to_string(),
-                loses: "the control plane keeps the new version, and the pods move again".to_string(),
-            });
-        }
-        for (old, new) in &hops {
-            let from = if hops.len() > 1 { format!(" while it has {new}") } else { String::new() };
-            phases.push(Phase {
-                when: format!("later, for the whole cluster{from}"),
-                command: Some(self.command(CLUSTER_BACK, &[format!("to={old}")])),
-                is_new_run: true,
-                takes: format!("up to the time of the upgrade, which is {whole}"),
-                loses: format!(
-                    "etcd, CoreDNS and the CNI keep their new versions, and {old} cannot read objects of APIs that only {new} has"
-                ),
-            });
-        }
-        if hops.is_empty() && !ends.is_empty() {
+        let later = self.later_runs().ways_back(&whole);
+        let has_later = !later.is_empty();
+        phases.extend(later);
+        if !has_later && !ends.is_empty() {
             let loses = plan::one_way_reasons(&ends);
             phases.push(Phase {
                 when: "later".to_string(),
@@ -150,7 +141,7 @@ impl Afterwards<'_> {
     pub fn replacement(&self) -> Option<String> {
         let servers = self.planned.session.inventory.nodes.values().filter(|node| node.control_plane).count();
         let set = ["old=NODE", "gone=true"].map(String::from);
-        (servers > 2 && !self.hops().is_empty()).then(|| self.command("std/node-replace", &set))
+        (servers > 2 && !self.later_runs().hops().is_empty()).then(|| self.command("std/node-replace", &set))
     }
 
     /// Returns the command that checks the cluster after the run, if there is a cluster.
@@ -162,9 +153,78 @@ impl Afterwards<'_> {
         has_control_plane.then(|| self.command("std/validate", &set))
     }
 
+    fn command(&self, playbook: &str, set: &[String]) -> String {
+        self.later_runs().command(playbook, set, Vec::new())
+    }
+
+    fn later_runs(&self) -> LaterRuns<'_> {
+        let sim = self.args.sim.as_ref().map(|_| format!("{OF_RUN}{RUN}"));
+        LaterRuns {
+            plan: &self.planned.plan,
+            inventory: &self.planned.session.inventory,
+            args: RunOptions { sim, ..self.args.clone() },
+            global: self.global,
+        }
+    }
+}
+
+/// Returns the commands that go back after the point of no return of a stored run, each after what it is for.
+pub fn for_run(saved: &RunRecord) -> Vec<(String, String)> {
+    // A run from another machine does not have its options.
+    let mut args = load_run_options(&saved.folder).unwrap_or_default();
+    args.sim = saved.is_simulated().then(|| format!("{OF_RUN}{}", saved.id()));
+    args.without = saved.exceptions().nodes(Exception::LeftOut);
+
+    let later =
+        LaterRuns { plan: saved.plan(), inventory: &saved.stored.inventory, args, global: &saved.options };
+    let purpose = |phase: Phase| Some((phase.when.trim_start_matches(LATER).to_string(), phase.command?));
+    later.ways_back("").into_iter().filter_map(purpose).collect()
+}
+
+/// The runs of shipped playbooks that can follow a run.
+struct LaterRuns<'a> {
+    plan: &'a Plan,
+    inventory: &'a Inventory,
+    /// The options of the run, with its cluster as later runs name it.
+    args: RunOptions,
+    global: &'a GlobalOptions,
+}
+
+impl LaterRuns<'_> {
+    /// Returns the phases after the point of no return. `whole` is the time of the upgrade.
+    fn ways_back(&self, whole: &str) -> Vec<Phase> {
+        let mut phases = Vec::new();
+        let hops = self.hops();
+        if let Some((old, _)) = hops.last().filter(|_| self.upgrades_workers()) {
+            let (command, lacks) = self.way_back(WORKERS_BACK, old);
+            phases.push(Phase {
+                when: format!("{LATER}for the workers only{lacks}"),
+                command: Some(command),
+                is_new_run: true,
+                takes: "about as long as the upgrade of these workers".to_string(),
+                loses: "the control plane keeps the new version, and the pods move again".to_string(),
+            });
+        }
+
+        for (old, new) in &hops {
+            let from = if hops.len() > 1 { format!(" while it has {new}") } else { String::new() };
+            let (command, lacks) = self.way_back(CLUSTER_BACK, old);
+            phases.push(Phase {
+                when: format!("{LATER}for the whole cluster{from}{lacks}"),
+                command: Some(command),
+                is_new_run: true,
+                takes: format!("up to the time of the upgrade, which is {whole}"),
+                loses: format!(
+                    "etcd, CoreDNS and the CNI keep their new versions, and {old} cannot read objects of APIs that only {new} has"
+                ),
+            });
+        }
+        phases
+    }
+
     /// Returns the old and the new version of each upgrade of the control plane that [`CLUSTER_BACK`] can take back.
     fn hops(&self) -> Vec<(&Version, &Version)> {
-        let Planned { plan, session, .. } = self.planned;
+        let LaterRuns { plan, inventory, .. } = self;
         let is_hop = |step: &&Step| {
             step.changes() && matches!(&step.undo, Undo::OneWay(why) if why.contains(CLUSTER_BACK))
         };
@@ -172,42 +232,103 @@ impl Afterwards<'_> {
             Some(Value::Version(version)) => Some(version),
             _ => None,
         });
-        let first = session.inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).min();
+        let first = inventory.nodes.values().filter_map(|node| node.apiserver.as_ref()).min();
         let mut versions: Vec<&Version> = first.into_iter().chain(targets).collect();
         versions.dedup();
         versions.windows(2).map(|pair| (pair[0], pair[1])).collect()
     }
 
     fn upgrades_workers(&self) -> bool {
-        let Planned { plan, session, .. } = self.planned;
+        let LaterRuns { plan, inventory, .. } = self;
         let changes = plan.steps.iter().filter(|step| step.changes() && step.drains());
-        let mut nodes = changes.filter_map(|step| session.inventory.nodes.get(step.node.as_deref()?));
+        let mut nodes = changes.filter_map(|step| inventory.nodes.get(step.node.as_deref()?));
         nodes.any(|node| node.is_worker() && !node.windows)
     }
 
-    /// Returns the command for a shipped playbook, with those settings of the run that it has too, such as `mirror`.
-    fn command(&self, playbook: &str, set: &[String]) -> String {
-        let plan = &self.planned.plan;
+    /// Returns the command that goes back to a version, with each extension of the run that fits the playbook. Also returns
+    /// a remark about the attachments of the run that it lacks.
+    fn way_back(&self, playbook: &str, to: &Version) -> (String, String) {
+        let set = [format!("to={to}")];
+        let own = files_with_attachments(self.plan);
+        // A playbook can also load an extension with `use`.
+        let candidates: IndexSet<PathBuf> =
+            self.args.with.iter().cloned().chain(own.iter().map(PathBuf::from)).collect();
+
+        let mut with = Vec::new();
+        let mut attached: IndexSet<String> = IndexSet::new();
+        for extension in candidates {
+            if attached.contains(extension.to_string_lossy().trim_start_matches("./")) {
+                continue;
+            }
+            let more = [with.clone(), vec![extension]].concat();
+            if let Some(plan) = self.plan_of(playbook, &set, &more) {
+                attached = files_with_attachments(&plan);
+                with = more;
+            }
+        }
+
+        let lacks: Vec<&str> = own.difference(&attached).map(String::as_str).collect();
+        let remark = match lacks.as_slice() {
+            [] => String::new(),
+            files => format!(" (without the attachments of {}, which do not fit it)", files.join(", ")),
+        };
+        (self.command(playbook, &set, with), remark)
+    }
+
+    /// Returns the plan of a shipped playbook with extensions, or `None` if kup would refuse them.
+    fn plan_of(&self, playbook: &str, set: &[String], with: &[PathBuf]) -> Option<Plan> {
+        let program = self.program(playbook, with)?;
+        let options = RunOptions { set: self.settings(&program, set), ..RunOptions::default() };
+        let values = engine::params::resolve(&program, &params::read(&options).ok()?, self.inventory).ok()?;
+        let inventory = Inventory { only: Vec::new(), ..self.inventory.clone() };
+        let plan = plan::build(&program, &inventory, &values).ok()?;
+        plan::unmatched_attachments(&program, &inventory, &values, &plan).is_empty().then_some(plan)
+    }
+
+    fn program(&self, playbook: &str, with: &[PathBuf]) -> Option<Program> {
+        let shipped = shipped::find(Path::new(playbook))?.ok()?;
+        let path = PathBuf::from(shipped.path());
+        let project = Project::of(&path).unwrap_or_default();
+        compile::check_in(project, &path, shipped.text, &self.args.path, &compile::extensions(with).ok()?)
+            .program
+    }
+
+    /// Returns `set`, and those settings of the run that a program has too, such as `mirror`.
+    fn settings(&self, program: &Program, set: &[String]) -> Vec<String> {
         let default = Origin::Default.to_string();
-        let shipped = shipped::find(Path::new(playbook)).and_then(Result::ok);
         let is_passed_on = |(name, _): &(&String, &Value)| {
-            plan.origins.get(*name) != Some(&default)
+            self.plan.origins.get(*name) != Some(&default)
                 && !NOT_PASSED_ON.contains(&name.as_str())
                 && !set.iter().any(|pair| pair.split('=').next() == Some(name))
-                && shipped.as_ref().is_some_and(|shipped| compile::has_param(shipped, name))
+                && program.params.iter().any(|param| param.name == **name)
         };
-        let settings =
-            plan.params.iter().filter(is_passed_on).map(|(name, value)| format!("{name}={}", written(value)));
+        let passed_on = self.plan.params.iter().filter(is_passed_on);
+        set.iter()
+            .cloned()
+            .chain(passed_on.map(|(name, value)| format!("{name}={}", written(value))))
+            .collect()
+    }
+
+    /// Returns the command for a shipped playbook.
+    fn command(&self, playbook: &str, set: &[String], with: Vec<PathBuf>) -> String {
         let options = RunOptions {
             file: Some(PathBuf::from(playbook)),
-            set: set.iter().cloned().chain(settings).collect(),
+            set: self.program(playbook, &with).map_or(set.to_vec(), |program| self.settings(&program, set)),
+            path: if with.is_empty() { Vec::new() } else { self.args.path.clone() },
+            with,
             without: self.args.without.clone(),
             hosts: self.args.hosts.clone(),
-            sim: self.args.sim.as_ref().map(|_| format!("{OF_RUN}{RUN}")),
+            sim: self.args.sim.clone(),
             ..RunOptions::default()
         };
         options.command("run", self.global)
     }
+}
+
+/// Returns the files whose attachments are in a plan.
+fn files_with_attachments(plan: &Plan) -> IndexSet<String> {
+    let used = plan.attachments.iter().filter(|attachment| attachment.matches > 0);
+    used.filter_map(|attachment| Some(attachment.place.rsplit_once(':')?.0.to_string())).collect()
 }
 
 /// Returns a value as `--set` reads it.

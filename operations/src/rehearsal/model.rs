@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use dsl::program::{Effect, Program};
 use dsl::span::Span;
 use dsl::value::{Secret, Value};
+use engine::claim::Name;
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
 use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
@@ -90,6 +91,16 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
     Inventory { nodes: nodes.collect(), version: inventory.version.clone(), ..Inventory::default() }
 }
 
+/// Returns the version to which a plan takes the API servers back. The model needs the backups of an upgrade from it, and
+/// a check has looked for them on the real nodes.
+fn older_version(plan: &Plan, inventory: &Inventory) -> Option<String> {
+    let steps = plan.steps.iter().filter(|step| Name::ApiServer.is_in(&step.ensures));
+    steps.flat_map(|step| step.args.values()).find_map(|value| match value {
+        Value::Version(to) if inventory.version.as_ref().is_some_and(|now| to < now) => Some(to.to_string()),
+        _ => None,
+    })
+}
+
 /// Removes the waits of hours and days, because each simulated hour takes real time.
 fn shorten_waits(plan: &mut Plan) {
     plan.windows.clear();
@@ -134,8 +145,10 @@ impl<'p> Model<'p> {
         answers
             .retain(|answer| answer.node.as_ref().is_none_or(|node| node == "local" || shape.has_node(node)));
         joins.retain(|join| !real.inventory.nodes.contains_key(&join.node));
-        let shape =
-            Shape { releases, ..shape }.with(answers, joins, Vec::new()).map_err(|e| e.to_string())?;
+        let upgraded_from = older_version(plan, &inventory);
+        let shape = Shape { releases, upgraded_from, ..shape }
+            .with(answers, joins, Vec::new())
+            .map_err(|e| e.to_string())?;
         Ok(Model { plan, real, inventory, shape })
     }
 
