@@ -286,6 +286,7 @@ impl Facts for Inventory {
             "runtime" => text(&n.runtime),
             "runtime_version" => Value::Version(n.runtime.split_once("://")?.1.parse().ok()?),
             "ready" => Value::Bool(n.ready),
+            "schedulable" => Value::Bool(!n.unschedulable),
             "kubelet" => Value::Version(n.kubelet.clone()?),
             "apiserver" => Value::Version(self.apiserver_version(n)?.clone()),
             "package_manager" => text(match n.packages? {

@@ -90,6 +90,11 @@ pub fn words(cx: &Context, name: &str) -> Result<Vec<String>> {
     }
 }
 
+/// Returns whether a node is in an argument that is a set of nodes.
+pub(crate) fn has_node(cx: &Context, name: &str, node: &str) -> bool {
+    matches!(cx.args.get(name), Some(Value::Nodes(nodes)) if nodes.iter().any(|one| one == node))
+}
+
 /// Returns the node of a step: its argument `node`, or the node of its lane.
 pub(crate) fn node_of(cx: &Context) -> Result<&str> {
     let named = node(cx, "node").or(cx.node.as_ref().map(|node| node.name.as_str()));

@@ -96,6 +96,7 @@ mod undo_again;
 mod upgrade;
 mod upgrade_command;
 mod watch;
+mod way_back;
 mod why;
 mod windows_workers;
 

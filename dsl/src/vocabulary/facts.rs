@@ -36,6 +36,7 @@ pub(crate) static FACTS: LazyLock<Vec<Fact>> = LazyLock::new(|| {
         Fact { name: "runtime", ty: Type::Text, example: Some("containerd://1.7.27") },
         Fact { name: "runtime_version", ty: Type::Version, example: Some("v1.7.27") },
         Fact { name: "ready", ty: Type::Bool, example: None },
+        Fact { name: "schedulable", ty: Type::Bool, example: None },
         Fact { name: "kubelet", ty: Type::Version, example: None },
         Fact { name: "apiserver", ty: Type::Version, example: None },
         Fact { name: "package_manager", ty: Type::Text, example: Some("apt") },

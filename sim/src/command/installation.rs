@@ -66,8 +66,9 @@ pub(super) async fn download(process: &Process, changes: &[Change]) -> Result<()
 pub(super) async fn install(process: &Process, changes: &[Change], time: Duration) -> Result<(), Killed> {
     hold_lock(process, time).await?;
     process.on(|node| node.packages.installed.extend(changes.iter().map(|c| (c.name.to_string(), c.to))));
+    let now = process.now();
+    process.on(|node| node.packages_since.extend(changes.iter().map(|c| (c.name.to_string(), now))));
     if changes.iter().any(|change| change.name == "kubelet") {
-        let now = process.now();
         process.on(|node| node.fault_begins(FaultKind::LostPlugin, now));
     }
     Ok(())

@@ -52,7 +52,7 @@ pub(super) fn change_times(process: &Process, paths: &[&str]) -> Output {
     let boot = date(process) - now - clock::UPTIME;
     let mut output = success("");
     for path in paths {
-        match process.on(|n| n.files.age(path)) {
+        match process.on(|n| n.files.age(path).or_else(|| age_of_program(n, path, now))) {
             Some(age) => {
                 let changed = boot + clock::since_boot(now.saturating_sub(age));
                 output.stdout.push_str(&format!("{} {path}\n", changed.as_secs()));
@@ -64,6 +64,12 @@ pub(super) fn change_times(process: &Process, paths: &[&str]) -> Output {
         }
     }
     output
+}
+
+/// Returns how long ago a package has installed a program. The simulation has no files for these programs.
+fn age_of_program(node: &Node, path: &str, now: Duration) -> Option<Duration> {
+    let since = node.packages_since.get(&node.owner(path)?).copied();
+    Some(now.saturating_sub(since.unwrap_or_default()))
 }
 
 /// Returns the environment variables of a login shell, including those of /etc/environment.

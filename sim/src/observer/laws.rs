@@ -308,7 +308,7 @@ impl Findings {
         if !(has_new_kubelet || has_rebooted) || is_managed || is_drained(world, &node.name) {
             return;
         }
-        if has_new_kubelet {
+        if has_new_kubelet && !has_only_evicted_pods(world, &node.name) {
             let reason = format!("{} got a new kubelet and was not drained", node.name);
             self.breaks(Law::DrainFirst, &node.name, reason);
         }
@@ -432,6 +432,15 @@ fn running(world: &World, node: &str, component: &str) -> Option<u16> {
 /// no pods.
 pub fn is_drained(world: &World, node: &str) -> bool {
     !world.store.has("nodes", "", node) || (world.is_cordoned(node) && world.pods_to_evict(node).is_empty())
+}
+
+/// Returns whether a node is drained as far as this is possible without a kubelet, which must stop the evicted pods.
+fn has_only_evicted_pods(world: &World, node: &str) -> bool {
+    let is_silent = world.store.get("nodes", "", node).is_some_and(|node| !object::condition(node, "Ready"));
+    let is_evicted = |(namespace, name): &(String, String)| {
+        world.store.get("pods", namespace, name).is_some_and(|pod| object::terminating(pod))
+    };
+    is_silent && world.is_cordoned(node) && world.pods_to_evict(node).iter().all(is_evicted)
 }
 
 #[cfg(test)]

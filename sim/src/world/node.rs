@@ -75,6 +75,8 @@ pub struct Node {
     pub(crate) units_since: IndexMap<String, Duration>,
     /// The installed and held packages.
     pub packages: Packages,
+    /// When each package of Kubernetes was installed, if this was after the start of the cluster.
+    pub(crate) packages_since: BTreeMap<String, Duration>,
     /// The version of the running kubelet, such as `v1.33.4`. It changes when the kubelet restarts.
     pub kubelet_running: String,
     /// Whether the kubelet's unit is active.

@@ -23,6 +23,10 @@ pub async fn check(cx: &Context, host: &Host, unit: &str, files: &[&str], note: 
         return Ok(needs("", "new settings"));
     }
     let shown = host.run(systemd::show_with_times(unit, PROPERTIES)).await?.stdout;
+    // systemd keeps the time of the last start after the process has ended.
+    if systemd::property(&shown, "MainPID") == "0" {
+        return Ok(needs(format!("{unit} does not run"), "restarted"));
+    }
     let Some((_, started)) = systemd::times(&shown) else {
         return Ok(needs(format!("systemd does not say when {unit} has started"), "restarted"));
     };
@@ -34,18 +38,23 @@ pub async fn check(cx: &Context, host: &Host, unit: &str, files: &[&str], note: 
     paths.extend(SETTINGS.iter().filter_map(|flag| flags.get(*flag)).map(String::as_str));
     paths.extend(files);
 
-    // `%Z` also changes if an older file is moved into place, as a package manager does. Optional files can be missing.
-    let stat = Command::read(["stat", "-L", "-c", "%Z %n"].into_iter().chain(paths)).as_root();
-    let said = host.run(stat).await?.stdout;
-    let times = said.lines().filter_map(|line| line.split_once(' '));
-    let newest = times.filter_map(|(time, path)| Some((time.parse::<i64>().ok()?, path))).max();
+    let newest = change_times(host, &paths).await?.into_iter().max();
     Ok(match newest {
         None => needs(format!("kup cannot read when the files of {unit} have changed"), "restarted"),
         Some((changed, path)) if changed > started + PRECISION => {
-            needs(format!("{} is newer than the process", failure::printable(path)), "restarted")
+            needs(format!("{} is newer than the process", failure::printable(&path)), "restarted")
         }
         Some(_) => done(note),
     })
+}
+
+/// Returns when each file has changed last, in seconds since the Unix epoch. It leaves out missing files.
+pub(crate) async fn change_times(host: &Host, paths: &[&str]) -> Result<Vec<(i64, String)>> {
+    // `%Z` also changes if an older file is moved into place, as a package manager does.
+    let stat = Command::read(["stat", "-L", "-c", "%Z %n"].iter().chain(paths).copied()).as_root();
+    let said = host.run(stat).await?.stdout;
+    let times = said.lines().filter_map(|line| line.split_once(' '));
+    Ok(times.filter_map(|(time, path)| Some((time.parse().ok()?, path.to_string()))).collect())
 }
 
 /// Returns the program and the files of a unit, from the output of `systemctl show`.

@@ -18,15 +18,38 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let is_other = |version: &Version| version.release() != to;
     for node in cx.inventory.nodes.values().filter(|node| node.apiserver.as_ref().is_some_and(is_other)) {
         let host = Host::named(cx, node);
-        if restore_static_pods::find_backup(&host, &to).await?.is_none() {
+        if !restore_static_pods::can_go_back(&host, &to).await? {
             // The run would first change the kubelets, and then fail at this node.
             let failure = distance.err().unwrap_or_else(|| restore_static_pods::no_backup(&host, &to));
             return Err(failure.for_certain());
         }
     }
     distance?;
+    let left_out = left_out_nodes(&cluster, &cx.inventory.excluded, &to)?;
     let text = format!("the control plane can be held at {to} again; etcd stays as it is");
-    Ok(Note::from(text).with_warnings(installer::warnings(&cx.inventory, &to)))
+    Ok(Note::from(text).with_warnings(left_out.into_iter().chain(installer::warnings(&cx.inventory, &to))))
+}
+
+/// Checks that no left-out node runs a kubelet that would be newer than the apiservers. Returns a warning for each such node
+/// that is down.
+fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    for node in left_out.iter().filter_map(|name| cluster.nodes.get(name)) {
+        let Some(kubelet) = node.kubelet.as_ref().filter(|kubelet| kubelet.minor() > to.minor()) else {
+            continue;
+        };
+        let name = &node.name;
+        if node.ready {
+            let text =
+                format!("{name} is left out, but its kubelet {kubelet} would be newer than the apiservers");
+            return Err(Failure::last(text).with_hint("do not leave it out, or remove it from the cluster"));
+        }
+        warnings.push(format!(
+            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: \
+             `kup run std/rollback-worker --set to={to} --set which={name}`"
+        ));
+    }
+    Ok(warnings)
 }
 
 /// Checks that kubelets of a version are compatible with all apiservers.

@@ -31,6 +31,7 @@ pub(crate) mod options;
 pub(crate) mod patches;
 pub(crate) mod registry;
 mod remove_node;
+mod replace_proxy_pods;
 mod restore_kubelet_configuration;
 mod restore_static_pods;
 mod set_version;
@@ -72,6 +73,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("restore kubelet configuration", restore_kubelet_configuration::RestoreKubeletConfiguration),
         verb("restore static pods", restore_static_pods::RestoreStaticPods),
         verb("set kube-proxy version", set_version::SetProxyVersion),
+        verb("replace kube-proxy pods", replace_proxy_pods::ReplaceProxyPods),
         verb("set cluster version", set_version::SetClusterVersion),
     ]
 }

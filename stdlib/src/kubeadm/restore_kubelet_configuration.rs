@@ -1,7 +1,11 @@
 //! `restore kubelet configuration`: restores the file that `kubeadm upgrade node` has backed up. An
 //! older kubelet may not understand the configuration of the newer one. It also gets the socket of its container runtime back.
+//!
+//! The Node object does not show whether a node needs this: kubeadm writes the configuration before the new kubelet starts, and
+//! that kubelet may never report its version. The backups of the installed kubeadm show it.
 
-use crate::host::FOLDER;
+use crate::host::binary::version_of;
+use crate::host::{FOLDER, freshness};
 use crate::kubeadm::kubelet_files::KubeletFiles;
 use crate::kubeadm::write_kubelet_configuration::{CONFIG, current};
 use crate::node::restart_kubelet::running_version;
@@ -10,6 +14,9 @@ use crate::verb::*;
 /// The folder with kubeadm's backups. Each upgrade creates a subfolder `kubeadm-kubelet-configNUMBER`.
 const BACKUPS: &str = "/etc/kubernetes/tmp";
 const BACKUP: &str = "kubeadm-kubelet-config";
+
+/// How long after its backup kubeadm has written the new configuration, in seconds.
+const WRITE_TIME: i64 = 60;
 
 pub(crate) struct RestoreKubeletConfiguration;
 
@@ -24,11 +31,18 @@ impl Action for RestoreKubeletConfiguration {
             return Ok(done("it is back"));
         }
         let node = api::live_node(&api::client(&cx.ports)?, &host.name).await?;
-        if running_version(&node).is_some_and(|version| version.release() <= to) {
+        let upgrade = Upgrade::find(&host, &to).await?;
+        let is_old = running_version(&node).is_some_and(|version| version.release() <= to);
+        if is_old && !upgrade.as_ref().is_some_and(|upgrade| upgrade.is_last_change) {
             return Ok(done(format!("the kubelet is not newer than {to}")));
         }
+
         let files = KubeletFiles::read(cx, &host).await?;
-        if backup(&host, &now).await?.is_none() && files.for_version(&to) == files {
+        let is_other = match upgrade {
+            Some(upgrade) => upgrade.replaced != now,
+            None => backup(&host, &now).await?.is_some(),
+        };
+        if !is_other && files.for_version(&to) == files {
             return Ok(done("kubeadm has saved no other configuration"));
         }
         Ok(needs_with("", "as before the upgrade", files.with_configuration(Some(now))))
@@ -36,8 +50,14 @@ impl Action for RestoreKubeletConfiguration {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        let to = args::version(cx, "to")?.release();
         let files = KubeletFiles::read(cx, &host).await?;
-        files.for_version(&args::version(cx, "to")?).write(cx, &host).await?;
+        files.for_version(&to).write(cx, &host).await?;
+        if let Some(upgrade) = Upgrade::find(&host, &to).await? {
+            host.write(CONFIG, &upgrade.replaced, 0o644).await?;
+            return Ok(Progress::Done(Value::None));
+        }
+
         let now = current(&host).await?;
         let Some(old) = backup(&host, &now).await? else { return Ok(Progress::Done(Value::None)) };
         // Save the current file first. After a crash, this shows whether the backup was already
@@ -60,14 +80,51 @@ impl Action for RestoreKubeletConfiguration {
     }
 }
 
+/// What the installed kubeadm has done to the configuration of a node.
+struct Upgrade {
+    /// The configuration that it found.
+    replaced: String,
+    /// Whether nothing else has changed the configuration since.
+    is_last_change: bool,
+}
+
+impl Upgrade {
+    /// Returns `None` if kubeadm is not newer than a version, or has made no backup since its installation.
+    async fn find(host: &Host, to: &Version) -> Result<Option<Upgrade>> {
+        let names = host.files("-At", BACKUPS).await?;
+        let folders = names.iter().filter(|name| name.starts_with(BACKUP));
+        let backups: Vec<String> = folders.map(|name| format!("{BACKUPS}/{name}/config.yaml")).collect();
+        if backups.is_empty() {
+            return Ok(None);
+        }
+
+        let file = host.program("kubeadm").map(|program| program.path.as_str());
+        let kubeadm = file.unwrap_or("/usr/bin/kubeadm");
+        let mut paths = vec![kubeadm, CONFIG];
+        paths.extend(backups.iter().map(String::as_str));
+        let times = freshness::change_times(host, &paths).await?;
+        let time = |wanted: &str| times.iter().find(|(_, path)| path == wanted).map(|(time, _)| *time);
+        let Some(installed) = time(kubeadm) else { return Ok(None) };
+
+        // The newest one comes first.
+        let own: Vec<&String> = backups.iter().filter(|path| time(path) >= Some(installed)).collect();
+        let (Some(newest), Some(oldest)) = (own.first(), own.last()) else { return Ok(None) };
+        if version_of(host, file.unwrap_or("kubeadm")).await?.release() <= *to {
+            return Ok(None);
+        }
+        let is_last_change = time(CONFIG) <= time(newest).map(|saved| saved + WRITE_TIME);
+        Ok(host.read(oldest).await?.map(|replaced| Upgrade { replaced, is_last_change }))
+    }
+}
+
 /// Returns the path at which a run keeps the replaced file.
 fn aside(cx: &Context) -> String {
     let node = cx.node.as_ref().map(|node| node.name.as_str()).unwrap_or_default();
     format!("{FOLDER}/{}-{node}-kubelet-config.yaml", cx.run_id)
 }
 
-/// Returns the newest backup that differs from the current configuration. If an upgrade ran twice,
-/// the newest backup may be equal to the current configuration.
+/// Returns the newest backup that differs from the current configuration, for a node whose kubeadm was replaced since its
+/// upgrade. If an upgrade ran twice, the newest backup may be equal to the current configuration.
 async fn backup(host: &Host, now: &str) -> Result<Option<String>> {
     for name in host.files("-At", BACKUPS).await?.iter().filter(|name| name.starts_with(BACKUP)) {
         let text = host.read(&format!("{BACKUPS}/{name}/config.yaml")).await?;

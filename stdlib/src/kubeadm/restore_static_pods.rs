@@ -32,7 +32,9 @@ impl Action for RestoreStaticPods {
             });
         };
         let from = image(first).map(|version| version.to_string()).unwrap_or_default();
-        backup(&host, &to).await?;
+        if !can_go_back(&host, &to).await? {
+            return Err(no_backup(&host, &to));
+        }
         Ok(needs_with(from, to.to_string(), text_fields(newer)))
     }
 
@@ -98,9 +100,7 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress> {
     let handle = |since: Duration| record([("since", number(since.as_secs()))]);
     for (name, text) in manifests(&host).await? {
         if image(&text).as_ref() != Some(&to) {
-            let folder = backup(&host, &to).await?;
-            let missing = || Failure::last(format!("{folder} on {} has no {name}.yaml", host.name));
-            let old = host.read(&format!("{folder}/{name}.yaml")).await?.ok_or_else(missing)?;
+            let old = backup(&host, name, &to).await?.ok_or_else(|| no_backup(&host, &to))?;
             manifest::replace(&host, name, &old).await?;
             return Ok(pending(&handle(now), format!("waiting for {name} of {}", host.name), POLL_INTERVAL));
         }
@@ -120,26 +120,27 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress> {
     Ok(Progress::Done(Value::Text(format!("etcd of {} stays as it is", host.name))))
 }
 
-/// Returns the newest backup folder that has the manifests of a version. Fails if there is none.
-async fn backup(host: &Host, to: &Version) -> Result<String> {
-    find_backup(host, to).await?.ok_or_else(|| no_backup(host, to))
+/// Returns whether a node has a backup of a version for each manifest with another one.
+pub(crate) async fn can_go_back(host: &Host, to: &Version) -> Result<bool> {
+    for (name, text) in manifests(host).await? {
+        if image(&text).as_ref() != Some(to) && backup(host, name, to).await?.is_none() {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
-/// Returns the newest backup folder that has the manifests of a version, or `None` if there is none.
-pub(crate) async fn find_backup(host: &Host, to: &Version) -> Result<Option<String>> {
+/// Returns the newest backup of a manifest with a version. A kubeadm that was interrupted has saved only some manifests, and
+/// the next one saves the others in another folder.
+async fn backup(host: &Host, component: &str, to: &Version) -> Result<Option<String>> {
     // The names end with the time, so the newest folder is last.
     let mut names = host.files("-A", BACKUPS).await?;
     names.retain(|name| name.starts_with(BACKUP));
     names.sort_unstable();
     for name in names.iter().rev() {
-        let folder = format!("{BACKUPS}/{name}");
-        let mut all = true;
-        for component in COMPONENTS {
-            let text = host.read(&format!("{folder}/{component}.yaml")).await?;
-            all &= text.as_deref().and_then(image).as_ref() == Some(to);
-        }
-        if all {
-            return Ok(Some(folder));
+        let text = host.read(&format!("{BACKUPS}/{name}/{component}.yaml")).await?;
+        if text.as_deref().and_then(image).as_ref() == Some(to) {
+            return Ok(text);
         }
     }
     Ok(None)

@@ -38,8 +38,11 @@ impl Action for Install {
             .collect();
         now.dedup();
         let lower = installed.iter().any(|p| kubernetes(&p.version).is_some_and(|now| now > version));
-        if lower && !args::is(cx, "down", "allow") {
+        if lower && !may_go_down(cx) {
             return Err(newer(&host, "packages", &version));
+        }
+        if !lower && args::is(cx, "down", "only") && !installed.iter().all(fits) {
+            return Ok(done(format!("{} not newer than {version}", names.join(", "))));
         }
         let lower = Value::Bool(lower);
         let packages = to_value(&installed);
@@ -142,10 +145,15 @@ impl Action for Install {
     }
 }
 
+/// Returns whether a step may install an older version.
+pub(crate) fn may_go_down(cx: &Context) -> bool {
+    args::is(cx, "down", "allow") || args::is(cx, "down", "only")
+}
+
 /// Returns the failure of a step that would go back without `down=allow`. `what` are the packages or the programs.
 pub(crate) fn newer(host: &Host, what: &str, version: &Version) -> Failure {
     Failure::last(format!("{} has newer {what} than {version}", host.name))
-        .with_hint("name a version that is not older; to go back on purpose, see `kup doc std/rollback-worker.kup`, which uses `down=allow`")
+        .with_hint("name a version that is not older; to go back on purpose, write `down=allow`, or use std/rollback-worker")
 }
 
 /// Finds the packages of a version in the repository of a host.

@@ -18,8 +18,11 @@ impl Action for Install {
         let Some(newest) = outdated.iter().map(|(_, now)| now).max() else {
             return Ok(done(format!("{} has {version}", host.name)));
         };
-        if *newest > version && !args::is(cx, "down", "allow") {
+        if *newest > version && !install::may_go_down(cx) {
             return Err(install::newer(&host, "programs", &version));
+        }
+        if *newest < version && args::is(cx, "down", "only") {
+            return Ok(done(format!("{} has nothing newer than {version}", host.name)));
         }
         let before = outdated.iter().map(|(binary, now)| (binary.asset.clone(), Value::Version(now.clone())));
         Ok(needs_with(newest.to_string(), version.to_string(), Value::Record(before.collect())))

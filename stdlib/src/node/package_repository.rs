@@ -18,6 +18,10 @@ impl Action for PackageRepository {
         let packages = Packages::of(&host).await?;
         let base = base(cx)?;
         let file = Repository::expect(&host, packages.manager).await?;
+        if args::is(cx, "down", "only") && file.minors().last().is_some_and(|newest| *newest < minor) {
+            return Ok(done(format!("{} names a release before {minor}", file.path)));
+        }
+
         let stale = fetches(cx)
             && TrustedKey::find(&host, packages.manager, &file).await?.is_some_and(|key| key.is_old(cx));
         if file.pointed_at(minor, base) == file && !stale && has(&packages, minor).await? {

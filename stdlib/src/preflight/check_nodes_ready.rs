@@ -12,7 +12,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut names = Vec::new();
     let mut unfit = Vec::new();
     let mut cordoned = Vec::new();
+    let mut to_repair = Vec::new();
     for node in all.iter().filter(|node| !left_out.contains(&node.name)) {
+        let was_down = cx.inventory.nodes.get(&node.name).is_some_and(|known| !known.ready);
+        if was_down && args::has_node(cx, "repairs", &node.name) && cx.inventory.is_chosen(&node.name) {
+            to_repair.extend(health::node::unfit(node).map(|why| format!("{why}; the run begins with it")));
+            continue;
+        }
         names.push(node.name.as_str());
         unfit.extend(health::node::unfit(node).map(|why| NODE_NOT_READY.at(&node.name, why)));
         if node.is_unschedulable {
@@ -37,7 +43,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ready.push_str(&format!("; cordoned already: {}", cordoned.join(", ")));
     }
     let warning = silent.lacks_right.then(|| format!("your user lacks {}", heartbeat::MISSING_RIGHT));
-    Ok(Note::from(ready).with_warnings(warning))
+    Ok(Note::from(ready).with_warnings(to_repair.into_iter().chain(warning)))
 }
 
 #[cfg(test)]

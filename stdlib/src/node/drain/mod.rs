@@ -25,7 +25,7 @@ use rounds::Turn;
 use work::{DrainState, PodToEvict};
 
 mod budget;
-mod eviction;
+pub(crate) mod eviction;
 pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod pods;
@@ -63,10 +63,11 @@ impl Action for Drain {
         // A plan checks all nodes, so the list comes from the cache.
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
         let mut pods = sorted.whole()?.evict;
-        if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
+        let is_left = |pod: &DrainedPod| pod.end.is_none() || !kubelet::awaits_repair(cx, &node);
+        if !pods.iter().any(is_left) && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
             pods = list(Source::Etcd).await?.whole()?.evict;
-            if pods.is_empty() {
+            if !pods.iter().any(is_left) {
                 return Ok(done("cordoned, nothing left to evict"));
             }
         }
@@ -162,6 +163,10 @@ async fn step(
     }
     for victim in &mut work.pods {
         victim.evicted |= victim.find(&pods).is_some_and(|pod| pod.end.is_some());
+    }
+    let awaits_repair = object.as_ref().is_some_and(|node| kubelet::awaits_repair(cx, node));
+    if awaits_repair && !work.pods.iter().any(|victim| victim.is_kept(&pods)) {
+        return Ok(None);
     }
     if !work.pods.is_empty()
         && let Some(why) = kubelet::problem(cx, object.as_ref(), &pods, work, now).await?
