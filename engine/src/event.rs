@@ -8,6 +8,7 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::Noted;
+use crate::culprit::Culprit;
 use crate::finding::{Accepted, Finding};
 use crate::harm::Measured;
 use crate::keys::{known_hook, omits};
@@ -524,6 +525,9 @@ pub struct Failure {
     /// Whether applications have not recovered from a drain. The run then pauses, whatever its `on failure` says.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pauses: bool,
+    /// What someone has to repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub culprit: Option<Box<Culprit>>,
 }
 
 /// Whether a retry can help. A step with an unknown outcome is never retried blindly.
@@ -552,6 +556,7 @@ impl Failure {
             busy: false,
             unreachable: false,
             pauses: false,
+            culprit: None,
         }
     }
 

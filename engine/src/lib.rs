@@ -6,6 +6,7 @@ pub mod applications;
 pub mod check;
 pub mod claim;
 pub mod component;
+pub mod culprit;
 pub mod event;
 pub mod exceptions;
 pub mod finding;

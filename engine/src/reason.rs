@@ -5,7 +5,8 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::event::Failure;
+use crate::culprit::Culprit;
+use crate::event::{Class, Failure};
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
@@ -26,6 +27,8 @@ pub struct Reason {
     causes: Vec<String>,
     /// The thing that the step waits for, if kup acts on it.
     pub awaited: Option<Awaited>,
+    /// The node or workload at the end of the causes, if it is known.
+    pub culprit: Option<Box<Culprit>>,
 }
 
 /// The things that a step can wait for, and on which kup acts.
@@ -41,7 +44,8 @@ pub enum Awaited {
 }
 
 impl Reason {
-    /// Adds a cause, with its own causes, to the end of the chain. An empty one changes nothing.
+    /// Adds a cause, with its own causes, to the end of the chain. An empty one changes nothing. The culprit of the last cause
+    /// counts.
     pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
         let cause = cause.into();
         if self.is_empty() {
@@ -51,7 +55,18 @@ impl Reason {
             self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
             self.causes.push(part.to_string());
         }
+        self.culprit = cause.culprit.or(self.culprit);
         self
+    }
+
+    /// Names the culprit, unless a cause has named one.
+    pub fn blaming(self, culprit: Culprit) -> Reason {
+        Reason { culprit: self.culprit.or_else(|| Some(Box::new(culprit))), ..self }
+    }
+
+    /// Returns whether waiting cannot help.
+    pub fn is_lasting(&self) -> bool {
+        self.culprit.as_ref().is_some_and(|culprit| !culprit.waiting_helps)
     }
 
     /// Says what the step waits for.
@@ -72,7 +87,7 @@ impl Reason {
     /// Changes each part. The function also gets the index of the part.
     pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
-        Reason { awaited: self.awaited, ..parts.collect() }
+        Reason { awaited: self.awaited, culprit: self.culprit.clone(), ..parts.collect() }
     }
 }
 
@@ -95,6 +110,17 @@ impl Failure {
     /// Adds a cause, with its own causes, to the end of the message.
     pub fn because(self, cause: impl Into<Reason>) -> Failure {
         self.continued(BECAUSE, &cause.into())
+    }
+
+    /// Names the culprit, unless a cause has named one.
+    pub fn blaming(self, culprit: Culprit) -> Failure {
+        Failure { culprit: self.culprit.or_else(|| Some(Box::new(culprit))), ..self }
+    }
+
+    /// Returns whether a node does not answer, and can still come back.
+    pub fn is_absence(&self) -> bool {
+        let is_away = self.culprit.as_ref().is_some_and(|culprit| culprit.is_down && culprit.waiting_helps);
+        is_away && self.class != Class::Final
     }
 
     /// Adds the reason for which the step has waited to the end of the message.
@@ -120,6 +146,7 @@ impl Failure {
             let earlier = self.causes.take().unwrap_or_default().into_vec();
             self.causes =
                 Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
+            self.culprit = reason.culprit.clone().or(self.culprit);
         }
         self
     }
@@ -127,7 +154,7 @@ impl Failure {
     /// Returns the message as a chain of causes.
     pub fn reason(&self) -> Reason {
         let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
-        Reason { sentence: self.message.clone(), causes, awaited: None }
+        Reason { sentence: self.message.clone(), causes, awaited: None, culprit: self.culprit.clone() }
     }
 }
 
@@ -191,7 +218,7 @@ like_text!(Note, sentence);
 
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {
-    use super::{Awaited, BECAUSE, Deserialize, Note, Reason, Serialize, WAITING_FOR, WARNING};
+    use super::{Awaited, BECAUSE, Culprit, Deserialize, Note, Reason, Serialize, WAITING_FOR, WARNING};
 
     /// A journal has only the sentence, unless it needs the parts to be read correctly.
     #[derive(Clone, Serialize, Deserialize)]
@@ -201,11 +228,14 @@ mod old {
         causes: Option<Vec<String>>,
         #[serde(skip_serializing_if = "Option::is_none")]
         awaited: Option<Awaited>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        culprit: Option<Box<Culprit>>,
     }
 
     impl From<Reason> for StoredReason {
         fn from(reason: Reason) -> StoredReason {
-            let plain = StoredReason { reason: reason.to_string(), causes: None, awaited: None };
+            let culprit = reason.culprit.clone();
+            let plain = StoredReason { reason: reason.to_string(), causes: None, awaited: None, culprit };
             match Reason::from(plain.clone()) == reason {
                 true => plain,
                 false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
@@ -214,12 +244,12 @@ mod old {
     }
 
     impl From<StoredReason> for Reason {
-        fn from(StoredReason { reason, causes, awaited }: StoredReason) -> Reason {
+        fn from(StoredReason { reason, causes, awaited, culprit }: StoredReason) -> Reason {
             if let Some(causes) = causes {
-                return Reason { sentence: reason, causes, awaited };
+                return Reason { sentence: reason, causes, awaited, culprit };
             }
             let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            Reason { awaited, ..reason.split(BECAUSE).collect() }
+            Reason { awaited, culprit, ..reason.split(BECAUSE).collect() }
         }
     }
 
@@ -292,6 +322,18 @@ mod tests {
         assert_eq!(remarked.reason().parts(), ["timed out after 5m", "w1", "it is off; not retried"]);
         let longer = Failure { message: format!("{}; more", failure.message), ..failure };
         assert_eq!(longer.reason().parts(), [&longer.message]);
+    }
+
+    #[test]
+    fn the_last_cause_names_the_culprit() {
+        let node = Culprit::node("w2").lasting();
+        let cause = Reason::from("no network").blaming(node.clone());
+        let reason =
+            Reason::from("web lacks a pod").because(cause).blaming(Culprit::workload("shop/Deployment/web"));
+        assert_eq!(stored(&reason.map(|_, part| part.to_uppercase())).culprit.as_deref(), Some(&node));
+
+        let failure = Failure::last("timed out after 5m").blaming(Culprit::node("w3")).waiting_for(&reason);
+        assert_eq!(stored(&failure).reason().culprit.as_deref(), Some(&node));
     }
 
     #[test]

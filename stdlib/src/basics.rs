@@ -8,6 +8,7 @@ pub use std::time::Duration;
 
 pub use async_trait::async_trait;
 pub use dsl::value::{Minor, Value, Version};
+pub use engine::culprit::Culprit;
 pub use engine::event::{Class, Failure};
 pub use engine::finding::Finding;
 pub use engine::inventory::{Inventory, Node, PackageManager};
@@ -119,7 +120,7 @@ pub(crate) fn ending_with(reason: &Reason, end: &str) -> Reason {
 pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure {
     let mut parts = reason.parts().into_iter();
     let first = new(parts.next().unwrap_or_default().to_string());
-    parts.fold(first, Failure::because)
+    Failure { culprit: reason.culprit.clone(), ..parts.fold(first, Failure::because) }
 }
 
 /// Returns the first names of a list, and how many more there are: `a, b and 3 more`.
