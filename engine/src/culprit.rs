@@ -3,10 +3,18 @@
 
 use std::time::Duration;
 
+use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-/// How long a step waits for a problem that waiting cannot cure. Such a problem can also show for a moment while a node starts.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+use crate::event::Failure;
+use crate::reason::Reason;
+
+/// How long a step waits for a problem that waiting cannot cure, because such a problem can also show for a moment while a node
+/// starts. A wait can take half a minute to look for the cause, and the run must pause within two minutes.
+const PATIENCE: Duration = Duration::from_secs(75);
+
+/// How long a problem can be out of sight, and still be the same one. A container in a crash loop runs for a moment.
+const LONGEST_GAP: Duration = Duration::from_secs(45);
 
 /// How long a step waits for a node that has answered before. A node that reboots, or has lost power, is back by then.
 pub const ABSENCE: Duration = Duration::from_secs(5 * 60);
@@ -80,5 +88,50 @@ impl Culprit {
     /// Returns the name, if this is a node.
     pub fn as_node(&self) -> Option<&str> {
         (self.kind == Kind::Node).then_some(self.name.as_str())
+    }
+}
+
+/// The problem of a wait that waiting cannot cure: the name of its culprit, and when it was seen first and last.
+#[derive(Clone, Debug, Default)]
+pub struct LastingProblem(Option<(String, Duration, Duration)>);
+
+impl LastingProblem {
+    /// Notes the reason of a wait. Fails if waiting cannot help, and this has been so for a while.
+    pub fn note(&mut self, reason: &Reason, now: Duration) -> Result<(), Failure> {
+        let Some(culprit) = reason.culprit.as_ref().filter(|_| reason.is_lasting()) else { return Ok(()) };
+
+        let since = match &self.0 {
+            Some((name, since, last)) if *name == culprit.name && now <= *last + LONGEST_GAP => *since,
+            Some(_) | None => now,
+        };
+        self.0 = Some((culprit.name.clone(), since, now));
+        if now < since + PATIENCE {
+            return Ok(());
+        }
+
+        let waited = Value::Duration(PATIENCE.as_secs() * 1000);
+        Err(Failure::last(format!("gave up after {waited}")).waiting_for(reason))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns the second at which a wait gives up. `reason` returns its reason in each second.
+    fn end(reason: impl Fn(u64) -> Reason) -> Option<u64> {
+        let mut problem = LastingProblem::default();
+        (0..600).find(|second| problem.note(&reason(*second), Duration::from_secs(*second)).is_err())
+    }
+
+    #[test]
+    fn a_wait_ends_only_if_the_same_lasting_problem_stays() {
+        let lasting = |node: &str| Reason::from("it crashes").blaming(Culprit::node(node).lasting());
+        assert_eq!(end(|_| lasting("w1")), Some(75));
+        assert_eq!(end(|second| if second % 20 == 19 { "it runs".into() } else { lasting("w1") }), Some(75));
+
+        assert_eq!(end(|_| Reason::from("it is off").blaming(Culprit::node("w1").down())), None);
+        assert_eq!(end(|second| lasting(&format!("w{}", second / 60))), None);
+        assert_eq!(end(|second| if second % 100 < 50 { lasting("w1") } else { "it starts".into() }), None);
     }
 }

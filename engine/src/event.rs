@@ -174,9 +174,10 @@ pub enum Event {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         warnings: Option<Vec<String>>,
     },
-    /// The step failed for good.
+    /// The step failed for good. Each failure has its `culprit`.
     /// `{"type":"step_failed","step":"workers/w1/drain","attempt":3,
-    /// "failure":{"class":"final","message":"timed out after 15m","output":"","hint":"look at PDB shop/db"}}`
+    /// "failure":{"class":"final","message":"timed out after 15m","output":"","hint":"look at PDB shop/db",
+    /// "culprit":{"kind":"node","name":"w2","waiting_helps":false}}}`
     /// `{"type":"step_failed","step":"preflight/check-machines","attempt":2,
     /// "failure":{"class":"final","message":"w3: swap is on","output":"","hint":"repair these nodes first",
     /// "findings":[{"finding":"swap@w3","message":"w3: swap is on"}]}}`
@@ -295,6 +296,20 @@ pub enum Event {
     /// them. This event comes at the end of a run.
     /// `{"type":"nodes_joined","nodes":["w6","w7"]}`
     NodesJoined {
+        /// The names of the nodes.
+        nodes: Vec<String>,
+    },
+    /// A node that is left out cannot run pods. So kup has cordoned it, and has evicted the pods that could not start there.
+    /// `{"type":"node_cordoned","node":"w2","why":"pod shop/web-1 does not run there"}`
+    NodeCordoned {
+        /// The node.
+        node: String,
+        /// What is wrong with it.
+        why: String,
+    },
+    /// Control plane nodes or hosts of etcd do not answer. kup looks for them when a failure or a law has stopped the run.
+    /// `{"type":"servers_lost","nodes":["cp3"]}`
+    ServersLost {
         /// The names of the nodes.
         nodes: Vec<String>,
     },

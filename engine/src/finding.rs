@@ -105,7 +105,9 @@ impl Failure {
         }
         let Failure { message, findings, hint, .. } = Failure::of(rest);
         let hint = if hint.is_empty() { self.hint } else { hint };
-        Err(Failure { message, findings, hint, ..self })
+        let is_open = |name: &String| findings.iter().any(|finding| finding.places.contains(name));
+        let culprit = self.culprit.filter(|culprit| is_open(&culprit.name));
+        Err(Failure { message, findings, hint, culprit, ..self })
     }
 }
 

@@ -44,12 +44,11 @@ pub enum Awaited {
 }
 
 impl Reason {
-    /// Adds a cause, with its own causes, to the end of the chain. An empty one changes nothing. The culprit of the last cause
-    /// counts.
+    /// Adds a cause, with its own causes, to the end of the chain. An empty one adds no text. The culprit of the last cause counts.
     pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
         let cause = cause.into();
         if self.is_empty() {
-            return cause;
+            return Reason { culprit: cause.culprit.or(self.culprit), ..cause };
         }
         for part in cause.parts() {
             self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
@@ -123,6 +122,11 @@ impl Failure {
         is_away && self.class != Class::Final
     }
 
+    /// Returns whether the step waits for the end of an outage. Its attempts then do not count.
+    pub fn is_outage(&self) -> bool {
+        self.is_busy() || self.is_absence()
+    }
+
     /// Adds the reason for which the step has waited to the end of the message.
     pub fn waiting_for(self, reason: &Reason) -> Failure {
         let subject = |index, part: &str| match part.strip_prefix("waiting for ") {
@@ -146,8 +150,8 @@ impl Failure {
             let earlier = self.causes.take().unwrap_or_default().into_vec();
             self.causes =
                 Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
-            self.culprit = reason.culprit.clone().or(self.culprit);
         }
+        self.culprit = reason.culprit.clone().or(self.culprit);
         self
     }
 

@@ -3,6 +3,7 @@
 
 use dsl::program::Retry;
 
+use crate::culprit::ABSENCE;
 use crate::event::{Class, Failure};
 use crate::plan::StepId;
 
@@ -14,10 +15,12 @@ pub struct Tries {
     /// The number of last attempts whose outcome is unknown.
     unknown: u32,
     /// The number of last attempts that failed because a shared resource, such as a mirror or a package lock,
-    /// is down or locked.
+    /// is down or locked, or because a node does not answer.
     pub(crate) outages: u32,
     /// When the first of these attempts failed, in milliseconds since the start of the run.
     outage_since: u64,
+    /// Whether a node did not answer in the last attempt.
+    is_absence: bool,
 }
 
 impl Tries {
@@ -28,12 +31,13 @@ impl Tries {
 
     /// Adds a failed attempt. An outage does not use up the attempts that the policy allows.
     pub fn after(self, failure: &Failure, now: u64) -> Tries {
-        let is_outage = failure.is_busy();
+        let is_outage = failure.is_outage();
         Tries {
             first: self.first + u32::from(is_outage),
             unknown: if failure.class == Class::Unknown { self.unknown + 1 } else { 0 },
             outages: if is_outage { self.outages + 1 } else { 0 },
             outage_since: if self.outages == 0 { now } else { self.outage_since },
+            is_absence: failure.is_absence(),
         }
     }
 
@@ -43,9 +47,14 @@ impl Tries {
     }
 
     /// Returns whether the policy allows another attempt. During an outage, a step may wait for the timeout of
-    /// one attempt, unless its policy allows no retries.
+    /// one attempt, unless its policy allows no retries. Every step waits for a node that is away.
     pub fn allow_more(self, attempt: u32, policy: &Retry, timeout: u64, now: u64) -> bool {
-        let may_wait = policy.times > 0 && now < self.outage_since.saturating_add(timeout);
+        let waited = now.saturating_sub(self.outage_since);
+        let may_wait = if self.is_absence {
+            u128::from(waited) < ABSENCE.as_millis()
+        } else {
+            policy.times > 0 && waited < timeout
+        };
         (self.outages > 0 && may_wait) || self.round(attempt) <= policy.times
     }
 

@@ -13,6 +13,7 @@ use super::servers::{self, ServerProblem, Severity, commanded, interrupted_by_un
 use super::versions::{own_version, server_version};
 use crate::claim::Name;
 use crate::component::{Kind, components};
+use crate::culprit::Culprit;
 use crate::inventory::Inventory;
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
@@ -360,6 +361,7 @@ fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Optio
             let reason = format!(
                 "{component} would get v1.{to}, but the API server of {node} runs v1.{version}{problem}"
             );
+            let reason = Reason::from(reason).blaming(Culprit::node(node));
             let fix = format!("find out what has changed {node}, and repair it, then: kup resume");
             Some(Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) })
         })
@@ -404,7 +406,7 @@ pub(crate) fn full_batch(step: &Step, places: &Places<'_>) -> Option<Conflict> {
         Some(all) => format!("`batch` allows {all} out of service"),
         None => "without an `each`, only one worker may be out of service".to_string(),
     };
-    let reason = format!("{who}, and {limit}");
+    let reason = Reason::from(format!("{who}, and {limit}")).blaming(Culprit::node(*first));
     let fix = format!("repair {first}, then: kup resume; or leave it out: kup resume --without {first}");
     Some(Conflict::new(LAW, reason, fix))
 }

@@ -94,6 +94,8 @@ impl OutOfService {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
+            | Event::NodeCordoned { .. }
+            | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

@@ -6,6 +6,7 @@ use dsl::program::Effect;
 use super::live::{Conflict, LiveCluster};
 use super::{Law, interrupted, is_command};
 use crate::claim::Name;
+use crate::culprit::Culprit;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{kept_out, rotated_out, started, stopped, taken_out};
 use crate::plan::{Plan, Step, Undo};
@@ -99,7 +100,11 @@ pub(super) fn outage(
     let worse = problems.filter(|(other, problem)| Some(problem.severity) > lost && !is_ignored(other));
     let (other, problem) = worse.min_by_key(|(_, problem)| std::cmp::Reverse(problem.severity))?;
     let fix = format!("repair {other}, then: kup resume");
-    Some(Conflict::new(Law::OneControlPlaneAtATime, problem.reason.clone(), fix))
+    Some(Conflict::new(
+        Law::OneControlPlaneAtATime,
+        problem.reason.clone().blaming(Culprit::node(other)),
+        fix,
+    ))
 }
 
 /// Returns the conflict of a step on a server if kup could not ask the others at all.

@@ -164,7 +164,10 @@ impl State {
                 record.reason = Reason::default();
             }
             Event::UndoDone { step } => self.undo_ended(now, *step, StepState::Undone),
-            Event::UndoFailed { step, .. } => self.undo_ended(now, *step, StepState::UndoFailed),
+            Event::UndoFailed { step, failure } => {
+                self.note_absence(failure);
+                self.undo_ended(now, *step, StepState::UndoFailed);
+            }
 
             Event::StepWaived { step, by, why } => self.skip_asked(plan, *step, by, why),
             Event::NodeLeftOut { node, by, why } => self.exclude_node(plan, node, by, why),
@@ -199,6 +202,8 @@ impl State {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
+            | Event::NodeCordoned { .. }
+            | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::Measured(_) => {}
         }
@@ -275,6 +280,7 @@ impl State {
 
     fn work_found(&mut self, plan: &Plan, step: StepId, found: &str, before: &Value) {
         self.note_change(plan, step);
+        self.absent_nodes.retain(|node| plan.step(step).node.as_ref() != Some(node));
         // Downloads can run days before the window. The checks must still run again when it opens.
         let keeps_checks = plan.step(step).only_downloads() && !plan.windows.is_empty();
         if plan.step(step).touches_cluster() && !keeps_checks {
@@ -293,12 +299,12 @@ impl State {
     }
 
     fn attempt_failed(&mut self, now: u64, step: StepId, failure: &Failure, until: u64) {
-        self.failed_in_a_row += usize::from(!failure.is_busy());
+        self.failed_in_a_row += usize::from(!failure.is_outage());
         let record = self.set(step, StepState::BackingOff { until });
         record.again = false;
         record.tries = record.tries.after(failure, now);
         // The next attempt waits for the same reason.
-        record.reason = if failure.is_busy() { failure.reason() } else { Reason::default() };
+        record.reason = if failure.is_outage() { failure.reason() } else { Reason::default() };
     }
 
     fn step_done(
@@ -325,6 +331,7 @@ impl State {
     }
 
     fn step_failed(&mut self, plan: &Plan, now: u64, step: StepId, failure: &Failure) {
+        self.note_absence(failure);
         self.end(now, step, StepState::Failed);
         self.step_mut(step).failed = true;
         if let Some(lane) = plan.lane_of(plan.step(step).scope) {
@@ -333,6 +340,12 @@ impl State {
         if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, step)) {
             self.stops.add_failure(plan.step(step));
         }
+    }
+
+    fn note_absence(&mut self, failure: &Failure) {
+        self.absent_nodes.extend(
+            failure.culprit.iter().filter(|culprit| culprit.is_down).map(|culprit| culprit.name.clone()),
+        );
     }
 
     fn undo_ended(&mut self, now: u64, step: StepId, state: StepState) {

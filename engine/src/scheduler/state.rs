@@ -60,6 +60,8 @@ pub struct State {
     pub(super) queues: BTreeMap<ScopeId, Vec<Queue>>,
     /// The workers that did not answer during their downloads. They count as failed, and their later lanes come last.
     pub(super) postponed: BTreeSet<String>,
+    /// The nodes for which a step or an undo has waited in vain, and on which no step has found work since.
+    pub(super) absent_nodes: BTreeSet<String>,
     /// The steps that got their work after the plan was made, or that wait for a preparation that was skipped.
     pub(super) unplanned: BTreeSet<StepId>,
     /// The steps that run after their turn because of unplanned work, and have not ended. They run in this order.

@@ -184,7 +184,7 @@ impl Scheduler {
         let others = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
         let budget = retry::budget(self.state.running + self.state.backing_off);
         // Reading again does no harm, so steps that only read may retry for as long as their policy allows.
-        let is_failing = failure.class == Class::Transient && !failure.busy && !reads;
+        let is_failing = failure.class == Class::Transient && !failure.is_outage() && !reads;
         if may_retry && is_failing && others > budget {
             may_retry = false;
             failure.add_remark(&retry::spent(others));
@@ -283,6 +283,8 @@ impl Scheduler {
         let attempt = self.cancel(step);
         let record = self.state.step(step);
         let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
+        let culprit = self.usual_culprit(step, &failure);
+        let failure = failure.blaming(culprit);
         if record.state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
             return self.attempt_failed(step, attempt, failure);
         }

@@ -127,6 +127,7 @@ impl Scheduler {
                     Law::NoSkew | Law::ControlPlaneFirst | Law::OneMinorAtATime => OTHER_VERSIONS,
                     _ => "repair that node first, then try again",
                 });
+                let failure = Failure { culprit: conflict.reason.culprit.clone(), ..failure };
                 self.undone(id, attempt, Err(failure));
                 continue;
             }

@@ -5,6 +5,7 @@ mod attached;
 mod attempt;
 mod checks;
 mod cleanup;
+mod culprits;
 mod deadlocks;
 mod deferred;
 mod drains;
@@ -90,8 +91,9 @@ pub(super) struct ActiveRun {
 
 impl Scheduler {
     /// Handles an input that arrived `now` milliseconds after the start of the run.
-    pub fn handle(&mut self, now: u64, input: Input) {
+    pub fn handle(&mut self, now: u64, mut input: Input) {
         self.now = now;
+        self.identify_culprit(&mut input);
         match input {
             Input::StartRun { by, why } => self.start_run(by, why, None),
             Input::Continue { by } => self.continue_run(by),
@@ -142,7 +144,8 @@ impl Scheduler {
     }
 
     /// Records an event and applies it. Vertices that it frees are queued.
-    fn emit(&mut self, event: Event) {
+    fn emit(&mut self, mut event: Event) {
+        self.complete_culprit(&mut event);
         self.revise_plan(&event);
         let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);

@@ -1,0 +1,105 @@
+//! Completes the culprits that verbs report, so that each failure in the journal has one.
+
+use dsl::program::Effect;
+
+use crate::culprit::{Culprit, Kind};
+use crate::event::{Class, Event, Failure};
+use crate::inventory::Node;
+use crate::plan::StepId;
+use crate::scheduler::{Input, Scheduler, StepState};
+use crate::stop::StopCause;
+
+impl Scheduler {
+    /// Returns whether a failure or a law has stopped the run, and not a person.
+    pub fn is_stopped_by_a_problem(&self) -> bool {
+        let has_problem = |id: StepId| {
+            let record = self.state.step(id);
+            let waits = matches!(record.state, StepState::Running { .. }) && record.reason.culprit.is_some();
+            record.failed || record.state == StepState::UndoFailed || waits
+        };
+        let pause = self.state.stops.pause.as_ref();
+        let is_asked =
+            pause.is_some_and(|pause| matches!(pause.cause, StopCause::Person | StopCause::Signal));
+        !self.state.aborted && !is_asked && self.plan.ids().any(has_problem)
+    }
+
+    /// Returns whether the plan evicts pods.
+    pub fn has_drains(&self) -> bool {
+        !self.drains.is_empty()
+    }
+
+    /// Gives a host that is blamed the name of its node, and decides whether the step waits for it.
+    pub(super) fn identify_culprit(&self, input: &mut Input) {
+        if let Input::Waiting(_, _, reason) = input
+            && let Some(culprit) = &mut reason.culprit
+            && let Some(node) = self.blamed_node(culprit)
+        {
+            culprit.name.clone_from(&node.name);
+        } else if let Input::Failed(step, _, failure) | Input::NodeGone(step, _, failure) = input {
+            self.identify_in_failure(*step, failure, false);
+        } else if let Input::Undone(step, _, Err(failure)) = input {
+            self.identify_in_failure(*step, failure, true);
+        }
+    }
+
+    fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
+        let Some(culprit) = &mut failure.culprit else { return };
+        let Some(node) = self.blamed_node(culprit) else {
+            // For example the machine that runs kup.
+            if culprit.is_down {
+                failure.culprit = None;
+            }
+            return;
+        };
+        culprit.name.clone_from(&node.name);
+        if !culprit.is_down {
+            return;
+        }
+
+        // kup has read the cgroup version of each node to which it could log in.
+        let has_answered = if failure.unreachable || failure.class == Class::Unknown {
+            !node.cgroup.is_empty() || node.windows
+        } else {
+            node.ready
+        };
+        // The undo of each step would wait for the same node again.
+        let is_given_up = is_undo && self.state.absent_nodes.contains(&node.name);
+        // A change whose outcome is unknown is only repeated if its policy allows this.
+        let policy = self.plan.step(step);
+        let may_repeat =
+            failure.class != Class::Unknown || policy.effect == Effect::Reads || policy.retry.times > 0;
+        culprit.waiting_helps &= has_answered && !is_given_up && may_repeat;
+    }
+
+    /// Returns the node that is blamed by its own name, or by its name for ssh.
+    fn blamed_node(&self, culprit: &Culprit) -> Option<&Node> {
+        let name = culprit.as_node()?;
+        let nodes = &self.inventory.as_ref()?.nodes;
+        nodes.get(name).or_else(|| nodes.values().find(|node| node.ssh == name))
+    }
+
+    /// Names the culprit of a failure if its verb has not.
+    pub(super) fn complete_culprit(&self, event: &mut Event) {
+        if let Event::AttemptFailed { step, failure, .. }
+        | Event::StepFailed { step, failure, .. }
+        | Event::UndoRetried { step, failure, .. }
+        | Event::UndoFailed { step, failure } = event
+            && failure.culprit.is_none()
+        {
+            failure.culprit = Some(Box::new(self.usual_culprit(*step, failure)));
+        }
+    }
+
+    /// Returns the first node with a finding, or else the node of the step.
+    pub(super) fn usual_culprit(&self, step: StepId, failure: &Failure) -> Culprit {
+        let is_node =
+            |name: &&String| self.inventory.as_ref().is_some_and(|known| known.nodes.contains_key(*name));
+        let found = failure.findings.iter().flat_map(|finding| &finding.places).find(is_node);
+        let culprit = Culprit { waiting_helps: failure.class != Class::Final, ..Culprit::cluster() };
+
+        match found.or(self.plan.step(step).node.as_ref()) {
+            Some(node) => Culprit { kind: Kind::Node, name: node.clone(), ..culprit },
+            None => culprit,
+        }
+    }
+}
