@@ -1,6 +1,8 @@
 //! Reads the logs of pods from the files on their node. This also works while the API does not answer.
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
+use jiff::Timestamp;
+
 use crate::basics::*;
 use crate::host::{Host, cause};
 
@@ -18,8 +20,29 @@ pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
     host.run(command.as_root()).await.map(|output| output.stdout).unwrap_or_default()
 }
 
+/// Returns the lines of a log from a time on. The runtime begins each line with its time.
+pub(crate) fn since(log: &str, start: Timestamp) -> String {
+    let is_older = |line: &str| {
+        line.split(' ').next().and_then(|time| time.parse().ok()).is_some_and(|time: Timestamp| time < start)
+    };
+    Vec::from_iter(log.lines().filter(|line| !is_older(line))).join("\n")
+}
+
 /// Returns the error with which a component of the control plane has ended; empty if its log has none.
 pub(crate) async fn of_component(host: &Host, component: &str) -> Reason {
     let log = read(host, "kube-system", &format!("{component}-{}", host.name)).await;
     cause::quoted(cause::fatal_line(&log))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_error_of_an_earlier_container_is_not_the_cause() {
+        let log = "2026-12-28T18:10:00.5+01:00 stderr F Error: no route to host\n\
+                   2026-12-28T18:16:08.7+01:00 stderr F error: no such file\n";
+        let last = since(log, "2026-12-28T17:16:08Z".parse().unwrap());
+        assert_eq!(cause::decisive_line(&last), Some("no such file"));
+    }
 }

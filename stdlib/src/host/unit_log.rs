@@ -8,6 +8,13 @@ const LINES_TO_READ: &str = "1000";
 /// Earlier lines of a process often have errors that it has survived.
 const LINES_TO_JUDGE: usize = 40;
 
+/// The words of systemd for a failed process, and for a failed command before or after it (systemd: src/core/service.c).
+const PROCESS_EXITED: &str = ".service: Main process exited";
+const COMMAND_EXITED: &str = ".service: Control process exited";
+/// The words with which systemd ends the life of a process.
+const ENDS: [&str; 3] =
+    [".service: Failed with result", ".service: Scheduled restart job", ".service: Deactivated successfully"];
+
 /// Adds the last lines of the unit's failed process, its last error, and their meaning if it is known.
 pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> Failure {
     let Some(journal) = read(host, unit).await else { return failure };
@@ -34,21 +41,44 @@ fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {
     failure.because(error).with_output(failure::tail(&text))
 }
 
-/// Returns the last lines of the process that has failed, and its error. If none has failed, returns the end of the journal.
+/// Returns the last lines of the start that has failed, and its error. If none has failed, returns the end of the last start.
 fn last_process(journal: &str) -> (String, Reason) {
     let lines: Vec<&str> = journal.lines().collect();
     let exit = last_exit(&lines);
     let end = exit.map_or(lines.len(), |exit| exit + 1);
-    let text = lines[end.saturating_sub(LINES_TO_JUDGE)..end].join("\n");
-    let error = cause::quoted(exit.and_then(|_| cause::decisive_line(&text)));
+    let own = &lines[beginning(&lines[..end]).max(end.saturating_sub(LINES_TO_JUDGE))..end];
+    let text = own.join("\n");
+
+    let error = match own {
+        _ if exit.is_none() => None,
+        // A command such as `ExecStartPre` prints little, and not in the form of Kubernetes.
+        [.., last, exit] if exit.contains(COMMAND_EXITED) && !is_of_systemd(last) => {
+            cause::decisive_line(&text).or(Some(*last))
+        }
+        [.., exit] if exit.contains(COMMAND_EXITED) => Some(*exit),
+        _ => cause::decisive_line(&text),
+    };
+    let error = cause::quoted(error);
     (text, error)
 }
 
-/// Returns the line at which the last process has failed. A failure before the last orderly stop is too old to be the cause.
+/// Returns the line at which the last start has failed. A process that was asked to stop has not failed, and a failure before such
+/// a stop is too old to be the cause.
 fn last_exit(lines: &[&str]) -> Option<usize> {
-    let exit = lines.iter().rposition(|line| line.contains(".service: Main process exited"))?;
-    let is_old = lines[exit..].iter().any(|line| line.starts_with("Stopping "));
-    (!is_old).then_some(exit)
+    let exit =
+        lines.iter().rposition(|line| line.contains(PROCESS_EXITED) || line.contains(COMMAND_EXITED))?;
+    let is_stopped = lines[beginning(&lines[..exit])..].iter().any(|line| line.starts_with("Stopping "));
+    (!is_stopped).then_some(exit)
+}
+
+/// Returns the first line after the end of the previous process.
+fn beginning(lines: &[&str]) -> usize {
+    let ends = |line: &&str| line.starts_with("Stopped ") || ENDS.iter().any(|words| line.contains(words));
+    lines.iter().rposition(ends).map_or(0, |end| end + 1)
+}
+
+fn is_of_systemd(line: &str) -> bool {
+    line.starts_with("Starting ") || line.contains(".service: ")
 }
 
 #[cfg(test)]
@@ -82,5 +112,23 @@ mod tests {
     fn a_failure_before_an_orderly_stop_is_not_the_cause() {
         let failure = explained("Error: unknown flag: --old", "Stopping kubelet.service...");
         assert_eq!((failure.class, failure.message.as_str()), (Class::Transient, "no kubelet"));
+    }
+
+    #[test]
+    fn the_cause_of_a_failed_command_before_the_start_is_not_an_error_of_the_previous_process() {
+        let old = "E1228 17:17:15.1 1217 log.go:32] \"ContainerStatus from runtime service failed\"\n\
+                   Stopping kubelet.service...\nkubelet.service: Deactivated successfully.\nStopped kubelet.service.\n";
+        let start = "Starting kubelet.service...\nthis kubelet is not approved\n\
+                     kubelet.service: Control process exited, code=exited, status=1/FAILURE\n\
+                     kubelet.service: Failed with result 'exit-code'.\nFailed to start kubelet.service.\n";
+        let failure = explain(Failure::transient("no kubelet"), "kubelet", &format!("{old}{start}"));
+        assert_eq!(cause::chain(&failure), "no kubelet <- its last error: this kubelet is not approved");
+
+        let failure = explain(
+            Failure::transient("no kubelet"),
+            "kubelet",
+            &format!("{old}Starting kubelet.service..."),
+        );
+        assert!(!cause::chain(&failure).contains("ContainerStatus"), "{failure:?}");
     }
 }
