@@ -197,6 +197,19 @@ pub trait DrainCheck: Send + Sync {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<(), Failure>;
 }
 
+/// Keeps pods away from a node that a run leaves out.
+#[async_trait]
+pub trait Quarantine: Send + Sync {
+    /// Cordons the node if it cannot run pods, and evicts those that are stuck there. Returns why, if this has changed something.
+    /// `was_in_run` is false if the node was left out before the start.
+    async fn cordon_if_broken(
+        &self,
+        session: &Session,
+        node: &str,
+        was_in_run: bool,
+    ) -> Result<Option<String>, Failure>;
+}
+
 /// Looks for the work of a `long` step, which continues on its node without kup.
 #[async_trait]
 pub trait BackgroundWork: Send + Sync {
@@ -219,6 +232,7 @@ pub struct Actions {
     /// Finds out whether a node is still in its cluster.
     pub node_presence: Option<Arc<dyn NodePresence>>,
     pub(crate) drain_check: Option<Arc<dyn DrainCheck>>,
+    pub(crate) quarantine: Option<Arc<dyn Quarantine>>,
     pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
     pub(crate) new_applications: Option<NewApplications>,
@@ -245,6 +259,11 @@ impl Actions {
     /// Adds a [`DrainCheck`]. Without one, kup believes all claims.
     pub fn with_drain_check(self, drain_check: Arc<dyn DrainCheck>) -> Actions {
         Actions { drain_check: Some(drain_check), ..self }
+    }
+
+    /// Adds a [`Quarantine`]. Without one, a node that is left out stays as it is.
+    pub fn with_quarantine(self, quarantine: Arc<dyn Quarantine>) -> Actions {
+        Actions { quarantine: Some(quarantine), ..self }
     }
 
     /// Adds a [`BackgroundWork`]. Without one, an undo does not wait for such work.

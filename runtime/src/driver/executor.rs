@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::check::Returned;
+use engine::culprit::LastingProblem;
 use engine::reason::{Awaited, Reason};
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -396,7 +397,7 @@ impl Executor {
     }
 
     /// Returns the state of the cluster, or `None` if it is unknown.
-    async fn live_cluster(&self, sources: Sources) -> Option<LiveCluster> {
+    pub(super) async fn live_cluster(&self, sources: Sources) -> Option<LiveCluster> {
         let Session { inventory, ports, .. } = &*self.session;
         let presence = self.actions.node_presence.as_ref()?;
         presence.live_cluster(inventory, ports, &|fact| self.plan.ensures(fact), sources).await
@@ -561,11 +562,16 @@ impl Executor {
         let mut last = Reason::default();
         let start = clock.now();
         let mut was_blocked = false;
+        let mut lasting = LastingProblem::default();
         loop {
             match guarded(action.poll(cx, &handle)).await? {
                 Progress::Done(value) => return Ok(value.into()),
                 Progress::Noted(note) => return Ok(note.into()),
                 Progress::Pending { handle: next, reason, again } => {
+                    // The wait for applications ends by itself, with a finding that a user can accept.
+                    if reason.awaited != Some(Awaited::Applications) {
+                        lasting.note(&reason, clock.now())?;
+                    }
                     if reason != last {
                         waiting(reason.clone(), again);
                         last = reason;

@@ -14,6 +14,7 @@
 //! together. Probes run while the disk is busy.
 
 mod applications;
+mod culprits;
 mod executor;
 mod hook;
 mod probe;
@@ -210,7 +211,20 @@ impl<'a> Driver<'a> {
                 // This changes no decision, so it is not an input of the scheduler.
                 self.events.extend((!nodes.is_empty()).then_some((self.now, Event::NodesJoined { nodes })));
             }
+            let stops = matches!(event, Event::RunFinished { outcome: Outcome::Paused | Outcome::Failed });
+            if stops && self.scheduler.is_stopped_by_a_problem() {
+                self.record()?;
+                let nodes = self.executor.lost_servers().await;
+                self.events.extend((!nodes.is_empty()).then_some((self.now, Event::ServersLost { nodes })));
+            }
+
+            let is_resumed = matches!(event, Event::RunResumed { .. });
             self.events.push((self.now, event));
+            if is_resumed && !self.executor.session.inventory.excluded.is_empty() {
+                self.record()?;
+                let cordoned = self.executor.cordon_broken_nodes(self.scheduler).await;
+                self.events.extend(cordoned.into_iter().map(|event| (self.now, event)));
+            }
             if self.events.len() >= MAX_EVENTS {
                 self.record()?;
             }

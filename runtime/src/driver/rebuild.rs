@@ -73,6 +73,9 @@ pub async fn rebuild(
         if let Event::NodeLeftOut { .. } = event {
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
+        if let Event::NodeCordoned { node, .. } = event {
+            executor.cordon_if_broken(node, true).await;
+        }
 
         let operations = match event {
             Event::RunResumed { .. } => followed_work(&scheduler),
@@ -158,6 +161,8 @@ async fn end_work(
         | Event::LockTaken { .. }
         | Event::NodesJoined { .. }
         | Event::SettingsChanged(_)
+        | Event::NodeCordoned { .. }
+        | Event::ServersLost { .. }
         | Event::ApplicationsNoted(_)
         | Event::Measured(_)
         | Event::UnplannedWork { .. }

@@ -247,6 +247,8 @@ fn events() -> Vec<(u64, Event)> {
             fired: Fired { number: 1, hook: 0, scope: ScopeId(0), step: None, attempt: 0 },
             end: HookEnd::Failed("in line 2".into()),
         },
+        Event::NodeCordoned { node: "w2".into(), why: "no network".into() },
+        Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::RunPaused { reason: "look".into() },
         Event::RollbackStarted { by: "ann".into(), why: String::new() },
         Event::NodeRollbackStarted {

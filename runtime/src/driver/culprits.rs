@@ -1,0 +1,69 @@
+//! What the driver does about culprits: it keeps pods away from broken nodes that are left out, and looks for
+//! lost control plane nodes when a run stops.
+
+use engine::event::Event;
+use engine::law::{LiveServer, Severity, is_server};
+use engine::scheduler::Scheduler;
+
+use super::executor::Executor;
+use super::within;
+use crate::action::Sources;
+
+/// How long kup tries to cordon a node that is left out, in milliseconds.
+const CORDON_TIMEOUT: u64 = 60_000;
+
+impl Executor {
+    /// Cordons the nodes that the run leaves out, if they cannot run pods. Otherwise each drain would send them more.
+    pub(super) async fn cordon_broken_nodes(&self, scheduler: &Scheduler) -> Vec<Event> {
+        let mut events = Vec::new();
+        if !scheduler.has_drains() || !scheduler.state().can_go_forward() {
+            return events;
+        }
+
+        for node in &self.session.inventory.excluded {
+            let was_in_run = scheduler.state().excluded_nodes.contains(node);
+            events.extend(self.cordon_if_broken(node, was_in_run).await);
+        }
+        events
+    }
+
+    /// Does the same for one node. If this fails, the run continues. It pauses when pods get stuck there, and names the node.
+    pub(super) async fn cordon_if_broken(&self, node: &str, was_in_run: bool) -> Option<Event> {
+        let cordon = self.actions.quarantine.as_ref()?.cordon_if_broken(&self.session, node, was_in_run);
+        match within(&*self.session.ports.clock, CORDON_TIMEOUT, cordon).await? {
+            Ok(cordoned) => cordoned.map(|why| Event::NodeCordoned {
+                node: node.to_string(),
+                why: self.session.secrets.mask(why),
+            }),
+            Err(failure) => {
+                tracing::warn!("cannot keep pods away from {node}: {}", failure.message);
+                None
+            }
+        }
+    }
+
+    /// Returns the control plane nodes and the hosts of etcd that do not answer. Any failure can hide such a node.
+    pub(super) async fn lost_servers(&self) -> Vec<String> {
+        let nodes = &self.session.inventory.nodes;
+        if !nodes.values().any(is_server) {
+            return Vec::new();
+        }
+        let Some(cluster) = self.live_cluster(Sources::Servers).await else { return Vec::new() };
+
+        let is_lost = |server: &&LiveServer| {
+            let Some(problem) = &server.problem else { return false };
+            // ssh alone can fail too, so the API must agree, if it answers and knows the host.
+            let is_unknown_to_api =
+                cluster.is_api_silent || nodes.get(&server.node).is_some_and(|node| node.outside_cluster);
+            let is_down = problem.reason.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
+            is_down && (problem.severity != Severity::Unknown || is_unknown_to_api)
+        };
+        cluster
+            .control_plane
+            .iter()
+            .chain(&cluster.etcd)
+            .filter(is_lost)
+            .map(|server| server.node.clone())
+            .collect()
+    }
+}
