@@ -73,6 +73,7 @@ pub fn actions() -> Actions {
     Actions::new(verbs.into_iter().flatten())
         .with_node_presence(Arc::new(inventory::presence::ApiPresence))
         .with_drain_check(Arc::new(node::drain::remaining::RemainingPods))
+        .with_quarantine(Arc::new(node::drain::left_out::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
         .with_applications(applications::new)
 }

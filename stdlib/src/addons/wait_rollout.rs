@@ -10,8 +10,9 @@ use kube::core::{Selector, SelectorExt};
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
 use crate::document::documents;
+use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
-use crate::health::pod::{find_not_ready, not_ready};
+use crate::health::pod::not_ready;
 use crate::health::rollout;
 use crate::verb::*;
 
@@ -61,7 +62,7 @@ impl Action for WaitRollout {
                 Err(failure) => return Ok(pending(last, failure.reason(), POLL_INTERVAL)),
             };
             selectors.extend(Selector::try_from(selector.clone()).map(|labels| (&name.namespace, labels)));
-            let cause = || find_not_ready(&kube, &name.namespace, &selector, not_ready);
+            let cause = || find_unready(cx, &name.namespace, &selector, not_ready);
             let problem = match problem {
                 Ok(None) => continue,
                 Ok(Some(problem)) => problem,

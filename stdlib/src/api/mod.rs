@@ -78,10 +78,21 @@ pub(crate) async fn raw<T>(call: impl Future<Output = kube::Result<T>>) -> Optio
 /// Returns the failure of a call that timed out.
 pub(crate) fn silent(what: &str) -> Failure {
     Failure::busy(format!("cannot {what}: the API did not answer within {}s", TIMEOUT.as_secs()))
+        .blaming(Culprit::cluster())
 }
 
 /// Converts an API error to a failure, with its class and a hint.
 pub(crate) fn failure(what: &str, error: &kube::Error) -> Failure {
+    let failure = classify(what, error);
+    let waiting_helps = failure.class != Class::Final;
+    // The node of the step is not at fault if the API does not answer, or refuses kup.
+    match error {
+        kube::Error::Api(status) if !waiting_helps && !matches!(status.code, 401 | 403) => failure,
+        _ => failure.blaming(Culprit { waiting_helps, ..Culprit::cluster() }),
+    }
+}
+
+fn classify(what: &str, error: &kube::Error) -> Failure {
     let cannot = |text: &str| format!("cannot {what}: {text}");
     let text = with_sources(error);
     match error {

@@ -48,7 +48,12 @@ impl Watch {
         };
         let Some((name, _)) = &obstacle.pod else { return Ok(Some(obstacle.reason)) };
         let pod = self.read_pod(parts(&obstacle.place).0, name).await;
-        Ok(Some(obstacle.reason.because(pod.as_ref().and_then(health::pod::not_ready).unwrap_or_default())))
+        let mut reason =
+            obstacle.reason.because(pod.as_ref().and_then(health::pod::not_ready).unwrap_or_default());
+        if let Some(pod) = pod.filter(|pod| health::blame::is_stuck(&self.session, pod)) {
+            reason = reason.because(health::blame::judge(&self.session, &pod).await);
+        }
+        Ok(Some(reason))
     }
 
     /// Returns why a node is not as healthy as before its drain, after it has returned.

@@ -1,6 +1,7 @@
 //! The wait of a node for its applications: what it shows, and when it gives up. The time limit begins again with each pod that
 //! becomes ready, so a large workload can take as long as it needs.
 
+use engine::culprit::LastingProblem;
 use engine::reason::Awaited;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube::api::{Api, ListParams};
@@ -11,7 +12,7 @@ use super::controller::parts;
 use super::follow::Sight;
 use super::workloads::Moment;
 use crate::finding::NOT_RECOVERED;
-use crate::health::pod::{not_ready_anywhere, start_causes};
+use crate::health::blame;
 use crate::verb::*;
 
 /// The time between two looks. They send no requests while pods are missing.
@@ -22,6 +23,9 @@ const MOMENT: Duration = Duration::from_millis(100);
 
 /// How long a reason stays as it is. The numbers of a large workload change all the time, and each new reason is a record.
 const SHOWN_FOR: Duration = Duration::from_secs(15);
+
+/// How many pods of a workload kup reads to find out how many are stuck.
+const MOST_READ: usize = 10;
 
 /// The time limit on a node with GPUs, where a pod can load a model for long. No startup probe gets more.
 const LONGEST: Duration = Duration::from_secs(2 * 3600);
@@ -87,6 +91,7 @@ pub(super) struct Wait {
     pub(super) limit: Option<Duration>,
     /// The last reason, and when kup made it.
     shown: Option<(Reason, Duration)>,
+    lasting: LastingProblem,
 }
 
 impl Watch {
@@ -172,12 +177,14 @@ impl Watch {
             let pod =
                 if stalled >= SHOWN_FOR.min(limit) { self.read_pod(namespace, name).await } else { None };
             let on = if its_node.is_empty() { String::new() } else { format!(" on {its_node}") };
-            let unready = pod.as_ref().and_then(not_ready_anywhere);
+            let unready = match &pod {
+                Some(pod) => blame::unready(&self.session, pod).await,
+                None => None,
+            };
             reason = reason.because(
                 unready.unwrap_or_else(|| format!("pod {namespace}/{name}{on} is not Ready").into()),
             );
             if let Some(pod) = &pod {
-                reason = reason.because(start_causes(&self.kube, pod).await);
                 let allowed = startup_allowance(pod).min(LONGEST);
                 limit = limit.max(allowed);
                 if let Some(index) = workload {
@@ -186,14 +193,46 @@ impl Watch {
                 }
             }
         }
+
+        let mut reason = reason.blaming(culprit_of(&obstacle.place));
+        if reason.is_lasting() && self.can_recover_anyway(&obstacle).await {
+            reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
+        }
+        let lasting = self.state().waits.get_mut(node).map(|wait| wait.lasting.note(&reason, now));
+        if let Some(Err(failure)) = lasting {
+            return Err(not_recovered(&obstacle, failure));
+        }
         if stalled >= limit {
-            return Err(not_recovered(&obstacle, &reason, limit));
+            let failure = Failure::last(format!("no progress for {}", duration_value(limit)));
+            return Err(not_recovered(&obstacle, failure.waiting_for(&reason)));
         }
         let reason = reason.awaiting(Awaited::Applications);
         if let Some(wait) = self.state().waits.get_mut(node) {
             wait.shown = Some((reason.clone(), now));
         }
         Ok(reason)
+    }
+
+    /// Returns whether a workload can get the pods that it needs although some are stuck, because these were missing before.
+    async fn can_recover_anyway(&self, obstacle: &Obstacle) -> bool {
+        let Subject::Workload(index) = obstacle.subject else { return false };
+        let (spare, unready) = {
+            let state = self.state();
+            let need = state.need(index).max(if obstacle.keeps_last_pod { 2 } else { 0 });
+            let unready: Vec<String> =
+                state.pods.unready(index).take(MOST_READ).map(|pod| pod.name.to_string()).collect();
+            (state.pods.workloads[index].size().saturating_sub(need), unready)
+        };
+        if spare == 0 {
+            return false;
+        }
+
+        let mut stuck = 0;
+        for name in unready {
+            let pod = self.read_pod(parts(&obstacle.place).0, &name).await;
+            stuck += u32::from(pod.is_some_and(|pod| blame::is_stuck(&self.session, &pod)));
+        }
+        stuck <= spare
     }
 
     /// Reads a pod, if this is possible. The request is a list, because a role need not allow `get`.
@@ -216,9 +255,13 @@ pub(crate) fn startup_allowance(pod: &Pod) -> Duration {
     Duration::from_secs(containers.filter_map(seconds).max().unwrap_or(0))
 }
 
-/// Returns the failure for something that has made no progress for too long.
-fn not_recovered(obstacle: &Obstacle, reason: &Reason, limit: Duration) -> Failure {
-    let failure = Failure::last(format!("no progress for {}", duration_value(limit))).waiting_for(reason);
+/// Blames the place of an obstacle, which is a node or has the name `NAMESPACE/KIND/NAME`.
+fn culprit_of(place: &str) -> Culprit {
+    if place.contains('/') { Culprit::workload(place) } else { Culprit::node(place) }
+}
+
+/// Adds the finding with which a user can accept an obstacle to a failure.
+fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
     let finding = NOT_RECOVERED.at(&obstacle.place, &failure.message);
     let hint = if obstacle.keeps_last_pod {
         "kup keeps its last ready pod; repair it, then resume the run. If you accept it instead, kup evicts this pod too"

@@ -88,7 +88,9 @@ mod tests {
         for wanted in [
             Reason::from("exit code 0").because("exit code 1: CREATING"),
             Reason::from("exit code 0").because("exit code 3"),
-            Reason::from("waiting for n1 to answer").awaiting(engine::reason::Awaited::Host),
+            Reason::from("waiting for n1 to answer")
+                .awaiting(engine::reason::Awaited::Host)
+                .blaming(Culprit::node("n1").down()),
             Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
         ] {
             let progress = WaitUntil.poll(&cx, &Value::None).await;

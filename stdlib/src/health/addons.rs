@@ -4,7 +4,8 @@
 use k8s_openapi::api::apps::v1::Deployment;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::pod::{find_not_ready, not_ready_anywhere, with_log};
+use super::blame::{self, find_unready};
+use super::pod::not_ready_anywhere;
 use super::{cluster, is_left_out, rollout};
 use crate::verb::*;
 
@@ -21,16 +22,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Problem> {
     if !is_upgraded(cx, kube).await? {
         return Ok(None);
     }
-    let found = match dns(kube).await? {
-        None => proxy(cx, kube).await?,
-        found => found,
-    };
-    if found.as_ref().is_none_or(|problem| problem.causes().is_empty()) {
-        return Ok(found);
+    match dns(cx, kube).await? {
+        None => proxy(cx, kube).await,
+        found => Ok(found),
     }
-    let pods = api::other_system_pods(kube).await.unwrap_or_default();
-    let pods: Vec<&Pod> = pods.iter().collect();
-    Ok(with_log(cx, found, &pods).await)
 }
 
 async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {
@@ -52,15 +47,16 @@ async fn is_upgraded(cx: &Context, kube: &kube::Client) -> Result<bool> {
     Ok(false)
 }
 
-async fn dns(kube: &kube::Client) -> Result<Problem> {
+async fn dns(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     for name in DNS {
         let what = format!("read the Deployment {name}");
         let Some(dns) = api::find_in::<Deployment>(&what, kube, api::SYSTEM, name).await? else { continue };
         let Some(found) = rollout::deployment(&dns).unwrap_or_else(|failure| Some(failure.message)) else {
             return Ok(None);
         };
-        let cause = find_not_ready(kube, api::SYSTEM, &dns.spec.selector, not_ready_anywhere).await;
-        return Ok(Some(Reason::from(found).because(cause.unwrap_or_default())));
+        let cause = find_unready(cx, api::SYSTEM, &dns.spec.selector, not_ready_anywhere).await;
+        let culprit = Culprit::workload(format!("{}/Deployment/{name}", api::SYSTEM));
+        return Ok(Some(Reason::from(found).because(cause.unwrap_or_default()).blaming(culprit)));
     }
     Ok(None)
 }
@@ -73,8 +69,8 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     let pods = api::other_system_pods(kube).await?;
     let is_own = |pod: &Pod| api::controller(&pod.metadata).is_some_and(|owner| owner.name == "kube-proxy");
     let mut included = pods.iter().filter(|pod| is_own(pod) && !is_left_out(cx, pod));
-    if let Some(found) = included.find_map(|pod| cluster::stuck(cx, pod)) {
-        return Ok(Some(found));
+    if let Some((found, pod)) = included.find_map(|pod| Some((cluster::stuck(cx, pod)?, pod))) {
+        return Ok(Some(found.because(blame::judge(cx, pod).await)));
     }
     let status = set.status.as_ref().filter(|status| status.observed_generation >= set.metadata.generation);
     if status.is_some_and(|status| status.updated_number_scheduled.unwrap_or_default() >= NEW_PROXIES) {
@@ -83,5 +79,6 @@ async fn proxy(cx: &Context, kube: &kube::Client) -> Result<Problem> {
     let Some(found) = rollout::daemon_set(set, 0) else { return Ok(None) };
     // The pod of a node that is down or left out can hold up the rollout. That says nothing about the new version.
     let are_ready = api::live_nodes(kube).await?.iter().all(|node| node.is_ready());
-    Ok((are_ready && cx.inventory.excluded.is_empty()).then(|| found.into()))
+    Ok((are_ready && cx.inventory.excluded.is_empty())
+        .then(|| Reason::from(found).blaming(cluster::of_daemon_set(set))))
 }

@@ -11,7 +11,8 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::kube_aggregator::pkg::apis::apiregistration::v1::APIService;
 use kube::api::{Api, ListParams};
 
-use super::pod::{causes, not_ready, not_ready_anywhere, waiting, with_log};
+use super::blame::{self, with_verdict};
+use super::pod::{causes, not_ready, waiting};
 use super::{
     PodStarts, control_plane, heartbeat, is_left_out, kubelet_service, node, ready, rollout, servers,
 };
@@ -106,7 +107,10 @@ pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
 /// Returns the problem of a node or a pod, or else that of the system, which is `found`.
 async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestamp) -> Result<Problem> {
     let (sick, late) = check_nodes_and_pods(cx, static_pods, now).await?;
-    Ok(sick.or_else(|| Some(found?.because(late.unwrap_or_default()))))
+    let (None, Some(found)) = (&sick, found) else { return Ok(sick) };
+
+    let Some(pod) = late else { return Ok(Some(found)) };
+    Ok(Some(found.because(blame::unready(cx, &pod).await.unwrap_or_default())))
 }
 
 /// Asks the servers and the nodes themselves, because the API shows the last state of one that cannot report any more.
@@ -118,7 +122,7 @@ pub(crate) async fn confirm(cx: &Context) -> Result<Problem> {
     let names = nodes.iter().map(|node| node.name.as_str());
     let names: Vec<&str> = names.filter(|name| cx.inventory.nodes.contains_key(*name)).collect();
     let silent = heartbeat::silent_nodes(&cx.ports, &cx.inventory, &names).await?;
-    Ok(silent.names.first().map(|name| heartbeat::problem(name).into()))
+    Ok(silent.names.first().map(|name| heartbeat::problem(name)))
 }
 
 /// Checks the system components. Also returns the static pods of the control plane, and the time. It reads CoreDNS and the
@@ -154,7 +158,8 @@ async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
     let services = services.map(|list| list.items).unwrap_or_default();
     let began = upgrade_start(static_pods);
     let service = || services.iter().find_map(|service| check_service(service, began));
-    Ok(dns.as_ref().and_then(check_dns).or_else(service))
+    let coredns = Culprit::workload(format!("{}/Deployment/coredns", api::SYSTEM));
+    Ok(dns.as_ref().and_then(check_dns).map(|problem| problem.blaming(coredns)).or_else(service))
 }
 
 /// Checks every node and every pod in `kube-system`. Also returns the first pod that is not Ready, which can be the cause of
@@ -163,7 +168,7 @@ async fn check_nodes_and_pods(
     cx: &Context,
     static_pods: &[Pod],
     now: Timestamp,
-) -> Result<(Problem, Problem)> {
+) -> Result<(Problem, Option<Pod>)> {
     let kube = &api::client(&cx.ports)?;
     let beats = Api::<Lease>::namespaced(kube.clone(), node::LEASES);
     let (nodes, beats, pods) = futures::try_join!(
@@ -174,9 +179,9 @@ async fn check_nodes_and_pods(
     let sick = check_nodes(cx, &nodes, &beats, now).await;
     let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(cx, pod)).collect();
     let sick = sick.or_else(|| pods.iter().find_map(|pod| stuck(cx, pod)));
-    let sick = with_log(cx, sick, &pods).await;
+    let sick = with_verdict(cx, sick, &pods).await;
     let mut others = pods.iter().filter(|pod| !cx.inventory.unhealthy.contains(&owner(pod)));
-    Ok((sick, others.find_map(|pod| not_ready_anywhere(pod))))
+    Ok((sick, others.find(|pod| !api::is_ready(pod) && !api::is_finished(pod)).map(|pod| (*pod).clone())))
 }
 
 /// Checks the nodes of the inventory. Nodes that joined during the run are ignored.
@@ -206,7 +211,13 @@ fn is_system(set: &DaemonSet) -> bool {
 /// hold up which it leaves out: [`held_up`] reports it at the end.
 fn rolled_out(set: &DaemonSet, left_out: &[String]) -> Problem {
     let is_expected = is_system(set) && rollout::held_up(set, left_out).is_none();
-    if is_expected { rollout::daemon_set(set, left_out.len()).map(Reason::from) } else { None }
+    let found = rollout::daemon_set(set, left_out.len()).filter(|_| is_expected)?;
+    Some(Reason::from(found).blaming(of_daemon_set(set)))
+}
+
+/// Blames a DaemonSet.
+pub(super) fn of_daemon_set(set: &DaemonSet) -> Culprit {
+    Culprit::workload(format!("{}/DaemonSet/{}", api::namespace(&set.metadata), api::name(&set.metadata)))
 }
 
 /// Returns the rollouts that nodes hold up which the run leaves out.

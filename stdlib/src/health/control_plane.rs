@@ -5,7 +5,8 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::pod::{not_ready, runs, with_log};
+use super::blame::with_verdict;
+use super::pod::{not_ready, runs};
 use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
 use crate::verb::*;
 
@@ -30,7 +31,7 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Proble
     let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
     if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
         let pods: Vec<&Pod> = pods.iter().collect();
-        return Ok(with_log(cx, Some(problem), &pods).await);
+        return Ok(with_verdict(cx, Some(problem), &pods).await);
     }
     match servers::check_all(cx).await? {
         None => leaders(cx, &pods, now).await,
@@ -63,14 +64,14 @@ pub(super) fn components(node: &Node) -> impl Iterator<Item = &'static str> {
 pub(crate) fn of_node(node: &Node, pods: &[&Pod], starts: &mut PodStarts, judge: Judge) -> Problem {
     // If the apiserver is not a static pod, there are no static pods to expect.
     node.apiserver.as_ref()?;
-    let mut findings = Vec::new();
+    let mut findings: Vec<Reason> = Vec::new();
     for component in components(node) {
         match pods.iter().find(|pod| api::is_static(pod) && is_component(pod, component)) {
             None => findings.push(format!("{component}-{} is missing", node.name).into()),
             Some(pod) => findings.extend(restarted(pod, starts).into_iter().chain(judge(pod))),
         }
     }
-    findings.into_iter().next()
+    Some(findings.into_iter().next()?.blaming(Culprit::node(&node.name)))
 }
 
 /// Returns why a static pod does not do its work for the control plane. Only one controller manager and one scheduler

@@ -53,6 +53,8 @@ pub async fn check_embedded(cx: &Context, members: &[&Node]) -> Result<String> {
                 None => continue,
             },
         };
+        let is_down = conditions.iter().any(|found| found.type_ == "Ready" && found.status == "Unknown");
+        let problem = Reason::blaming(problem, Culprit { is_down, ..Culprit::node(name) });
         let unit = kubelet_unit(&Host::named(cx, member));
         return Err(failure_of(&problem, Failure::transient)
             .with_hint(format!("see `journalctl -u {unit}` on {name}")));

@@ -41,8 +41,9 @@ pub(crate) struct SilentNodes {
 }
 
 /// Returns the problem of a silent node.
-pub(crate) fn problem(name: &str) -> String {
-    format!("node {name} still looks Ready, but its kubelet does not answer")
+pub(crate) fn problem(name: &str) -> Reason {
+    let text = format!("node {name} still looks Ready, but its kubelet does not answer");
+    Reason::from(text).blaming(Culprit::node(name).down())
 }
 
 /// Finds the silent ones among some Ready nodes. A node is suspect if it does not show a running kubelet, or if its state is unknown

@@ -57,7 +57,13 @@ impl Service {
             ("active", _) => (is_restarted && is_new).then(loops),
             _ => Some(format!("the service {unit} of {host} is {}", systemd::state(said))),
         };
-        Service { problem: problem.map(Reason::from), started: times.map(|(_, started)| started) }
+        // systemd has given up, or its restarts do not help, unless the unit is just on its way up or down.
+        let waiting_helps = of("ActiveState").ends_with("ing") && !of("SubState").contains("auto-restart");
+        let culprit = Culprit { waiting_helps, ..Culprit::node(host) };
+        Service {
+            problem: problem.map(|text| Reason::from(text).blaming(culprit)),
+            started: times.map(|(_, started)| started),
+        }
     }
 
     /// Returns whether the state of a node in the API is older than the kubelet process, and therefore comes from the

@@ -13,6 +13,7 @@ use crate::verb::*;
 
 pub(crate) mod addons;
 pub(crate) mod address;
+pub(crate) mod blame;
 pub(crate) mod cluster;
 pub(crate) mod control_plane;
 pub mod etcd;
@@ -33,7 +34,9 @@ pub(crate) type PodStarts = BTreeMap<String, String>;
 /// time if it is known, because the local clock may be wrong.
 async fn ready(ports: &Ports, kube: &kube::Client) -> Result<(Problem, Timestamp)> {
     let readiness = api::readyz(kube).await?;
-    let finding = (!readiness.ok).then(|| format!("the API is not ready: {}", readiness.text).into());
+    let finding = (!readiness.ok).then(|| {
+        Reason::from(format!("the API is not ready: {}", readiness.text)).blaming(Culprit::cluster())
+    });
     Ok((finding, readiness.date.unwrap_or_else(|| timestamp(ports.clock.wall()))))
 }
 

@@ -6,7 +6,8 @@ use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use kube::api::ObjectMeta;
 
-use super::pod::{not_ready, with_log};
+use super::blame::with_verdict;
+use super::pod::not_ready;
 use super::{PodStarts, control_plane, ready, renewed};
 use crate::api::{LiveNode, Source};
 use crate::host::rancher;
@@ -36,7 +37,8 @@ pub(crate) async fn check(
     let found = state
         .or_else(|| own_pods(cx, &pods))
         .or_else(|| known.and_then(|known| control_plane::of_node(known, &pods, starts, &not_ready)));
-    Ok((with_log(cx, found, &pods).await, node))
+    let found = with_verdict(cx, found, &pods).await;
+    Ok((found.map(|problem| problem.blaming(Culprit::node(name))), node))
 }
 
 /// Checks the API and a node without its pods, and also returns the state of the node.
@@ -55,12 +57,24 @@ pub(crate) fn check_conditions(node: &LiveNode, lease: Option<&Lease>, now: Time
     let beat = node.ready.as_ref().and_then(|ready| ready.last_heartbeat_time.as_ref());
     let beat = beat.is_some_and(|time| time.0 + SignedDuration::from_secs(HEARTBEAT_SECONDS) >= now);
     // A node still looks Ready for up to 40 seconds after its kubelet stops.
-    let silent = || format!("the kubelet of {name} has not been heard of for {HEARTBEAT_SECONDS}s");
-    let unnamed = || format!("the kubelet of {name} has not reported its version");
-    unfit(node)
+    let silent = || {
+        let text = format!("the kubelet of {name} has not been heard of for {HEARTBEAT_SECONDS}s");
+        Reason::from(text).blaming(Culprit::node(name).down())
+    };
+    let unnamed = || {
+        Reason::from(format!("the kubelet of {name} has not reported its version"))
+            .blaming(Culprit::node(name))
+    };
+    problem(node)
         .or_else(|| (!beat && !renewed(lease, now, HEARTBEAT_SECONDS)).then(silent))
         .or_else(|| node.kubelet_version.is_empty().then(unnamed))
-        .map(Reason::from)
+}
+
+/// Returns [`unfit`] with its culprit. The control plane reports the status `Unknown` for a kubelet that does not answer.
+pub(crate) fn problem(node: &LiveNode) -> Problem {
+    let reason = Reason::from(unfit(node)?);
+    let is_down = node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown");
+    Some(reason.blaming(Culprit { is_down, ..Culprit::node(&node.name) }))
 }
 
 /// Checks the system DaemonSet pods on the node, except those that were stuck before the run. Other DaemonSets may have been
@@ -101,17 +115,20 @@ pub(crate) fn unfit(node: &LiveNode) -> Option<String> {
 pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Failure {
     let known = cx.inventory.nodes.get(name).map(|node| Host::named(cx, node));
     let Some(host) = known.filter(Host::has_systemd) else {
-        return Failure::last(why).with_hint(format!("`kubectl describe node {name}` shows more"));
+        let hint = format!("`kubectl describe node {name}` shows more");
+        return Failure::transient(why).with_hint(hint).blaming(Culprit::node(name).down());
     };
     let unit = rancher::kubelet_unit(&host);
-    let (cause, hint) = match host.run(Command::read(["systemctl", "is-active", unit])).await {
-        Ok(output) => (
-            format!("its service {unit} is {}", failure::printable(&failure::said(&output))),
-            format!(
+    match host.run(Command::read(["systemctl", "is-active", unit])).await {
+        Ok(output) => {
+            let cause = format!("its service {unit} is {}", failure::printable(&failure::said(&output)));
+            let hint = format!(
                 "on {name}, `journalctl -u {unit}` shows the cause, and `systemctl restart {unit}` often repairs it"
-            ),
-        ),
-        Err(failure) => (failure.message, failure.hint),
-    };
-    Failure::last(why).because(cause).with_hint(hint)
+            );
+            Failure::last(why).because(cause).with_hint(hint).blaming(Culprit::node(name).lasting())
+        }
+        // The node may only be restarting.
+        Err(away) if away.is_absence() => Failure::transient(why).because(away.reason()).with_hint(away.hint),
+        Err(failure) => Failure::last(why).because(failure.reason()).with_hint(failure.hint),
+    }
 }

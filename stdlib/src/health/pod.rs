@@ -1,27 +1,28 @@
 //! Explains why a pod is not Ready: its image cannot be pulled, its container crashed, it gets no network, or no node can run it.
 
-use std::cmp::Reverse;
-
 use engine::reason::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ListParams};
-use kube::core::Selector;
-use runtime::action::Context;
 
 use super::{Problem, since};
 use crate::api;
-use crate::host::{Host, cause, pod_log};
 
 /// The maximum length of a quoted kubelet message.
 const LONGEST_MESSAGE: usize = 200;
 
 /// The reasons that a kubelet reports while it creates a container. They are normal, unless they last long.
-const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+pub(super) const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// The reasons that a kubelet reports if it cannot get an image.
+pub(super) const NO_IMAGE: [&str; 4] =
+    ["ImagePullBackOff", "ErrImagePull", "InvalidImageName", "ErrImageNeverPull"];
 
 /// The reasons of events about a pod that gets no sandbox. The network of a pod belongs to its sandbox.
 /// kubernetes:pkg/kubelet/events/event.go
 const NO_SANDBOX: [&str; 2] = ["FailedCreatePodSandBox", "NetworkNotReady"];
+
+/// Returns why a pod is not Ready, as far as its status shows it.
+pub(crate) type Explain = fn(&Pod) -> Problem;
 
 /// Returns why a pod is not Ready.
 pub(crate) fn not_ready(pod: &Pod) -> Problem {
@@ -45,78 +46,45 @@ pub(crate) fn not_ready_anywhere(pod: &Pod) -> Problem {
     unfit(pod, &format!("pod {}{on}", api::full_name(&pod.metadata)), &since)
 }
 
-/// Finds a pod of a workload that is not Ready, and returns the text of `explain` for it. Prefers a pod that is stuck to one that
-/// is just starting. The text is only shown to the user, so errors are ignored.
-pub(crate) async fn find_not_ready(
-    kube: &kube::Client,
-    namespace: &str,
-    selector: &LabelSelector,
-    explain: fn(&Pod) -> Problem,
-) -> Problem {
-    let selector = Selector::try_from(selector.clone()).ok()?;
-    let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
-    let pods = api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await.ok()?;
-    let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
-    let found = unfinished.filter_map(|pod| Some((explain(pod)?, pod)));
-    // The longest chain has the most specific cause.
-    let (reason, pod) = found.min_by_key(|(reason, _)| Reverse(reason.parts().len()))?;
-    Some(reason.because(start_causes(kube, pod).await))
-}
-
-/// Adds the error in the log of a pod to a problem, if the problem is that one of these pods crashes again and again.
-pub(super) async fn with_log(cx: &Context, problem: Problem, pods: &[&Pod]) -> Problem {
-    let problem = problem?;
-    let is_meant = |pod: &&&Pod| {
-        let own = [not_ready(pod), not_ready_anywhere(pod), super::cluster::stuck(cx, pod)];
-        own.iter().flatten().any(|own| problem.parts().ends_with(&own.parts()))
-    };
-    let pod = pods.iter().filter(|pod| ends_by_itself(pod)).find(is_meant);
-    let node = pod.and_then(|pod| cx.inventory.nodes.get(api::node_name(pod)?));
-    let Some((pod, node)) = pod.zip(node) else { return Some(problem) };
-    let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
-    let log = pod_log::read(&Host::named(cx, node), namespace, api::name(&pod.metadata)).await;
-    Some(problem.because(cause::quoted(cause::decisive_line(&log))))
-}
-
-/// Returns whether a pod is in a crash loop. If it is killed because of its memory, its log does not have the cause.
-fn ends_by_itself(pod: &Pod) -> bool {
-    let mut ends = containers(pod).filter_map(|container| container.last_state.as_ref()?.terminated.as_ref());
-    waiting(pod) == Some("CrashLoopBackOff") && ends.all(|end| end.reason.as_deref() != Some("OOMKilled"))
-}
-
-/// Returns why the kubelet cannot create the containers of a pod, for example because of the network plugin or a volume. The status of
-/// the pod does not contain this, but its events do. The causes are only shown to the user, so errors are ignored.
-pub(crate) async fn start_causes(kube: &kube::Client, pod: &Pod) -> Reason {
-    let is_starting = waiting(pod).is_some_and(|reason| STARTING.contains(&reason));
-    if !is_starting {
-        return Reason::default();
-    }
+/// Returns the events of a pod. They say why the kubelet cannot create its containers, which its status does not. They only explain
+/// a problem, so errors are ignored.
+pub(super) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
     let (Some(namespace), Some(uid)) = (&pod.metadata.namespace, &pod.metadata.uid) else {
-        return Reason::default();
+        return Vec::new();
     };
     let events = Api::<Event>::namespaced(kube.clone(), namespace);
     let of_pod = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-    let events = api::list("list the events of a pod", &events, of_pod).await.unwrap_or_default();
-    last_warning(&events).into_iter().collect()
+    api::list("list the events of a pod", &events, of_pod).await.unwrap_or_default()
 }
 
-/// Returns the causes in the last event of a pod, if it is a warning. The problem of an earlier warning may be gone.
-fn last_warning(events: &[Event]) -> Vec<String> {
+/// Returns the causes in the last event of a pod, if it is a warning.
+pub(super) fn last_warning(events: &[Event]) -> Reason {
+    let Some(warning) = current_warning(events) else { return Reason::default() };
+    match network_error(warning) {
+        Some(error) => Reason::from("the network plugin of its node does not work").because(short(error)),
+        None => short(warning.message.as_deref().unwrap_or_default()).into(),
+    }
+}
+
+/// Returns whether the last event of a pod says that it gets no network.
+pub(super) fn lacks_network(events: &[Event]) -> bool {
+    current_warning(events).and_then(network_error).is_some()
+}
+
+/// Returns the last event, if it is a warning. The problem of an earlier warning may be gone.
+fn current_warning(events: &[Event]) -> Option<&Event> {
     // The kubelet also reports `SandboxChanged` after each failure. The events of the scheduler do not have this time.
     let others = events.iter().filter(|event| event.reason.as_deref() != Some("SandboxChanged"));
     let timed = others.filter_map(|event| Some((event.last_timestamp.as_ref()?.0, event)));
-    let last = timed.max_by_key(|(time, _)| *time).map(|(_, event)| event);
-    let Some(last) = last.filter(|event| event.type_.as_deref() == Some("Warning")) else {
-        return Vec::new();
-    };
-    let reason = last.reason.as_deref().unwrap_or_default();
-    let message = last.message.as_deref().unwrap_or_default();
-    // The error of the plugin comes after the ID of the sandbox, which is very long.
-    let error = message.split_once(" network ").and_then(|(_, rest)| rest.split_once(": "));
-    match error.filter(|_| NO_SANDBOX.contains(&reason)) {
-        Some((_, error)) => vec!["the network plugin of its node does not work".to_string(), short(error)],
-        None => vec![short(message)],
-    }
+    let (_, last) = timed.max_by_key(|(time, _)| *time)?;
+    (last.type_.as_deref() == Some("Warning")).then_some(last)
+}
+
+/// Returns the error of the network plugin in an event. It comes after the ID of the sandbox, which is very long.
+fn network_error(event: &Event) -> Option<&str> {
+    let (_, rest) = event.message.as_deref()?.split_once(" network ")?;
+    let (_, error) = rest.split_once(": ")?;
+    NO_SANDBOX.contains(&event.reason.as_deref()?).then_some(error)
 }
 
 fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
@@ -133,7 +101,14 @@ fn unfit(pod: &Pod, name: &str, since: &str) -> Problem {
 /// Returns why a container of the pod is waiting, e.g. `CrashLoopBackOff`. The pod's phase does not
 /// show it: a pod in a crash loop is `Running`.
 pub(crate) fn waiting(pod: &Pod) -> Option<&str> {
-    containers(pod).find_map(|container| container.state.as_ref()?.waiting.as_ref()?.reason.as_deref())
+    waiting_container(pod).map(|(reason, _)| reason)
+}
+
+/// Returns the first container that waits, with the reason.
+pub(super) fn waiting_container(pod: &Pod) -> Option<(&str, &ContainerStatus)> {
+    containers(pod).find_map(|container| {
+        Some((container.state.as_ref()?.waiting.as_ref()?.reason.as_deref()?, container))
+    })
 }
 
 /// Returns the causes for a pod that is not Ready, the most direct one first.
@@ -147,7 +122,7 @@ pub(crate) fn causes(pod: &Pod) -> Reason {
         let message = waiting.message.as_deref().map(short).filter(|message| !message.is_empty());
         Some(match reason {
             _ if STARTING.contains(&reason) => Reason::default(),
-            "ImagePullBackOff" | "ErrImagePull" | "InvalidImageName" | "ErrImageNeverPull" => {
+            _ if NO_IMAGE.contains(&reason) => {
                 let image = format!("image {} cannot be pulled", container.image);
                 [Some(image), message].into_iter().flatten().collect()
             }
@@ -241,7 +216,7 @@ mod tests {
         let causes = |events: &[Json]| {
             let events: Vec<Event> =
                 events.iter().map(|event| serde_json::from_value(event.clone()).unwrap()).collect();
-            last_warning(&events).into_iter().collect::<Reason>().to_string()
+            last_warning(&events).to_string()
         };
         let network = "the network plugin of its node does not work";
         let id = "3a59c4c17814dcbc0064b39d39c8c893bf4e5b5d423b44ef74d6742021c90f75";

@@ -239,10 +239,17 @@ fn describe(
     api: &ApiView<'_>,
 ) -> ServerProblem {
     let name = &node.name;
+    // A host that refuses the login has answered.
+    let is_down = matches!(symptom, Symptom::Unreachable(cause) if cause.culprit.as_ref().is_none_or(|known| known.is_down));
+    let culprit = Culprit { is_down, ..Culprit::node(name) };
+
     let (text, cause) = match symptom {
         Symptom::Unreachable(_) if (api.is_down)(node) => {
             let severity = if node.etcd { Severity::Member } else { Severity::ApiServer };
-            return ServerProblem::new(severity, format!("{name} is not ready"));
+            return ServerProblem::new(
+                severity,
+                Reason::from(format!("{name} is not ready")).blaming(culprit),
+            );
         }
         Symptom::Unknown(cause) => (format!("kup cannot ask the {component} of {name}"), cause),
         Symptom::Silent(cause)
@@ -250,7 +257,7 @@ fn describe(
         | Symptom::Alarm(cause)
         | Symptom::Unreachable(cause) => (format!("the {component} of {name} is not ready"), cause),
     };
-    ServerProblem::new(severity, Reason::from(text).because(cause.clone()))
+    ServerProblem::new(severity, Reason::from(text).because(cause.clone()).blaming(culprit))
 }
 
 /// Adds a problem of a server, unless it has one that is as bad.

@@ -107,16 +107,18 @@ pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
 pub fn shell(error: &ShellError) -> Failure {
     let text = error.to_string();
     match error {
-        ShellError::Unreachable { by_hand, obstacle, .. } => {
+        ShellError::Unreachable { host, by_hand, obstacle, .. } => {
+            // The scheduler knows which node has this name for ssh.
             let failure = match obstacle {
-                Obstacle::NoAnswer | Obstacle::Login => Failure::transient(text),
-                Obstacle::HostKey => Failure::last(text),
+                Obstacle::NoAnswer => Failure::transient(text).blaming(Culprit::node(host).down()),
+                Obstacle::Login => Failure::transient(text).blaming(Culprit::node(host)),
+                Obstacle::HostKey => Failure::last(text).blaming(Culprit::node(host).lasting()),
             };
             let hint =
                 if by_hand.is_empty() { String::new() } else { format!("try `{by_hand} true` from here") };
             Failure { unreachable: true, ..failure.with_hint(hint) }
         }
-        ShellError::Lost { .. } => Failure::unknown(text),
+        ShellError::Lost { host, .. } => Failure::unknown(text).blaming(Culprit::node(host).down()),
         ShellError::Refused(_) => Failure::last(text),
     }
 }

@@ -150,7 +150,8 @@ impl Host {
 
     /// Returns the reason for waiting while the host is away. With it, the run looks whether the node has left the cluster.
     pub(crate) fn no_answer(&self) -> Reason {
-        Reason::from(format!("waiting for {} to answer", self.name)).awaiting(Awaited::Host)
+        let reason = Reason::from(format!("waiting for {} to answer", self.name)).awaiting(Awaited::Host);
+        reason.blaming(Culprit::node(&self.name).down())
     }
 
     /// Runs a command and returns its output, regardless of the exit code.

@@ -77,11 +77,16 @@ fn add_node_problems(
 ) {
     for node in inventory.nodes.values().filter(|node| is_server(node) && !node.outside_cluster) {
         if let Some(reason) = shown.problem(node).filter(|_| !is_replaced(node)) {
-            let problem = ServerProblem::new(Severity::Node, reason);
+            let problem = ServerProblem::new(
+                Severity::Node,
+                Reason::from(reason.as_str()).blaming(Culprit::node(&node.name)),
+            );
             // A node that has left has nothing more to answer.
-            let known = problems.entry(node.name.clone()).or_insert_with(|| problem.clone());
+            let known = problems.entry(node.name.clone()).or_insert(problem);
             if shown.has_left(node) {
-                known.reason = problem.reason;
+                let culprit = known.reason.culprit.take();
+                known.reason = reason.into();
+                known.reason.culprit = culprit;
             }
         }
     }

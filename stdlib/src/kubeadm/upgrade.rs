@@ -278,7 +278,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
          `kup run std/node-replace --set old={name} --set gone=true{patches}`"
     );
     // The member of a lost node does not come back by itself.
-    Failure { message, hint, busy: false, ..failure }
+    Failure { message, hint, busy: false, ..failure }.blaming(Culprit::node(name))
 }
 
 /// kubeadm prints this if the only member of etcd does not start. Without etcd, the API cannot show the new pod.

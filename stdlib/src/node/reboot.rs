@@ -70,12 +70,12 @@ impl Action for Reboot {
         if let Some(kube) = cx.ports.kube.as_ref().filter(|_| is_node) {
             // The apiserver may run on this node and may still be starting, so errors are not failures.
             let reason = match api::live_node(kube, &host.name).await {
-                Ok(node) if node.boot_id == boot => health::node::unfit(&node),
-                Ok(_) => Some(format!("the kubelet of {} has not reported the new boot", host.name)),
-                Err(failure) => Some(failure.message),
+                Ok(node) if node.boot_id == boot => health::node::problem(&node),
+                Ok(_) => Some(format!("the kubelet of {} has not reported the new boot", host.name).into()),
+                Err(failure) => Some(failure.reason()),
             };
             if let Some(reason) = reason {
-                let reason = Reason::from(reason).because(health::kubelet_service::crash(&host).await);
+                let reason = reason.because(health::kubelet_service::crash(&host).await);
                 return Ok(pending(handle, reason, POLL_INTERVAL));
             }
         }

@@ -171,7 +171,7 @@ async fn check_changed(cx: &Context, scope: Scope, starts: &mut PodStarts) -> Re
     for node in scope.changed(cx).filter(|node| node.control_plane && !node.outside_cluster) {
         match manifests::check(cx, node, starts).await {
             Ok(None) => {}
-            Ok(problem) => return Ok(problem),
+            Ok(Some(problem)) => return Ok(Some(problem.blaming(Culprit::node(&node.name)))),
             failed => found = failed,
         }
     }
@@ -218,7 +218,7 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
     }
     if !host.has_systemd() {
         let is_silent = heartbeat::is_silent(&cx.ports, name).await?;
-        return Ok(is_silent.then(|| heartbeat::problem(name).into()));
+        return Ok(is_silent.then(|| heartbeat::problem(name)));
     }
     let service = Service::of(&host, unit).await?;
     history.is_down = service.problem.is_some();

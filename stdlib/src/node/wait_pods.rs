@@ -8,8 +8,9 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
 use crate::api::Source;
+use crate::health::blame;
 use crate::health::heartbeat::stale_pod;
-use crate::health::pod::{is_running, not_ready_anywhere, start_causes};
+use crate::health::pod::{is_running, not_ready_anywhere};
 use crate::verb::*;
 
 /// How often the pods are polled.
@@ -65,7 +66,7 @@ impl Action for WaitPods {
         let owners = owners(cx)?;
         let kube = api::client(&cx.ports)?;
         let missing = match of_namespaces(&kube, &owners).await {
-            Ok(all) => reason(&kube, &all, &owners).await,
+            Ok(all) => reason(cx, &all, &owners).await,
             // If the API does not answer for a moment, this is not a failure.
             Err(failure) => Some(failure.reason()),
         };
@@ -128,14 +129,14 @@ fn unready<'a>(all: &'a PodsByNamespace, of: &'a Owner) -> impl Iterator<Item = 
 }
 
 /// Returns the pods that the step waits for. Only names the first one.
-async fn reason(kube: &kube::Client, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Problem {
+async fn reason(cx: &Context, all: &PodsByNamespace, owners: &BTreeSet<Owner>) -> Problem {
     let pods: Vec<&Pod> = owners.iter().flat_map(|owner| unready(all, owner)).collect();
     let first = pods.first()?;
     let mut reason = ending_with(&not_ready_anywhere(first)?, &and_more(pods.len()));
     if api::statuses(first).iter().any(|status| is_running(status) && status.started == Some(false)) {
         reason = reason.because("its startup probe has not passed yet");
     }
-    Some(reason.because(start_causes(kube, first).await))
+    Some(reason.because(blame::judge(cx, first).await))
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
             continue;
         }
         names.push(node.name.as_str());
-        unfit.extend(health::node::unfit(node).map(|why| NODE_NOT_READY.at(&node.name, why)));
+        unfit.extend(health::node::problem(node).map(|why| (node.name.clone(), why)));
         if node.is_unschedulable {
             cordoned.push(node.name.clone());
         }
@@ -28,11 +28,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut silent = heartbeat::SilentNodes::default();
     if unfit.is_empty() {
         silent = heartbeat::silent_nodes(&cx.ports, &cx.inventory, &names).await?;
-        unfit.extend(silent.names.iter().map(|name| NODE_NOT_READY.at(name, heartbeat::problem(name))));
+        unfit.extend(silent.names.iter().map(|name| (name.clone(), heartbeat::problem(name))));
     }
-    if !unfit.is_empty() {
+    if let Some((_, first)) = unfit.first() {
+        let findings = unfit.iter().map(|(name, why)| NODE_NOT_READY.at(name, why.to_string())).collect();
         // The node may become Ready a moment later.
-        let failure = Failure { class: Class::Transient, ..Failure::of(unfit) };
+        let failure =
+            Failure { class: Class::Transient, culprit: first.culprit.clone(), ..Failure::of(findings) };
         return Err(failure.with_hint("repair these nodes before you upgrade"));
     }
     let mut ready = format!("{} ready", count(names.len(), "node"));

@@ -13,6 +13,9 @@ pub(crate) const OLD: &str = "kup.dev/old";
 /// The annotation with the ID of the run that cordoned the node.
 pub(crate) const CORDONED: &str = "kup.dev/cordoned";
 
+/// The annotation that says why a node must stay cordoned, although it looks healthy.
+pub(crate) const BROKEN: &str = "kup.dev/broken";
+
 /// The taint of a cordoned node.
 pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 

@@ -291,6 +291,7 @@ impl State {
             .map(|(_, object)| object)
             .filter(|object| match query.get("fieldSelector").and_then(|field| field.split_once('=')) {
                 Some(("spec.nodeName", node)) => object["spec"]["nodeName"] == *node,
+                Some(("status.phase", phase)) => object["status"]["phase"] == *phase,
                 Some(("involvedObject.uid", uid)) => object["involvedObject"]["uid"] == *uid,
                 Some(("spec.unschedulable", "true")) => object["spec"]["unschedulable"] == true,
                 Some((field, _)) => panic!("a test selects by {field}"),

@@ -18,6 +18,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let nodes = api::nodes(&kube).await?;
     let mut findings = Findings::default();
     let mut offered = 0;
+    let mut culprit = None;
     for node in &nodes {
         let name = api::name(&node.metadata);
         if cx.inventory.excluded.iter().any(|left_out| left_out == name) {
@@ -30,12 +31,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         let wanted = all.max(before);
         let present = api::label(&node.metadata, PRESENT) == Some("true");
         offered += now;
-        findings.against.extend(match driver(node) {
+        let problem = match driver(node) {
             Ok(Some(why)) => Some(why),
             Err(failure) => Some(failure.message),
             Ok(None) if now < wanted => Some(format!("{name} offers {now} of {}", count(wanted, "GPU"))),
             Ok(None) => (present && now == 0).then(|| format!("{name} has GPUs in it and offers none")),
-        });
+        };
+        if problem.is_some() {
+            culprit.get_or_insert_with(|| Box::new(Culprit::node(name)));
+        }
+        findings.against.extend(problem);
     }
     if offered == 0 && findings.against.is_empty() {
         return Ok("no node has a GPU".into());
@@ -49,7 +54,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let hint = "look at the device plugin or the GPU operator on that node, and at `nvidia-smi` there";
     // After a kubelet restarts, the device plugin must register again. This takes a moment.
     let concluded = findings.conclude(format!("nodes offer {}", count(offered, "GPU")), hint);
-    concluded.map_err(|failure| Failure { class: Class::Transient, causes, ..failure })
+    concluded.map_err(|failure| Failure { class: Class::Transient, causes, culprit, ..failure })
 }
 
 #[cfg(test)]

@@ -23,8 +23,9 @@ use crate::applications::baseline::{Reported, Verdict};
 use crate::applications::{IGNORED, Watch, title};
 use crate::checks::MOST_NAMED;
 use crate::etcd::snapshot::unprivileged;
+use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
-use crate::health::pod::{find_not_ready, not_ready_anywhere};
+use crate::health::pod::not_ready_anywhere;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::validate::check_events;
 use crate::verb::*;
@@ -86,9 +87,9 @@ impl Workload {
     }
 
     /// Returns a pod that is not Ready, with its node and the cause.
-    async fn pod_not_ready(&self, kube: &kube::Client) -> Problem {
+    async fn pod_not_ready(&self, cx: &Context) -> Problem {
         let (namespace, _) = self.name.split_once('/')?;
-        find_not_ready(kube, namespace, &self.selector, not_ready_anywhere).await
+        find_unready(cx, namespace, &self.selector, not_ready_anywhere).await
     }
 
     fn text(&self) -> String {
@@ -174,7 +175,7 @@ impl Action for WaitWorkloads {
 
         let is_known = noted.is_some();
         let before = noted.unwrap_or_else(|| complete(cx, &now));
-        let (worse, warnings) = match judge(cx, &kube, &before, &now).await? {
+        let (worse, warnings) = match judge(cx, &before, &now).await? {
             Verdict::Waits(reason) => (Some(reason), Vec::new()),
             Verdict::Passes(warnings) if is_last_check(passes) => {
                 (stale_pod(cx, |pod| api::controller(&pod.metadata).is_some()).await, warnings)
@@ -218,7 +219,7 @@ fn complete(cx: &Context, now: &[Workload]) -> Baseline {
 }
 
 /// Decides whether the step waits. A run that began before kup 0.4.0 has no watch, and only compares the numbers.
-async fn judge(cx: &Context, kube: &kube::Client, before: &Baseline, now: &[Workload]) -> Result<Verdict> {
+async fn judge(cx: &Context, before: &Baseline, now: &[Workload]) -> Result<Verdict> {
     let remark = cordoned(&cx.inventory);
     if let Some(watch) = Watch::of(cx) {
         let mut all = Vec::new();
@@ -232,7 +233,7 @@ async fn judge(cx: &Context, kube: &kube::Client, before: &Baseline, now: &[Work
 
     let (found, first) = compare(before, now, cx.inventory.excluded.len());
     let Some(first) = first else { return Ok(Verdict::Passes(Vec::new())) };
-    let pod = first.pod_not_ready(kube).await.unwrap_or_default();
+    let pod = first.pod_not_ready(cx).await.unwrap_or_default();
     let reason = Reason::from(join_first(&found.against)).because(pod);
     Ok(Verdict::Waits(ending_with(&reason, &remark)))
 }

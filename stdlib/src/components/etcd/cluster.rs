@@ -278,7 +278,11 @@ impl Health {
         let at = failure::printable(&self.endpoint);
         let who =
             if name.is_empty() { format!("etcd at {at}") } else { format!("etcd member {name} at {at}") };
+        // kubeadm gives a member the name of its node.
+        let culprit =
+            if name.is_empty() { Culprit::cluster() } else { Culprit::node(failure::printable(name)) };
         Failure::transient(format!("{who} is not healthy"))
+            .blaming(culprit)
             .with_output(failure::tail(&self.error))
             .with_hint("never upgrade while a member is down: if another one fails, the quorum is lost")
     }

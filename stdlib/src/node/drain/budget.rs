@@ -19,6 +19,7 @@ const NODES: usize = 5;
 /// Returns the causes, the most direct one first, and the cordoned nodes that the budget waits for. Returns `None` after an error,
 /// because the drain works without them. `drained` is the node of the drain that waits.
 pub(super) async fn causes(
+    cx: &Context,
     kube: &kube::Client,
     drained: &str,
     namespace: &str,
@@ -37,7 +38,7 @@ pub(super) async fn causes(
     if let Some(causes) = on_failed_node(kube, &pods).await {
         return Some((causes, if nodes.is_empty() { only_own() } else { nodes }));
     }
-    let causes = on_sick_pod(kube, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
+    let causes = on_sick_pod(cx, budget, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
     let causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
     let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
     Some((causes, if allows_none { only_own() } else { nodes }))
@@ -55,15 +56,15 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
         let Some(found) = found.filter(|found| !found.is_ready()) else { continue };
         if found.ready.as_ref().is_some_and(|ready| ready.status == "False") {
             // The kubelet itself reports the cause, for example that the network plugin is not ready. So its machine is not off.
-            let causes =
-                [health::pod::not_ready_anywhere(pod), health::node::unfit(&found).map(Reason::from)];
+            let causes = [health::pod::not_ready_anywhere(pod), health::node::problem(&found)];
             return Some(causes.into_iter().flatten().collect());
         }
-        return Some(Reason::from(format!(
+        let reason = Reason::from(format!(
             "pod {} is on {node}, which is not ready; repair {node}, or, only if its machine is off: \
              `kubectl taint nodes {node} node.kubernetes.io/out-of-service=nodeshutdown:NoExecute`",
             api::full_name(&pod.metadata)
-        )));
+        ));
+        return Some(reason.blaming(Culprit::node(node).down()));
     }
     None
 }
@@ -84,15 +85,29 @@ pub(super) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod
 }
 
 /// Returns the first pod that is not Ready, with its causes. `cordoned` are the nodes that may take a pod without a node.
-async fn on_sick_pod(kube: &kube::Client, pods: &[Pod], cordoned: &[String]) -> Problem {
+async fn on_sick_pod(
+    cx: &Context,
+    budget: &PodDisruptionBudget,
+    pods: &[Pod],
+    cordoned: &[String],
+) -> Problem {
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let sick: Vec<_> =
         unfinished.filter_map(|pod| Some((pod, health::pod::not_ready_anywhere(pod)?))).collect();
-    let (pod, first) = sick.first()?;
+    let stuck: Vec<_> = sick.iter().filter(|(pod, _)| health::blame::is_stuck(cx, pod)).collect();
+    let (pod, first) = stuck.first().copied().or(sick.first())?;
+
     // The number of further pods belongs between the pod's text and its causes.
     let more = and_more(sick.len());
     let first = first.map(|index, part| if index == 0 { format!("{part}{more}") } else { part.to_string() });
-    let reason = first.because(health::pod::start_causes(kube, pod).await);
+    let mut reason = first.because(health::blame::judge(cx, pod).await);
+
+    // The other pods can be enough for the budget.
+    let spare =
+        budget.status.as_ref().and_then(|status| Some(status.expected_pods? - status.desired_healthy?));
+    if usize::try_from(spare.unwrap_or_default()).is_ok_and(|spare| stuck.len() < spare) {
+        reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
+    }
     if cordoned.is_empty() || health::pod::unschedulable(pod).is_none() {
         return Some(reason);
     }

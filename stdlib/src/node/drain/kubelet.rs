@@ -28,7 +28,7 @@ pub(super) async fn problem(
     if now.saturating_sub(*work.away.get_or_insert(now)) >= TIMEOUT {
         return Err(health::node::kubelet_failure(cx, name, why).await);
     }
-    Ok(Some(why.into()))
+    Ok(Some(Reason::from(why).blaming(Culprit::node(name))))
 }
 
 /// Returns whether evicted pods count as gone, because they can end only after the playbook has repaired the kubelet.

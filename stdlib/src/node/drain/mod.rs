@@ -28,6 +28,7 @@ mod budget;
 pub(crate) mod eviction;
 pub(crate) mod filters;
 mod kubelet;
+pub(crate) mod left_out;
 pub(crate) mod pods;
 pub(crate) mod remaining;
 mod rounds;
@@ -180,7 +181,7 @@ async fn step(
     if work.pods.is_empty() {
         return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
     }
-    Ok(Some(reason(work, &pods, now, own)))
+    Ok(Some(reason(work, node, &pods, now, own)))
 }
 
 /// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
@@ -219,7 +220,7 @@ async fn evict_round(
         }
     };
     let answers = futures::future::join_all(in_round.into_iter().map(evict)).await;
-    note_answers(kube, node, work, pods, answers, now).await?;
+    note_answers(cx, kube, node, work, pods, answers, now).await?;
     if !blocked_by.is_empty() {
         work.blocked_by = blocked_by;
     }
@@ -254,6 +255,7 @@ async fn finish(
 
 /// Adds the answers to evictions to the state. Each answer has the index of its pod.
 async fn note_answers(
+    cx: &Context,
     kube: &kube::Client,
     node: &str,
     work: &mut DrainState,
@@ -290,7 +292,7 @@ async fn note_answers(
         && let Some((target, budget)) = held.filter(|(target, _)| *target == first.target)
     {
         let (causes, nodes) =
-            budget::causes(kube, node, &target.namespace, &budget).await.unwrap_or_default();
+            budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
         first.why = first.why.clone().because(causes);
         work.blocked_by = nodes;
     }
@@ -336,14 +338,17 @@ async fn delay_own_pod(
 }
 
 /// Returns which pods block the drain: first those that cannot be evicted yet, then those that do not end.
-fn reason(work: &DrainState, pods: &[DrainedPod], now: Duration, own: Option<&str>) -> Reason {
+fn reason(work: &DrainState, node: &str, pods: &[DrainedPod], now: Duration, own: Option<&str>) -> Reason {
+    let culprit = |pod: &eviction::Target| {
+        Culprit::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
+    };
     let waits = waits_for_others(work, pods, own);
     let there = work.pods.iter().filter(|victim| victim.find(pods).is_some() && !waits(victim));
     let there: Vec<&PodToEvict> = there.collect();
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
         let pod = format!("pod {}{}", first.target, and_more(held.len()));
-        let reason = Reason::from(pod).because(first.why.clone());
+        let reason = Reason::from(pod).because(first.why.clone()).blaming(culprit(&first.target));
         // The timeout of the drain continues as long as a pod waits for anything else.
         let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
         return awaited.into_iter().fold(reason, Reason::awaiting);
@@ -354,7 +359,9 @@ fn reason(work: &DrainState, pods: &[DrainedPod], now: Duration, own: Option<&st
         let pod = |what: &str| Reason::from(format!("pod {target} {what}{}", and_more(stuck.len())));
         return match finalizers.join(", ").as_str() {
             "" => pod("did not end within its grace period").because("does its node's runtime still answer?"),
-            finalizers => pod("does not end").because(format!("it waits for its finalizers {finalizers}")),
+            finalizers => pod("does not end")
+                .because(format!("it waits for its finalizers {finalizers}"))
+                .blaming(culprit(target)),
         };
     }
     match there.as_slice() {

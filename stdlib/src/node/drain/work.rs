@@ -91,9 +91,14 @@ impl DrainState {
             let Target { uid, namespace, name } = target;
             let text = |why: &str| format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis());
             let parts: Vec<String> = why.parts().into_iter().map(str::to_string).collect();
-            match parts.len() {
-                0 | 1 => Value::Text(text(why)),
-                _ => Value::List(vec![Value::Text(text("")), texts(&parts)]),
+            match &why.culprit {
+                None if parts.len() < 2 => Value::Text(text(why)),
+                None => Value::List(vec![Value::Text(text("")), texts(&parts)]),
+                Some(culprit) => Value::List(vec![
+                    Value::Text(text("")),
+                    texts(&parts),
+                    Value::Text(json!(culprit).to_string()),
+                ]),
             }
         };
         let time = |at: Option<Duration>| at.map_or(Value::None, |at| number(at.as_millis()));
@@ -118,9 +123,10 @@ fn read(value: &Value) -> Option<DrainState> {
     let pod = |value: &Value| match value {
         Value::Text(text) => pod_of_text(text),
         // The pod has a reason with causes.
-        Value::List(both) => {
-            let why = read_texts(both.get(1)).into_iter().collect();
-            Some(PodToEvict { why, ..pod_of_text(both.first()?.as_text()?)? })
+        Value::List(items) => {
+            let mut why: Reason = read_texts(items.get(1)).into_iter().collect();
+            why.culprit = serde_json::from_str(read_text(items.get(2))).ok();
+            Some(PodToEvict { why, ..pod_of_text(items.first()?.as_text()?)? })
         }
         record => pod_of_record(record),
     };
@@ -218,8 +224,10 @@ mod tests {
     #[test]
     fn the_handle_keeps_the_causes_of_a_blocked_pod() {
         let mut state = DrainState::new(vec![DrainedPod::default()], Vec::new());
-        state.pods[0].why = Reason::from("PDB shop/db").because("a <- b").because("c");
+        state.pods[0].why =
+            Reason::from("PDB shop/db").because("a <- b").because("c").blaming(Culprit::node("w2"));
         let read = DrainState::from_value(&state.to_value()).unwrap();
         assert_eq!(read.pods[0].why.parts(), ["PDB shop/db", "a <- b", "c"]);
+        assert_eq!(read, state);
     }
 }

@@ -1,0 +1,372 @@
+//! Judges a pod that is not Ready: whether its node or its workload is at fault, and whether waiting can help. It says that waiting
+//! cannot help only if the cluster shows why. Errors of its own requests are ignored, because they only leave less evidence.
+
+use k8s_openapi::api::core::v1::{ContainerStateTerminated, ContainerStatus, Pod};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use kube::api::{Api, ListParams};
+use kube::core::Selector;
+use runtime::session::Session;
+
+use super::pod::{self, Explain, NO_IMAGE, STARTING, not_ready, not_ready_anywhere, waiting};
+use super::{cluster, node};
+use crate::api::Source;
+use crate::host::{cause, pod_log};
+use crate::verb::*;
+
+/// Most pods have their containers within this number of seconds, and need no explanation.
+const USUAL_START: i64 = 15;
+
+/// The words with which a registry says that it does not have an image.
+const MISSING_IMAGE: [&str; 2] = ["not found", "manifest unknown"];
+
+/// The words of a pull that is refused, and not only slow or interrupted.
+const REFUSED_PULL: [&str; 4] = ["forbidden", "unauthorized", "denied", "x509"];
+
+/// The words of a program that ends because something else does not answer. That can be a pod that is just moving.
+const NEEDS_ANOTHER: [&str; 11] = [
+    "connect",
+    "timeout",
+    "timed out",
+    "deadline exceeded",
+    "no such host",
+    "resolve",
+    "no route to host",
+    "unreachable",
+    "unavailable",
+    "not ready",
+    "leader",
+];
+
+/// The exit codes of a container that has not failed by itself. The kubelet stops one that is too slow for its probes.
+const STOPPED: [i32; 3] = [0, 137, 143];
+
+/// The labels whose value ends the name of a ReplicaSet, each with the kind of the owner of such sets.
+const OWNERS_OF_SETS: [(&str, &str); 2] =
+    [("pod-template-hash", "Deployment"), ("rollouts-pod-template-hash", "Rollout")];
+
+/// Returns why a pod is not Ready, with its causes and its culprit. This sends a few requests.
+pub(crate) async fn unready(session: &Session, pod: &Pod) -> Problem {
+    Some(not_ready_anywhere(pod)?.because(judge(session, pod).await))
+}
+
+/// Finds a pod of a workload that is not Ready, and judges it. Prefers a pod that is stuck to one that is just starting.
+pub(crate) async fn find_unready(
+    session: &Session,
+    namespace: &str,
+    selector: &LabelSelector,
+    explain: Explain,
+) -> Problem {
+    let selector = Selector::try_from(selector.clone()).ok()?;
+    let pods = Api::<Pod>::namespaced(session.ports.kube.clone()?, namespace);
+    let pods = api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await.ok()?;
+
+    let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
+    let found = unfinished.filter_map(|pod| Some((explain(pod)?, pod)));
+    // The longest chain has the most specific cause.
+    let (reason, pod) = found.min_by_key(|(reason, _)| std::cmp::Reverse(reason.parts().len()))?;
+    Some(reason.because(judge(session, pod).await))
+}
+
+/// Judges the pod that a problem is about, if it is one of these and its containers are stuck. Waits call this at each check, so it
+/// sends no request for a pod that only starts.
+pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) -> Problem {
+    let problem = problem?;
+    let is_meant = |pod: &&&Pod| {
+        let own = [not_ready(pod), not_ready_anywhere(pod), cluster::stuck(cx, pod)];
+        own.iter().flatten().any(|own| problem.parts().ends_with(&own.parts()))
+    };
+    let Some(pod) = pods.iter().filter(|pod| is_stuck(cx, pod)).find(is_meant) else { return Some(problem) };
+    Some(problem.because(judge(cx, pod).await))
+}
+
+/// Returns whether the containers of a pod do not run, and are not just being created.
+pub(crate) fn is_stuck(session: &Session, pod: &Pod) -> bool {
+    let now = timestamp(session.ports.clock.wall()).as_second();
+    let created = pod.metadata.creation_timestamp.as_ref();
+    let is_old = created.is_some_and(|time| time.0.as_second() + USUAL_START <= now);
+    waiting(pod).is_some_and(|reason| is_old || !STARTING.contains(&reason))
+}
+
+/// Returns the culprit of a pod that is not Ready, with the causes that its status does not show.
+pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
+    let (Some(kube), Some(name)) = (&session.ports.kube, api::node_name(pod)) else {
+        return Reason::default().blaming(owner(pod));
+    };
+
+    let mut verdict = match pod::waiting_container(pod) {
+        Some((reason, _)) if STARTING.contains(&reason) => without_containers(kube, pod, name).await,
+        Some((reason, container)) if NO_IMAGE.contains(&reason) => {
+            without_image(kube, pod, name, container).await
+        }
+        Some(("CrashLoopBackOff", container)) => crashing(session, kube, pod, name, container).await,
+        Some(("CreateContainerConfigError", _)) => Reason::default().blaming(of_config(pod, name).lasting()),
+        Some(_) | None => Reason::default().blaming(owner(pod)),
+    };
+
+    let found = api::find_live_node(kube, name).await.ok().flatten();
+    let Some(failed) = found.filter(|found| !found.is_ready()).and_then(|found| node::problem(&found)) else {
+        return verdict;
+    };
+    // The status of a pod is old if its node does not answer.
+    let is_down = failed.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
+    if is_down || verdict.culprit.as_ref().is_none_or(|culprit| culprit.as_node().is_none()) {
+        verdict.culprit.clone_from(&failed.culprit);
+    }
+    if verdict.is_empty() { verdict.because(failed) } else { verdict }
+}
+
+/// Returns the workload of a pod. A static pod is a part of its node.
+pub(crate) fn owner(pod: &Pod) -> Culprit {
+    if let Some(node) = api::node_name(pod).filter(|_| api::is_static(pod)) {
+        return Culprit::node(node);
+    }
+
+    let namespace = api::namespace(&pod.metadata);
+    let Some(controller) = api::controller(&pod.metadata) else {
+        return Culprit::workload(format!("{namespace}/Pod/{}", api::name(&pod.metadata)));
+    };
+    for (label, kind) in OWNERS_OF_SETS {
+        if controller.kind == "ReplicaSet"
+            && let Some(hash) = api::label(&pod.metadata, label)
+            && let Some(name) = controller.name.strip_suffix(&format!("-{hash}"))
+        {
+            return Culprit::workload(format!("{namespace}/{kind}/{name}"));
+        }
+    }
+    Culprit::workload(format!("{namespace}/{}/{}", controller.kind, controller.name))
+}
+
+/// Judges a pod whose containers are not created. Without a network its node is at fault, and that lasts unless an agent of the
+/// node is still starting.
+async fn without_containers(kube: &kube::Client, pod: &Pod, node: &str) -> Reason {
+    let events = pod::events(kube, pod).await;
+    let causes = pod::last_warning(&events);
+    if !pod::lacks_network(&events) {
+        return causes.blaming(owner(pod));
+    }
+
+    let is_starting_agent = |other: &Pod| {
+        let has_host_network = other.spec.as_ref().is_some_and(|spec| spec.host_network == Some(true));
+        let starts = !api::is_ready(other) && waiting(other).is_none_or(|reason| STARTING.contains(&reason));
+        api::is_owned_by(other, "DaemonSet") && has_host_network && starts
+    };
+    match api::pods_of(kube, node, Source::Cache).await {
+        Ok(others) if !others.iter().any(is_starting_agent) => causes.blaming(Culprit::node(node).lasting()),
+        Ok(_) | Err(_) => causes.blaming(Culprit::node(node)),
+    }
+}
+
+/// Judges a pod whose image cannot be pulled. Its node is at fault if the image exists, and no other node has this trouble with the
+/// registry.
+async fn without_image(kube: &kube::Client, pod: &Pod, node: &str, container: &ContainerStatus) -> Reason {
+    let state = container.state.as_ref().and_then(|state| state.waiting.as_ref());
+    let reason = state.and_then(|state| state.reason.as_deref());
+    if matches!(reason, Some("InvalidImageName" | "ErrImageNeverPull")) {
+        return Reason::default().blaming(owner(pod).lasting());
+    }
+
+    // Before Kubernetes 1.32, the status has the error only for a moment, and then only says that the kubelet backs off.
+    let mut error = state.and_then(|state| state.message.clone()).unwrap_or_default();
+    if !has_any(&error, &MISSING_IMAGE) && !has_any(&error, &REFUSED_PULL) {
+        let events = pod::events(kube, pod).await;
+        let pulls = events
+            .iter()
+            .filter(|event| event.message.as_ref().is_some_and(|text| text.starts_with("Failed to pull")));
+        let last = pulls.max_by_key(|event| event.last_timestamp.as_ref().map(|time| time.0));
+        error = last.and_then(|event| event.message.clone()).unwrap_or(error);
+    }
+    let is_missing = has_any(&error, &MISSING_IMAGE);
+    let is_refused = has_any(&error, &REFUSED_PULL);
+
+    let has_login = pod
+        .spec
+        .as_ref()
+        .and_then(|spec| spec.image_pull_secrets.as_ref())
+        .is_some_and(|all| !all.is_empty());
+    let is_of_node = if is_missing {
+        works_elsewhere(kube, pod).await
+    } else if is_refused && has_login {
+        false
+    } else {
+        !pulls_fail_elsewhere(kube, node, &container.image).await
+    };
+    let culprit = if is_of_node { Culprit::node(node) } else { owner(pod) };
+    Reason::default().blaming(if is_missing || is_refused { culprit.lasting() } else { culprit })
+}
+
+/// Judges a pod whose container ends again and again. This lasts unless the program waits for another one.
+async fn crashing(
+    session: &Session,
+    kube: &kube::Client,
+    pod: &Pod,
+    node: &str,
+    container: &ContainerStatus,
+) -> Reason {
+    let culprit = if works_elsewhere(kube, pod).await { Culprit::node(node) } else { owner(pod) };
+    let Some(end) = container.last_state.as_ref().and_then(|state| state.terminated.as_ref()) else {
+        return Reason::default().blaming(culprit);
+    };
+    // The log of such a container does not have the cause.
+    if end.reason.as_deref() == Some("OOMKilled") {
+        return Reason::default().blaming(culprit.lasting());
+    }
+
+    let log = last_log(session, pod, node, end).await;
+    let line = cause::decisive_line(&log);
+    let is_own_fault = !log.is_empty()
+        && !STOPPED.contains(&end.exit_code)
+        && !has_any(line.unwrap_or(&log), &NEEDS_ANOTHER);
+
+    // The log of an application can have the data of its users, so it stays out of the journal.
+    let is_system = node::is_critical(&pod.metadata, pod.spec.as_ref());
+    let causes = cause::quoted(line.filter(|_| is_system));
+    causes.blaming(if is_own_fault { culprit.lasting() } else { culprit })
+}
+
+/// Returns what a pod has logged since the start of the container that has ended.
+async fn last_log(session: &Session, pod: &Pod, node: &str, end: &ContainerStateTerminated) -> String {
+    let Some(node) = session.inventory.nodes.get(node) else { return String::new() };
+    let host = Host::on(&session.ports, node);
+    let log = pod_log::read(&host, api::namespace(&pod.metadata), api::name(&pod.metadata)).await;
+    match &end.started_at {
+        Some(start) => pod_log::since(&log, start.0),
+        None => log,
+    }
+}
+
+/// Returns the culprit of a container that gets no configuration. Usually a Secret or a ConfigMap is missing.
+fn of_config(pod: &Pod, node: &str) -> Culprit {
+    // kubernetes:pkg/kubelet/kubelet_pods.go
+    let lacks_services = pod::causes(pod).contains("services have not yet been read");
+    if lacks_services { Culprit::node(node) } else { owner(pod) }
+}
+
+/// Returns whether this is the pod of a DaemonSet, and its equals work on other nodes. The pods of other workloads prove too
+/// little: they have run since before the upgrade, and a new one may fail anywhere.
+async fn works_elsewhere(kube: &kube::Client, pod: &Pod) -> bool {
+    if !api::is_owned_by(pod, "DaemonSet") {
+        return false;
+    }
+
+    let labels: Vec<String> =
+        pod.metadata.labels.iter().flatten().map(|(key, value)| format!("{key}={value}")).collect();
+    let pods = Api::<Pod>::namespaced(kube.clone(), api::namespace(&pod.metadata));
+    let pods = api::list("list the pods", &pods, ListParams::default().labels(&labels.join(",")))
+        .await
+        .unwrap_or_default();
+
+    let images = |pod: &Pod| {
+        Vec::from_iter(pod.spec.iter().flat_map(|spec| &spec.containers).map(|one| one.image.clone()))
+    };
+    let is_equal = |other: &&Pod| owner(other) == owner(pod) && images(other) == images(pod);
+    let others: Vec<&Pod> =
+        pods.iter().filter(is_equal).filter(|other| api::node_name(other) != api::node_name(pod)).collect();
+    others.iter().any(|other| api::is_ready(other))
+        && others.iter().all(|other| waiting(other) != waiting(pod))
+}
+
+/// Returns whether a pod on another node cannot pull from the registry of an image either.
+async fn pulls_fail_elsewhere(kube: &kube::Client, node: &str, image: &str) -> bool {
+    let pending = ListParams::default().fields("status.phase=Pending");
+    let pods =
+        api::list("list the pending pods", &Api::<Pod>::all(kube.clone()), pending).await.unwrap_or_default();
+
+    let mut others =
+        pods.iter().filter(|other| api::node_name(other) != Some(node)).filter_map(pod::waiting_container);
+    others.any(|(reason, other)| NO_IMAGE.contains(&reason) && registry(&other.image) == registry(image))
+}
+
+/// Returns the host in the name of an image.
+fn registry(image: &str) -> &str {
+    let first = image.split_once('/').map(|(first, _)| first);
+    first.filter(|first| first.contains(['.', ':'])).unwrap_or("docker.io")
+}
+
+fn has_any(text: &str, words: &[&str]) -> bool {
+    let text = text.to_lowercase();
+    words.iter().any(|word| text.contains(word))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{Cluster, context};
+
+    const REFUSED: &str =
+        "failed to pull and unpack image: unexpected status from HEAD request: 403 Forbidden";
+
+    fn cluster() -> Cluster {
+        let cluster = Cluster::new();
+        cluster.node("w1", "v1.34.4", false);
+        cluster.node("w2", "v1.34.4", false);
+        cluster
+    }
+
+    /// Adds a pod of the workload `web` whose container waits.
+    fn add(cluster: &Cluster, node: &str, kind: &str, (reason, message): (&str, &str), end: &str) {
+        cluster.pod("shop", &format!("web-{node}"), node, |pod| {
+            pod["metadata"]["ownerReferences"][0]["kind"] = json!(kind);
+            pod["status"]["phase"] = json!("Pending");
+            pod["status"]["conditions"][0]["status"] = json!("False");
+            pod["status"]["containerStatuses"] = json!([{ "name": "main", "restartCount": 3, "ready": false,
+                "image": "quay.io/web:1", "imageID": "", "state": { "waiting": { "reason": reason, "message": message } },
+                "lastState": { "terminated": { "exitCode": 137, "reason": end } } }]);
+        });
+    }
+
+    /// Returns the culprit of the pod on w1.
+    async fn culprit(cluster: &Cluster) -> Culprit {
+        let cx = context(cluster, "w1", &[]).await;
+        let pod = serde_json::from_value(cluster.get("/api/v1/namespaces/shop/pods/web-w1")).unwrap();
+        *unready(&cx, &pod).await.unwrap().culprit.unwrap()
+    }
+
+    #[tokio::test]
+    async fn a_refused_pull_is_the_fault_of_the_node_unless_it_fails_elsewhere_too() {
+        let cluster = cluster();
+        add(&cluster, "w1", "StatefulSet", ("ImagePullBackOff", REFUSED), "");
+        assert_eq!(culprit(&cluster).await, Culprit::node("w1").lasting());
+
+        add(&cluster, "w2", "StatefulSet", ("ErrImagePull", REFUSED), "");
+        assert_eq!(culprit(&cluster).await, Culprit::workload("shop/StatefulSet/web").lasting());
+    }
+
+    #[tokio::test]
+    async fn only_evidence_makes_a_problem_lasting() {
+        let web = Culprit::workload("shop/StatefulSet/web");
+        for (state, end, expected) in [
+            (("ImagePullBackOff", "quay.io/web:1: not found"), "", web.clone().lasting()),
+            (("ErrImagePull", "dial tcp: i/o timeout"), "", Culprit::node("w1")),
+            (("CrashLoopBackOff", ""), "OOMKilled", web.clone().lasting()),
+            (("CrashLoopBackOff", ""), "Error", web.clone()),
+            (("CreateContainerConfigError", "secret \"db\" not found"), "", web.clone().lasting()),
+            (("ContainerCreating", ""), "", web.clone()),
+        ] {
+            let cluster = cluster();
+            add(&cluster, "w1", "StatefulSet", state, end);
+            assert_eq!(culprit(&cluster).await, expected, "{state:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn an_agent_that_works_on_other_nodes_crashes_because_of_its_node() {
+        let cluster = cluster();
+        add(&cluster, "w1", "DaemonSet", ("CrashLoopBackOff", ""), "OOMKilled");
+        assert_eq!(culprit(&cluster).await, Culprit::workload("shop/DaemonSet/web").lasting());
+
+        cluster.pod("shop", "web-w2", "w2", |pod| {
+            pod["metadata"]["ownerReferences"][0]["kind"] = json!("DaemonSet")
+        });
+        assert_eq!(culprit(&cluster).await, Culprit::node("w1").lasting());
+    }
+
+    #[tokio::test]
+    async fn a_node_that_does_not_answer_can_come_back_whatever_its_pods_show() {
+        let cluster = cluster();
+        add(&cluster, "w1", "StatefulSet", ("CrashLoopBackOff", ""), "OOMKilled");
+        let mut node = cluster.get("/api/v1/nodes/w1");
+        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "Unknown" }]);
+        cluster.put("/api/v1/nodes/w1", node);
+        assert_eq!(culprit(&cluster).await, Culprit::node("w1").down());
+    }
+}
