@@ -1,6 +1,7 @@
 //! The integration tests of the binary: the command line, the documentation, the editor support and the
 //! architecture rules.
 
+mod absent_nodes;
 mod applications;
 mod architecture;
 mod cli;

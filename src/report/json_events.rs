@@ -134,6 +134,9 @@ fn failure(failure: &Failure) -> Json {
     {
         object["causes"] = json!(causes);
     }
+    if let Some(culprit) = &failure.culprit {
+        object["culprit"] = json!(culprit);
+    }
     if !findings.is_empty() {
         object["findings"] = findings.iter().map(|finding| json!(FindingLine::from(finding))).collect();
     }

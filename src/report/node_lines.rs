@@ -1,4 +1,4 @@
-//! The lines about nodes that have left the cluster, about nodes, static pods and steps that a run has not returned to a normal
+//! The lines about the culprits of a run, about nodes that have left the cluster, about nodes, static pods and steps that a run has not returned to a normal
 //! state, and about steps with an unknown outcome or with warnings.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +11,7 @@ use engine::plan::{AttachedBlock, Step};
 use engine::scheduler::{Mode, Scheduler, State, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
+use operations::record::culprits;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::RunSummary;
 use operations::wording::{count, first_of};
@@ -49,14 +50,15 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let summary = saved.summary();
     let left = not_rolled_back(scheduler, summary);
     let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");
-    let mut lines = vec![
+    let mut lines = culprits::lines(saved);
+    lines.extend([
         ("left the cluster", names(&summary.gone)),
         ("cordoned by this run", names(&summary.cordoned)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("taken out of service by this run", out_of_rotation(scheduler)),
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
-    ];
+    ]);
     let marked = marks(scheduler.state()).into_iter();
     lines.extend(
         marked.map(|(node, marks)| ("marked by this run", format!("{node} has {}", marks.join(", ")))),

@@ -1,11 +1,13 @@
 //! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
+use engine::culprit::Culprit;
 use engine::exceptions::Exceptions;
 use engine::plan::ScopeId;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;
 use operations::record::cluster_name::ClusterName;
+use operations::record::culprits;
 use operations::record::later_runs::LaterRuns;
 use operations::record::node_progress::{self, NodeProgress};
 use operations::record::time_spent::TimeSpent;
@@ -73,6 +75,9 @@ pub(super) struct StatusLine {
     /// What the run has measured. Runs of older versions have measured nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     harm: Option<HarmLine>,
+    /// What someone has to repair before the run can continue.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    culprits: Vec<Culprit>,
     /// The causes of waits and failures, as in `kup why --json`.
     causes: Vec<Cause>,
     /// The next commands.
@@ -171,6 +176,7 @@ pub(crate) fn status_line(
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
         overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
         harm: HarmLine::of(saved.plan(), saved.summary(), usize::MAX),
+        culprits: culprits::of_run(saved),
         causes: run.explain().causes,
         next,
     };

@@ -244,6 +244,14 @@ impl Text {
                 let title = format!("{names} joined during the run; the plan has no steps for new nodes");
                 of_run(YELLOW, &title, "joined", &names)
             }
+            Event::NodeCordoned { node, why } => {
+                let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
+                of_run(YELLOW, &text, "cordoned", &text)
+            }
+            Event::ServersLost { nodes } => {
+                let text = one_line(&format!("no answer from {}", nodes.join(", ")));
+                of_run(RED, &text, "lost", &text)
+            }
             Event::WindowAwaited { gate, window, opens } => {
                 let text = one_line(&format!("for the window {window}, which opens {opens}"));
                 of_gate(gate, (YELLOW, "…"), &painted(YELLOW, &format!("waits {text}")), "waits", &text)

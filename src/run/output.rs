@@ -54,6 +54,8 @@ impl RunOutput {
                 | Event::UndoFailed { .. }
                 | Event::RunPaused { .. }
                 | Event::NodesJoined { .. }
+                | Event::NodeCordoned { .. }
+                | Event::ServersLost { .. }
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );

@@ -13,6 +13,7 @@ mod change_request;
 mod check;
 mod check_apis;
 mod cluster_name;
+mod culprits;
 mod default_cluster;
 mod disk_errors;
 mod doc;

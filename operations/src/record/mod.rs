@@ -2,6 +2,7 @@
 
 pub mod cluster_name;
 pub mod control_socket;
+pub mod culprits;
 pub(crate) mod in_secrets;
 pub mod key;
 pub mod later_runs;

@@ -2,8 +2,6 @@
 //! module. Each run stores the command that started it, so that kup can propose the same command with other
 //! values.
 
-use std::collections::HashSet;
-
 use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::Mode;
@@ -14,8 +12,7 @@ use crate::options::hint::{Hint, Kind, Proposal};
 use crate::record::later_runs::LaterRuns;
 use crate::record::remaining::{for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
-use crate::record::summary::words;
-use crate::record::{new_settings, stored_playbook};
+use crate::record::{culprits, new_settings, stored_playbook};
 use crate::{Context, shell_word};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
@@ -82,16 +79,18 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             commands.extend(ways_forward(saved).into_iter().chain(node_rollbacks(saved)).chain(rollback));
         }
     }
+    commands.extend(culprits::replacement(saved));
     commands
 }
 
 /// Returns the commands that roll back the nodes with a failure, one node each.
 pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
     let scheduler = saved.scheduler();
-    let mut nodes = scheduler.failed_nodes_that_can_go_back();
+    let mut nodes = culprits::nodes_to_roll_back(saved);
     // For the only node of a run, `kup rollback` does the same.
-    nodes.retain(|node| !scheduler.changes_only(&[node]) || scheduler.point_of_no_return().is_some());
-    nodes.into_iter().map(|node| node_rollback(saved, node)).collect()
+    nodes
+        .retain(|node| !scheduler.changes_only(&[node.as_str()]) || scheduler.point_of_no_return().is_some());
+    nodes.iter().map(|node| node_rollback(saved, node)).collect()
 }
 
 fn node_rollback(saved: &RunRecord, node: &str) -> Proposal {
@@ -107,8 +106,10 @@ fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }
-    let without: String =
-        broken_workers(saved).iter().map(|node| format!(" --without {}", shell_word(node))).collect();
+    let without: String = culprits::workers_to_leave_out(saved)
+        .iter()
+        .map(|node| format!(" --without {}", shell_word(node)))
+        .collect();
     // Only a run that goes forward can leave a node out.
     if !without.is_empty() && state.can_go_forward() {
         commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")));
@@ -211,43 +212,6 @@ fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
     let key = shell_word(&saved.plan().step(id).key);
     Some(Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id())))
-}
-
-/// Returns the workers with failed steps, if the run can continue without them.
-fn broken_workers(saved: &RunRecord) -> Vec<&str> {
-    let scheduler = saved.scheduler();
-    let summary = saved.summary();
-    let plan = saved.plan();
-    let nodes = &saved.stored.inventory.nodes;
-    let mut failures = summary.failures();
-    failures.retain(|(id, _)| !summary.to_skip.contains(id));
-    failures.sort_by_key(|(id, _)| *id);
-    let mut own: Vec<&str> = failures.iter().filter_map(|(id, _)| plan.step(*id).node.as_deref()).collect();
-    own.extend(scheduler.rolled_back_nodes());
-    // A check of the whole cluster can name a node, and ignores the nodes that are left out. A change of the whole
-    // cluster, such as the upgrade of a node group, does not ignore them.
-    let is_of_cluster = |id: StepId| plan.step(id).node.is_none() && !plan.step(id).touches_cluster();
-    let of_cluster = failures.iter().filter(|(id, _)| is_of_cluster(*id));
-    let named = of_cluster.flat_map(|(_, failed)| words(&failed.failure));
-    let excluded = &scheduler.state().excluded_nodes;
-    let is_active_worker = |name: &String| nodes[name].role() == "worker" && !excluded.contains(name);
-    let mut seen = HashSet::new();
-    let mut broken = Vec::new();
-    for node in own.iter().copied().chain(named) {
-        let Some((name, _)) = nodes.get_key_value(node) else { continue };
-        if is_active_worker(name) && seen.insert(name) && nodes.len() > broken.len() + 1 {
-            broken.push(name.as_str());
-        }
-    }
-    let mut others = nodes.keys().filter(|name| !seen.contains(name));
-    if !others.any(|name| is_active_worker(name) && saved.stored.inventory.is_chosen(name)) {
-        // A check of the cluster that fails for all workers needs a repair: without them, it checks nothing.
-        broken.retain(|name| own.contains(name));
-    }
-    if scheduler.changes_only(&broken) {
-        broken.clear();
-    }
-    broken
 }
 
 /// Returns the options with the parameter values that hints suggest, such as `emptydir=delete`. Returns `None` if

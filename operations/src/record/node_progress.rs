@@ -4,15 +4,15 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::event::Outcome;
+use engine::culprit::Kind;
 use engine::exceptions::Exception;
 use engine::inventory::Node;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 use serde::{Deserialize, Serialize};
 
+use crate::record::culprits::{self, Blame};
 use crate::record::run_record::RunRecord;
-use crate::record::summary::{Attempt, words};
 
 /// The pool of a node that was left out before the start. kup has not read its labels.
 const UNKNOWN_POOL: &str = "unknown";
@@ -27,7 +27,7 @@ pub enum NodeState {
     InProgress,
     /// The run has not changed it. Downloads do not count.
     ToDo,
-    /// One of its steps has failed.
+    /// It is the culprit of a failure, or one of its steps has failed for a reason in the cluster as a whole.
     Failed,
     /// A user has left it out.
     LeftOut,
@@ -74,8 +74,8 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
     let inventory = &saved.stored.inventory;
     let exceptions = saved.exceptions();
     let steps = steps_of_nodes(saved);
-    let failed = Failures::of(saved);
     let rolled_back = saved.scheduler().rolled_back_nodes();
+    let problems = Problems::of(saved);
     let progress = |node: &Node| {
         let name = node.name.as_str();
         let steps = steps.get(name).filter(|_| inventory.is_chosen(name))?;
@@ -83,11 +83,11 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
             Some(Exception::LeftOut) => NodeState::LeftOut,
             Some(Exception::Lost) => NodeState::Lost,
             None if rolled_back.contains(&name) && !saved.state().rollback_started => NodeState::RolledBack,
-            None if failed.own.contains_key(name) => NodeState::Failed,
+            None if problems.failed.contains_key(name) => NodeState::Failed,
             None => state_of(saved, steps),
         };
         let was_not_ready = node.kubelet.is_some() && !node.ready && state != NodeState::Done;
-        let problem = match failed.own.get(name).or(failed.named.get(name)) {
+        let problem = match problems.failed.get(name).or(problems.waiting.get(name)) {
             _ if state == NodeState::Lost => "it has left the cluster",
             Some(problem) => problem,
             None if was_not_ready => "it was not Ready at the start",
@@ -201,25 +201,42 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
 
 /// The problems that failures give to nodes.
 #[derive(Default)]
-struct Failures<'r> {
-    /// The nodes with a failed step.
-    own: HashMap<&'r str, String>,
-    /// The words in the messages. A step can fail because of another node.
-    named: HashMap<&'r str, String>,
+struct Problems {
+    /// The nodes that are at fault.
+    failed: HashMap<String, String>,
+    /// The nodes that wait for a workload.
+    waiting: HashMap<String, String>,
 }
 
-impl Failures<'_> {
-    fn of(saved: &RunRecord) -> Failures<'_> {
-        let mut found = Failures::default();
-        if saved.outcome() == Some(Outcome::Compensated) {
-            return found;
+impl Problems {
+    fn of(saved: &RunRecord) -> Problems {
+        let mut found = Problems::default();
+        for (node, why) in &saved.summary().broken {
+            found.failed.insert(node.clone(), why.clone());
         }
-        for (id, failed) in saved.unsolved_failures() {
-            let step = saved.plan().step(id).short_text();
-            let undo = if failed.attempt == Attempt::LastUndo { "the undo of " } else { "" };
-            found.own.extend(saved.plan().subject(id).map(|node| (node, format!("{undo}`{step}` failed"))));
-            let named = words(&failed.failure).filter(|_| saved.state().step(id).state != StepState::Skipped);
-            found.named.extend(named.map(|word| (word, format!("the failure of `{step}` names it"))));
+
+        for Blame { step: id, culprit, is_undo, is_open } in culprits::blames(saved) {
+            let step = format!(
+                "{}`{}`",
+                if is_undo { "the undo of " } else { "" },
+                saved.plan().step(id).short_text()
+            );
+            let own = saved.plan().subject(id);
+            match (culprit.kind, own) {
+                (Kind::Node, _) if is_open && own != Some(&culprit.name) => {
+                    let on = own.map(|node| format!(" on {node}")).unwrap_or_default();
+                    found.failed.entry(culprit.name).or_insert(format!("it holds up {step}{on}"));
+                }
+                (Kind::Workload, Some(node)) if culprit.blocks.is_empty() && !is_undo => {
+                    found.waiting.insert(node.to_string(), format!("{step} waits for {}", culprit.name));
+                }
+                (_, Some(node)) => drop(found.failed.insert(node.to_string(), format!("{step} failed"))),
+                (_, None) => {}
+            }
+        }
+
+        for node in &saved.summary().lost_servers {
+            found.failed.insert(node.clone(), "it does not answer".to_string());
         }
         found
     }

@@ -40,6 +40,10 @@ pub struct RunSummary {
     pub gone: BTreeSet<String>,
     /// The nodes that the run has cordoned, and has not uncordoned or deleted since.
     pub cordoned: BTreeSet<String>,
+    /// The nodes that are left out and cannot run pods, each with the reason.
+    pub(crate) broken: IndexMap<String, String>,
+    /// The control plane nodes and the hosts of etcd that did not answer when the run stopped.
+    pub(crate) lost_servers: Vec<String>,
     /// The workloads from which the drains of each node have taken pods.
     pub evicted: HashMap<String, BTreeSet<String>>,
     /// What the run has measured.
@@ -236,6 +240,12 @@ impl RunSummary {
         self.harm.add(at, event);
         match event {
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
+            Event::NodeCordoned { node, why } => {
+                self.cordoned.insert(node.clone());
+                self.broken.insert(node.clone(), why.clone());
+            }
+            Event::ServersLost { nodes } => self.lost_servers.clone_from(nodes),
+            Event::RunResumed { .. } => self.lost_servers.clear(),
             Event::StepWaived { step, by, why } => self.skip(plan, *step, by, why),
             Event::RetryAsked { step, .. } => {
                 self.to_skip.remove(step);
@@ -317,7 +327,6 @@ impl RunSummary {
                 self.evicted.entry(noted.node.clone()).or_default().extend(workloads);
             }
             Event::RunStarted
-            | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
             | Event::ScopeClosed { .. }
             | Event::WhenDecided { .. }
@@ -540,12 +549,6 @@ pub fn change(now: &str, then: &str) -> String {
         (now, then) if then.is_empty() => now,
         (now, then) => format!("{now} -> {then}"),
     }
-}
-
-/// Returns the words of a failure that may be names of nodes.
-pub fn words(failure: &Failure) -> impl Iterator<Item = &str> {
-    let is_of_name = |c: char| c.is_ascii_alphanumeric() || "-.".contains(c);
-    failure.message.split(move |c| !is_of_name(c))
 }
 
 #[cfg(test)]

@@ -8,8 +8,9 @@ use engine::event::{Failure, Outcome};
 use engine::plan::{Gate, Plan, StepId};
 use engine::reason::Reason;
 use engine::scheduler::{Mode, OpenHook, StepState};
+use operations::record::culprits;
 use operations::record::place::store_of;
-use operations::record::summary::{Attempt, FailedAttempt, words};
+use operations::record::summary::{Attempt, FailedAttempt};
 use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
@@ -148,10 +149,11 @@ impl Snapshot<'_> {
         }
         let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
         // A step on another node may have failed because of this node.
-        let mut blamed = self.saved.summary().failures();
-        blamed.retain(|(_, failed)| words(&failed.failure).any(|word| word == node));
-        causes.extend(self.failures(|id| steps.contains(&id) || blamed.iter().any(|(step, _)| *step == id)));
-        causes.extend(steps.iter().filter_map(|id| self.step(*id)));
+        let mut blames = culprits::blames(self.saved);
+        blames.retain(|blame| blame.culprit.as_node() == Some(node) && !steps.contains(&blame.step));
+        let blamed: Vec<StepId> = blames.iter().map(|blame| blame.step).collect();
+        causes.extend(self.failures(|id| steps.contains(&id) || blamed.contains(&id)));
+        causes.extend(steps.iter().chain(&blamed).filter_map(|id| self.step(*id)));
         if !causes.is_empty() {
             return Some(causes);
         }

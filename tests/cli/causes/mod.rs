@@ -17,6 +17,8 @@ struct Row {
     command: String,
     fault: Fault,
     end: String,
+    /// Empty unless a step fails.
+    culprit: String,
     cause: String,
 }
 
@@ -36,8 +38,9 @@ fn rows() -> Vec<Row> {
         let mut words = line.split_whitespace();
         let fault = Fault::parse(words.next().unwrap()).unwrap();
         let end = words.next().unwrap().to_string();
+        let culprit = if end == "fails" { words.next().unwrap() } else { "" }.to_string();
         let cause = words.collect::<Vec<&str>>().join(" ");
-        rows.push(Row { command: format!("{command} --fault {fault} --yes"), fault, end, cause });
+        rows.push(Row { command: format!("{command} --fault {fault} --yes"), fault, end, culprit, cause });
     }
     rows
 }
@@ -47,6 +50,29 @@ fn top(page: &str) -> String {
     let entities = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#39;", "'"), ("&amp;", "&")];
     let section = page.split_once("<body>").unwrap().1.split_once("</section>").unwrap().0;
     entities.iter().fold(section.to_string(), |text, (entity, plain)| text.replace(entity, plain))
+}
+
+/// Returns what is wrong with the culprit of a run, or with the time until it has failed.
+fn wrong_culprit(kup: &Kup, row: &Row) -> Option<String> {
+    if row.culprit.is_empty() {
+        return None;
+    }
+    let status = kup.run("status --json").json().remove(0);
+    let culprit = &status["culprits"][0];
+    let name = culprit["name"].as_str().filter(|name| !name.is_empty()).or(culprit["kind"].as_str());
+    let named =
+        format!("{}{}", name.unwrap_or_default(), if culprit["waiting_helps"] == false { "!" } else { "" });
+    if named != row.culprit {
+        return Some(format!("the culprit is {named}, and not {}", row.culprit));
+    }
+
+    let events = kup.run("show --json").json();
+    let failed = events.iter().find(|event| event["type"] == "step_failed")?;
+    let start =
+        events.iter().find(|event| event["type"] == "attempt_started" && event["step"] == failed["step"])?;
+    let seconds = (failed["at"].as_u64()? - start["at"].as_u64()?) / 1000;
+    (named.ends_with('!') && seconds > 120)
+        .then(|| format!("waiting cannot help, but the step has waited for {seconds}s"))
 }
 
 /// Runs a row, and returns what is wrong.
@@ -60,6 +86,9 @@ fn mistakes(row: &Row, exit: i32) -> Vec<String> {
     let screen = lines[lines.len().saturating_sub(SCREEN)..].join("\n");
     if ran.code != exit || ran.stderr.contains(&format!("{} did not occur", row.fault)) {
         return vec![format!("kup {}: exit code {}\n{screen}", row.command, ran.code)];
+    }
+    if let Some(mistake) = wrong_culprit(&kup, row) {
+        return vec![format!("{}: {mistake}\n{screen}", row.fault)];
     }
     let views = match row.end.as_str() {
         "fails" | "loses" => vec![

@@ -143,6 +143,8 @@ impl Metrics {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
+            | Event::NodeCordoned { .. }
+            | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

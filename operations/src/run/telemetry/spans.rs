@@ -189,6 +189,8 @@ impl Spans {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
+            | Event::NodeCordoned { .. }
+            | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }

@@ -38,7 +38,8 @@ pub(super) async fn causes(
     if let Some(causes) = on_failed_node(kube, &pods).await {
         return Some((causes, if nodes.is_empty() { only_own() } else { nodes }));
     }
-    let causes = on_sick_pod(cx, budget, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
+    let causes =
+        on_sick_pod(cx, budget, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
     let causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
     let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
     Some((causes, if allows_none { only_own() } else { nodes }))

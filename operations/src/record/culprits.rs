@@ -1,0 +1,251 @@
+//! The culprits of a run that has stopped, and what a user can do about them. The lane in which a step has failed is often only
+//! the one that waited.
+
+use dsl::value::Value;
+use engine::culprit::{Culprit, Kind};
+use engine::event::{Failure, Outcome};
+use engine::law::is_server;
+use engine::plan::StepId;
+use engine::scheduler::StepState;
+
+use crate::options::hint::{self, Proposal};
+use crate::record::run_record::RunRecord;
+use crate::record::summary::Attempt;
+use crate::shell_word;
+
+/// The maximum number of lines about what to repair.
+const MOST_LINES: usize = 3;
+
+/// A step that has failed or cannot start, with one of its culprits.
+#[derive(Debug)]
+pub struct Blame {
+    /// The step.
+    pub step: StepId,
+    /// What someone has to repair.
+    pub culprit: Culprit,
+    /// Whether the undo of the step has failed.
+    pub is_undo: bool,
+    /// Whether it still holds up the run. Otherwise the node of the step was left out.
+    pub is_open: bool,
+}
+
+/// Returns the culprits of the failures that still matter, or else those of the steps that a law holds.
+pub fn blames(saved: &RunRecord) -> Vec<Blame> {
+    let state = saved.state();
+    let mut all = Vec::new();
+    if saved.outcome() == Some(Outcome::Compensated) {
+        return all;
+    }
+
+    for (step, failed) in saved.unsolved_failures() {
+        let is_undo = failed.attempt == Attempt::LastUndo;
+        let is_open = state.step(step).state != StepState::Skipped;
+        for culprit in of_failure(saved, step, &failed.failure) {
+            all.push(Blame { step, culprit, is_undo, is_open });
+        }
+    }
+
+    let is_held = saved.outcome() == Some(Outcome::Paused) && saved.scheduler().is_stopped_by_a_problem();
+    if is_held && !all.iter().any(|blame| blame.is_open) {
+        for step in saved.plan().ids().filter(|id| matches!(state.step(*id).state, StepState::Running { .. }))
+        {
+            let culprit = state.step(step).reason.culprit.as_deref().cloned();
+            all.extend(culprit.map(|culprit| Blame { step, culprit, is_undo: false, is_open: true }));
+        }
+    }
+    all
+}
+
+/// Returns each culprit that holds up a run once. A lost control plane node comes first.
+pub fn of_run(saved: &RunRecord) -> Vec<Culprit> {
+    let lost = saved.summary().lost_servers.iter().map(|node| Culprit::node(node).down());
+    let blamed = blames(saved).into_iter().filter(|blame| blame.is_open).map(|blame| blame.culprit);
+
+    let mut all: Vec<Culprit> = Vec::new();
+    for culprit in lost.chain(blamed) {
+        if !all.iter().any(|known| known.kind == culprit.kind && known.name == culprit.name) {
+            all.push(culprit);
+        }
+    }
+    all
+}
+
+/// Returns the culprit of a failure, and the other nodes on which a check has found something.
+fn of_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<Culprit> {
+    let Some(first) = failure.culprit.as_deref() else { return of_old_failure(saved, step, failure) };
+
+    let mut all = vec![first.clone()];
+    // The place of this finding is what has not recovered, and not the cause.
+    for place in failure.findings.iter().filter(|_| !failure.pauses).flat_map(|finding| &finding.places) {
+        if saved.stored.inventory.nodes.contains_key(place) && all.iter().all(|known| known.name != *place) {
+            all.push(Culprit { waiting_helps: first.waiting_helps, ..Culprit::node(place) });
+        }
+    }
+    all
+}
+
+/// The journals of kup 0.4.0 and older have no culprits. There the node of the step counts, or else the nodes in the message.
+fn of_old_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<Culprit> {
+    if let Some(node) = &saved.plan().step(step).node {
+        return vec![Culprit::node(node)];
+    }
+
+    let words = failure.message.split(|c: char| !c.is_ascii_alphanumeric() && !"-.".contains(c));
+    let nodes: Vec<Culprit> =
+        words.filter(|word| saved.stored.inventory.nodes.contains_key(*word)).map(Culprit::node).collect();
+    if nodes.is_empty() { vec![Culprit::cluster()] } else { nodes }
+}
+
+/// Returns the workers that hold up a run, if it can continue without them.
+pub(super) fn workers_to_leave_out(saved: &RunRecord) -> Vec<String> {
+    let plan = saved.plan();
+    let inventory = &saved.stored.inventory;
+    let is_active_worker = |name: &str| {
+        let is_left_out = saved.state().excluded_nodes.iter().any(|node| node == name);
+        inventory.nodes.get(name).is_some_and(|node| node.role() == "worker") && !is_left_out
+    };
+
+    let mut blames = blames(saved);
+    blames.sort_by_key(|blame| (plan.step(blame.step).node.is_none(), blame.step));
+
+    // A node that has gone back would only fail again.
+    let mut of_lanes = saved.scheduler().rolled_back_nodes();
+    of_lanes.retain(|node| is_active_worker(node));
+    let mut broken = of_lanes.clone();
+    for Blame { step, culprit, .. } in &blames {
+        let step = plan.step(*step);
+        let node = culprit.as_node().unwrap_or(&culprit.blocks);
+        // A change of the whole cluster, such as the upgrade of a node group, does not ignore the nodes that are left out.
+        if !is_active_worker(node) || (step.node.is_none() && step.touches_cluster()) {
+            continue;
+        }
+        if !broken.contains(&node) && inventory.nodes.len() > broken.len() + 1 {
+            broken.push(node);
+        }
+        if step.node.is_some() {
+            of_lanes.push(node);
+        }
+    }
+
+    // A check of the cluster that fails for all workers needs a repair: without them, it checks nothing.
+    let stays = |name: &String| {
+        !broken.contains(&name.as_str()) && is_active_worker(name) && inventory.is_chosen(name)
+    };
+    if !inventory.nodes.keys().any(stays) {
+        broken.retain(|name| of_lanes.contains(name));
+    }
+    if saved.scheduler().changes_only(&broken) {
+        return Vec::new();
+    }
+    broken.into_iter().map(str::to_string).collect()
+}
+
+/// Returns the nodes whose rollback can help. A node that has only waited for another one is not among them.
+pub(super) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
+    let scheduler = saved.scheduler();
+    let mut nodes: Vec<String> =
+        scheduler.failed_nodes_that_can_go_back().into_iter().map(String::from).collect();
+    let blames = blames(saved);
+    let is_blamed = |name: &str| blames.iter().any(|blame| blame.culprit.as_node() == Some(name));
+
+    for Blame { step, culprit, .. } in blames.iter().filter(|blame| blame.is_open) {
+        let Some(node) = culprit.as_node() else { continue };
+        let own = saved.plan().subject(*step);
+        nodes.retain(|name| Some(name.as_str()) != own || is_blamed(name));
+
+        let is_new = own != Some(node) && !nodes.iter().any(|name| name == node);
+        if is_new && !culprit.is_down && scheduler.can_roll_back_node(node) {
+            nodes.push(node.to_string());
+        }
+    }
+
+    // A rollback needs an answer from its node.
+    nodes.retain(|node| !saved.summary().lost_servers.contains(node));
+    nodes
+}
+
+/// Returns the command that replaces a lost control plane node, if the others can do this.
+pub(super) fn replacement(saved: &RunRecord) -> Option<Proposal> {
+    let node = replaceable_server(saved)?;
+    let mut line =
+        format!("kup run std/node-replace --set {} --set gone=true", shell_word(&format!("old={node}")));
+    if let Some(folder) = saved.plan().params.get("patches").filter(|folder| **folder != Value::None) {
+        line += &format!(" --set {}", shell_word(&format!("patches={folder}")));
+    }
+
+    let proposal = Proposal { kind: Some(hint::Kind::Run), line };
+    Some(Proposal { line: saved.options.complete_in_hint(&proposal), ..proposal })
+}
+
+/// Returns the first lost control plane node, if kubeadm has set it up and the cluster still works without the lost ones.
+fn replaceable_server(saved: &RunRecord) -> Option<&str> {
+    let nodes = &saved.stored.inventory.nodes;
+    let lost = &saved.summary().lost_servers;
+    let has_server = nodes.values().any(|node| node.control_plane && !lost.contains(&node.name));
+    let node = lost.iter().filter_map(|name| nodes.get(name)).find(|node| node.apiserver.is_some())?;
+    let is_of_kubeadm = node.kubelet.as_ref().is_some_and(|version| !engine::law::is_combined(version));
+    (is_of_kubeadm && has_server && has_quorum(saved)).then_some(node.name.as_str())
+}
+
+/// Returns whether etcd has a quorum without the lost nodes.
+fn has_quorum(saved: &RunRecord) -> bool {
+    let members = || saved.stored.inventory.nodes.values().filter(|node| node.etcd);
+    let lost = members().filter(|node| saved.summary().lost_servers.contains(&node.name)).count();
+    lost == 0 || 2 * lost < members().count()
+}
+
+/// Returns the lines about the culprits of a run, each with its heading. A step that has failed on its own node needs none.
+pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
+    let summary = saved.summary();
+    let mut lines = Vec::from_iter(warning(saved).map(|text| ("warning", text)));
+
+    for Blame { step, culprit, .. } in blames(saved).iter().filter(|blame| blame.is_open) {
+        let name = &culprit.name;
+        let is_own = saved.plan().step(*step).node.as_ref() == Some(name);
+        let what = match culprit.kind {
+            Kind::Node if is_own || summary.lost_servers.contains(name) => continue,
+            Kind::Node if culprit.is_down => format!("node {name}, which does not answer"),
+            Kind::Node => format!("node {name}"),
+            Kind::Workload => name.clone(),
+            Kind::Cluster => continue,
+        };
+        let line = (
+            "to repair",
+            if culprit.waiting_helps { what } else { format!("{what}; waiting does not help") },
+        );
+        if !lines.contains(&line) && lines.len() < MOST_LINES {
+            lines.push(line);
+        }
+    }
+
+    for (node, why) in summary.broken.iter().filter(|(node, _)| summary.cordoned.contains(*node)) {
+        lines.push((
+            "gets no pods",
+            format!("{node}, because {why}; after its repair: kubectl uncordon {node}"),
+        ));
+    }
+    lines
+}
+
+/// Returns the warning about lost control plane nodes and hosts of etcd, with the way out.
+fn warning(saved: &RunRecord) -> Option<String> {
+    let lost = &saved.summary().lost_servers;
+    let first = lost.first()?;
+    let names = lost.join(", ");
+    let verb = if lost.len() == 1 { "does" } else { "do" };
+
+    let nodes = &saved.stored.inventory.nodes;
+    let has_others = nodes.values().any(|node| is_server(node) && !lost.contains(&node.name));
+    let danger = if has_others { ", so do not restart another control plane node" } else { "" };
+    let way_out = match replaceable_server(saved) {
+        Some(node) => {
+            format!("if the machine of {node} is lost, replace it with std/node-replace, and start a new run")
+        }
+        None if has_others && has_quorum(saved) => {
+            "if a machine is lost, replace it, and start a new run".to_string()
+        }
+        None => "if that is impossible, restore etcd: `kup doc maintain`".to_string(),
+    };
+    let them = if lost.len() == 1 { first } else { "them" };
+    Some(format!("{names} {verb} not answer{danger}. Bring {them} back, and resume the run; {way_out}"))
+}
