@@ -5,6 +5,7 @@ use engine::scheduler::{Input, Mode};
 use operations::environment::reachability::Required;
 use operations::identity::whoami;
 use operations::record::control_socket::Request;
+use operations::record::later_runs::{Direction, LaterRuns};
 use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
@@ -35,6 +36,7 @@ pub(crate) fn rollback(
         return Ok(Exit::Done);
     }
     must_have_way_back(&saved)?;
+    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(None))?;
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
     let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
@@ -70,6 +72,7 @@ pub(crate) fn rollback_node(
         return Ok(Exit::Done);
     }
     node_must_have_way_back(&saved, node)?;
+    LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(Some(node)))?;
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);

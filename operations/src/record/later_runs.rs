@@ -155,8 +155,12 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Returns the direction in which `kup resume` moves the run.
-    pub fn own_direction(&self) -> Direction<'static> {
-        if self.saved.state().goes_back() { Direction::Back(None) } else { Direction::Forward(&[]) }
+    pub fn own_direction(&self) -> Direction<'r> {
+        match self.saved.scheduler().node_in_rollback() {
+            Some(node) => Direction::Back(Some(node)),
+            None if self.saved.state().goes_back() => Direction::Back(None),
+            None => Direction::Forward(&[]),
+        }
     }
 
     /// Returns the nodes on whose versions a command depends.
@@ -199,9 +203,10 @@ impl<'r> LaterRuns<'r> {
 
     /// Removes the proposals that kup would refuse, and adds those that work.
     pub(super) fn correct(&self, commands: &mut Vec<Proposal>) {
-        if self.overtaken_by(Direction::Back(None)).is_some() {
-            commands.retain(|command| command.kind != Some(Kind::Rollback));
-        }
+        commands.retain(|command| {
+            let node = command.line.split_once(" --node ").map(|(_, node)| node);
+            command.kind != Some(Kind::Rollback) || self.overtaken_by(Direction::Back(node)).is_none()
+        });
         let state = self.saved.state();
         let Some(later) = self.overtaken_by(self.own_direction()) else { return };
         let continues = [Kind::Resume, Kind::Approve, Kind::Retry, Kind::Skip].map(Some);

@@ -310,10 +310,12 @@ async fn must_not_be_overtaken(
 }
 
 /// Returns the direction in which some inputs move a run.
-fn direction<'i>(later: &LaterRuns<'_>, inputs: &'i [Input]) -> Direction<'i> {
+fn direction<'i>(later: &LaterRuns<'i>, inputs: &'i [Input]) -> Direction<'i> {
     for input in inputs {
-        if let Input::Rollback { .. } = input {
-            return Direction::Back(None);
+        match input {
+            Input::Rollback { .. } => return Direction::Back(None),
+            Input::RollbackNode { node, .. } => return Direction::Back(Some(node)),
+            _ => {}
         }
     }
     later.own_direction()
