@@ -16,6 +16,7 @@ mod language;
 mod laws;
 mod linear_time;
 mod node_rollback;
+mod operator;
 mod rebuild;
 mod rehearsal;
 mod released;

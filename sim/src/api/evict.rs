@@ -55,6 +55,9 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         }
     }
     if !dry {
+        if !free && !world.store.has_many_pods() && is_last_ready(world, &object) {
+            world.last_pods.push(format!("{}/{}", object::namespace(&object), target.name));
+        }
         let now = world.clock.stamp();
         // Nothing reads this condition, so a large cluster saves the time for it.
         let shows_reason = !free && !world.store.has_many_pods();
@@ -71,6 +74,29 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         });
     }
     respond(StatusCode::CREATED, SUCCESS)
+}
+
+/// Returns whether a pod is the only ready one of several. If another one finds no node, no order of evictions could help.
+fn is_last_ready(world: &World, object: &Value) -> bool {
+    let Some(owner) = object::controller(object).filter(|_| pod::ready(object)) else { return false };
+    let resource = format!("{}s", object::text(owner, "kind").to_lowercase());
+    let Some(workload) = world.store.get(&resource, object::namespace(object), object::text(owner, "name"))
+    else {
+        return false;
+    };
+    // The status can be late by the pods of one round, and looking at all pods takes much longer.
+    let ready = workload["status"]["readyReplicas"].as_u64().unwrap_or(0) as usize;
+    if workload["spec"]["replicas"].as_u64() < Some(2) || ready > world.store.count_on(pod::node(object)) {
+        return false;
+    }
+
+    let pods = world.store.list_in("pods", object::namespace(object));
+    let mut others = pods.filter(|other| {
+        object::controller(other) == Some(owner)
+            && object::name(other) != object::name(object)
+            && !object::terminating(other)
+    });
+    !others.any(|other| pod::ready(other) || pod::node(other).is_empty())
 }
 
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.

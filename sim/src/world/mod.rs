@@ -82,6 +82,8 @@ pub struct World {
     pub(crate) on_crash: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether fault F42 occurs at the first change of its node, and not at a random one.
     pub(crate) crashes_at_first_change: bool,
+    /// The evicted pods that were the last ready one of a workload with several replicas. A large cluster does not record them.
+    pub last_pods: Vec<String>,
     /// What the simulator has left out of changing commands, in order.
     pub gaps: Vec<Gap>,
     /// The read-only lines that succeed after some time if the simulator does not know them. Others fail.

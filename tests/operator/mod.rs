@@ -1,0 +1,409 @@
+//! The operator: a person who has only the screen. After a failure, the commands on it must lead to a healthy cluster, forwards
+//! or backwards, and kup must name everything that it leaves behind.
+//!
+//! Each seed has a cluster, a playbook and faults. At each stop, the operator enters a printed command in a new process, and may
+//! repair the culprit before. Sometimes kup is killed, or the operator aborts the run, or starts again without its journal.
+
+mod case;
+mod end;
+mod screen;
+
+use std::collections::BTreeMap;
+use std::sync::Mutex;
+
+use fastrand::Rng;
+
+use self::case::Case;
+use self::screen::Screen;
+use crate::support::{Kup, side_by_side, tier};
+
+/// The number of commands after which the operator stops trying things, and repairs and continues.
+const CURIOSITY: usize = 5;
+
+/// The number of commands after which the run counts as endless.
+const PATIENCE: usize = 25;
+
+/// A failure of the test, for a person.
+type Wrong = String;
+
+/// What the operator does at a stop.
+struct Choice {
+    /// Its name in the counts.
+    name: &'static str,
+    command: String,
+    /// Whether kup has printed the command. Then it must accept it.
+    is_printed: bool,
+}
+
+struct Operator {
+    kup: Kup,
+    case: Case,
+    dice: Rng,
+    /// All commands and screens, for the report of a failure.
+    story: Vec<String>,
+    commands: usize,
+    /// The runs in the order of their starts.
+    runs: Vec<String>,
+    repaired: Vec<String>,
+    /// How often the operator has left each stop with a repair. After that, the stop must not come again.
+    visits: BTreeMap<String, usize>,
+    /// The kind of each stop, and what the operator has done there.
+    stops: Vec<(String, &'static str)>,
+}
+
+impl Operator {
+    fn new(seed: u64) -> Operator {
+        let mut dice = Rng::with_seed(seed);
+        let case = Case::new(seed, &mut dice);
+        let kup = Kup::new().with("shape.toml", &case.shape);
+        let story = vec![case.shape.clone()];
+        let visits = BTreeMap::new();
+        Operator {
+            kup,
+            case,
+            dice,
+            story,
+            commands: 0,
+            runs: vec![],
+            repaired: vec![],
+            visits,
+            stops: vec![],
+        }
+    }
+
+    /// Works until the cluster needs nothing more. Returns how the last run has ended.
+    fn work(&mut self) -> Result<String, Wrong> {
+        let first = Choice { name: "start", command: self.case.first_command(), is_printed: false };
+        let mut screen = self.enter(&first)?;
+        screen = self.maybe_kill(screen, 0);
+        let mut blocked_command = first.command;
+
+        while let Some(choice) = self.choose(&screen, &blocked_command)? {
+            if self.commands > PATIENCE {
+                return Err(format!("the run has no end after {PATIENCE} commands"));
+            }
+            self.stops.push((screen.kind(), choice.name));
+            let events_before = self.runs.last().map_or(0, |run| self.journal(run).lines().count());
+            let runs_before = self.runs.len();
+
+            let mut after = self.enter(&choice)?;
+            let is_new_run = self.runs.len() > runs_before;
+            if after.run.is_some() && after.run.as_ref() == self.runs.last() && choice.name != "abort" {
+                after = self.maybe_kill(after, if is_new_run { 0 } else { events_before });
+            }
+            blocked_command = choice.command;
+            screen = after;
+        }
+
+        self.judge_end(&screen)?;
+        let has_exceptions = screen.status["except"].is_object();
+        Ok(if has_exceptions {
+            format!("{}, except a node", screen.state())
+        } else {
+            screen.state().to_string()
+        })
+    }
+
+    /// Enters a command, and checks what must hold after each one.
+    fn enter(&mut self, choice: &Choice) -> Result<Screen, Wrong> {
+        let words = shlex::split(&choice.command).expect("complete quotes");
+        let verb = words[1].as_str();
+        let asks = !matches!(verb, "retry" | "skip") && !words.iter().any(|word| word == "--yes");
+        let ran = self.kup.enter(&format!(
+            "{}{}",
+            &choice.command["kup ".len()..],
+            if asks { " --yes" } else { "" }
+        ));
+        self.commands += 1;
+        self.story.push(format!("$ {}  # exit code {}\n{}", choice.command, ran.code, ran.stderr));
+
+        for sign in ["broken law", "does not succeed again", "a bug in kup"] {
+            if ran.stderr.contains(sign) {
+                return Err(format!("kup says `{sign}`"));
+            }
+        }
+        // A check can block a new run while its culprit is not repaired. An old run must always take its commands.
+        let is_blocked = verb == "run" && matches!(ran.code, 4 | 8);
+        if !matches!(ran.code, 0 | 3 | 5 | 6) && !is_blocked {
+            let whose = if choice.is_printed { "a printed" } else { "the operator's" };
+            return Err(format!("{whose} command is refused with exit code {}", ran.code));
+        }
+
+        let run = match verb {
+            "run" => self.new_run(),
+            _ => words.iter().find(|word| self.runs.contains(word)).cloned(),
+        };
+        // `kup skip` only records a decision, and a crash leaves no screen.
+        let screen = match &run {
+            Some(run) if verb == "skip" || ran.stderr.contains("has crashed") => {
+                Screen::of_status(&self.kup, run)
+            }
+            _ => Screen::after(&self.kup, ran, run),
+        };
+        self.judge_blame(&screen)?;
+        Ok(screen)
+    }
+
+    /// Returns the run that the last command has begun, if it has.
+    fn new_run(&mut self) -> Option<String> {
+        let folders = std::fs::read_dir(self.kup.state().join("runs")).ok()?;
+        let mut names = folders.map(|folder| folder.unwrap().file_name().into_string().unwrap());
+        let run = names.find(|name| !self.runs.contains(name))?;
+        self.runs.push(run.clone());
+        Some(run)
+    }
+
+    fn journal(&self, run: &str) -> String {
+        std::fs::read_to_string(self.kup.state().join(format!("runs/{run}/journal.jsonl"))).unwrap()
+    }
+
+    /// Sometimes lets the last command end as if kup was killed. The journal had `lines` before this command. The next command
+    /// builds the cluster from the journal, so the later changes have never happened.
+    fn maybe_kill(&mut self, screen: Screen, lines: usize) -> Screen {
+        let Some(run) = screen.run.clone() else { return screen };
+        let journal = self.journal(&run);
+        let records: Vec<&str> = journal.split_inclusive('\n').collect();
+        let is_start =
+            |record: &&str| record.contains("\"run_started\"") || record.contains("\"run_resumed\"");
+        let start = records.iter().rposition(is_start).filter(|start| *start >= lines);
+
+        // The first records of a process have the decisions of its command.
+        let moments = start.map_or(0..0, |start| start + 4..records.len().saturating_sub(3));
+        if self.commands > CURIOSITY || moments.is_empty() || self.dice.u8(..5) != 0 {
+            return screen;
+        }
+        let kept = self.dice.usize(moments);
+        std::fs::write(self.kup.state().join(format!("runs/{run}/journal.jsonl")), records[..kept].concat())
+            .unwrap();
+
+        let screen = Screen::of_status(&self.kup, &run);
+        self.story.push(format!("# kup was killed after {kept} lines of its journal\n{}", screen.text));
+        self.visits.clear();
+        screen
+    }
+
+    /// Decides what to do at a stop. Returns `None` at the end. `blocked_command` is the last command, which may not have started.
+    fn choose(&mut self, screen: &Screen, blocked_command: &str) -> Result<Option<Choice>, Wrong> {
+        let is_curious = self.commands <= CURIOSITY;
+        let Some(run) = screen.run.clone() else { return self.choose_after_block(screen, blocked_command) };
+        let next = screen.next();
+        let printed =
+            |name, command: &String| Ok(Some(Choice { name, command: command.clone(), is_printed: true }));
+
+        if screen.is_over() {
+            return Ok(self.choose_after_end(screen));
+        }
+        // The operator cannot join a machine.
+        if screen.text.contains("deleted by this run") {
+            return Ok(None);
+        }
+        let Some(first) = next.first() else { return Err("kup prints no next command".to_string()) };
+
+        let can_abort = screen.status["state"] != "failed" && !first.starts_with("kup rollback");
+        let abort =
+            Choice { name: "abort", command: format!("kup abort {run} --why enough"), is_printed: false };
+        match if is_curious { self.dice.u8(..10) } else { 0 } {
+            4 if can_abort && !screen.state().contains("roll") => return Ok(Some(abort)),
+            // A simulated cluster has no way to break the lock of a killed run.
+            5 if !screen.is_interrupted() => return Ok(Some(self.without_journal())),
+            6 if screen.acceptance().is_some() => return printed("accept", &screen.acceptance().unwrap()),
+            7..=9 if next.len() > 1 => {
+                let other = &next[self.dice.usize(1..next.len())];
+                if self.dice.bool() {
+                    self.repair(screen);
+                }
+                return printed(name_of(other), other);
+            }
+            _ => {}
+        }
+
+        // The operator can repair each node, but cannot give a workload more room. So it may need one of the other commands.
+        let lacks_room = screen.text.contains("no node fits");
+        let usable: Vec<String> = next.iter().cloned().chain(screen.acceptance()).collect();
+        let usable = if lacks_room { &usable[..] } else { &usable[..1] };
+        let visits = self.visits.entry(screen.identity()).or_default();
+        let Some(command) = usable.get(*visits) else {
+            return Err("the same stop comes again after the repair of its culprit".to_string());
+        };
+        *visits += 1;
+        self.repair(screen);
+        printed(name_of(command), command)
+    }
+
+    /// Decides what to do if a check has refused a new run.
+    fn choose_after_block(&mut self, screen: &Screen, command: &str) -> Result<Option<Choice>, Wrong> {
+        let proposed =
+            screen.next().into_iter().find(|next| next.starts_with("kup run ")).or(screen.acceptance());
+        if let Some(command) = proposed.filter(|_| self.commands <= CURIOSITY && self.dice.bool()) {
+            return Ok(Some(Choice { name: "accept", command, is_printed: true }));
+        }
+        // Nothing has changed, and a cluster without a run cannot be repaired.
+        if self.runs.is_empty() {
+            return Ok(None);
+        }
+
+        if self.visits.insert(screen.identity(), 1).is_some() {
+            return Err("the same check blocks the run after the repair of what it names".to_string());
+        }
+        self.repair(screen);
+        let command = screen
+            .next()
+            .into_iter()
+            .find(|next| next.starts_with("kup run "))
+            .unwrap_or(command.to_string());
+        Ok(Some(Choice { name: "new run", command, is_printed: false }))
+    }
+
+    /// Decides what to do after a run is over. It can have left out a node, or be the repair for another run.
+    fn choose_after_end(&mut self, screen: &Screen) -> Option<Choice> {
+        let must_continue = screen.text.contains("is not finished");
+        let command = screen.next().into_iter().next()?;
+        if !must_continue && (self.commands > CURIOSITY || self.dice.bool()) {
+            return None;
+        }
+        for node in screen.status["except"].as_object().into_iter().flat_map(|all| all.keys()) {
+            self.repair_node(node);
+        }
+        Some(Choice { name: name_of(&command), command, is_printed: true })
+    }
+
+    /// Returns the command of a colleague who does not have the journal.
+    fn without_journal(&mut self) -> Choice {
+        let playbook = if self.dice.u8(..3) == 0 { "release" } else { self.case.playbook.as_str() };
+        let command = format!("kup run std/{playbook} --sim run:{}", self.runs[0]);
+        Choice { name: "no journal", command, is_printed: false }
+    }
+
+    /// Repairs what a screen names, and nothing else.
+    fn repair(&mut self, screen: &Screen) {
+        let mut nodes = Vec::new();
+        let culprits = screen.culprits();
+        if screen.run.is_none() {
+            nodes.extend(
+                self.case.servers.iter().chain(&self.case.workers).filter(|node| screen.names(node)).cloned(),
+            );
+        }
+        nodes.extend(culprits.iter().filter(|(kind, _)| *kind == "node").map(|(_, name)| name.to_string()));
+
+        // The simulator removes a broken workload or setting together with the faults of the node that it was given for.
+        if screen.run.is_none() || !culprits.is_empty() {
+            let of_cluster = self.case.faults.iter().filter(|fault| fault.is_of_the_cluster());
+            nodes.extend(of_cluster.map(|fault| fault.node.clone()));
+        }
+        nodes.iter().for_each(|node| self.repair_node(node));
+    }
+
+    fn repair_node(&mut self, node: &str) {
+        let command = format!("runs repair {node} {}", self.runs[0]);
+        self.kup.run(&command).exits(0);
+        self.story.push(format!("$ kup {command}"));
+        self.repaired.push(node.to_string());
+    }
+
+    /// Fails if kup blames a healthy node.
+    fn judge_blame(&self, screen: &Screen) -> Result<(), Wrong> {
+        let may_be_broken = |node: &str| {
+            let is_server = self.case.servers.iter().any(|server| server == node);
+            let mut faults = self.case.faults.iter();
+            faults.any(|fault| {
+                fault.node == node || fault.is_of_the_cluster() || (is_server && fault.hits_another_server())
+            })
+        };
+        match screen.culprits().into_iter().find(|(kind, name)| *kind == "node" && !may_be_broken(name)) {
+            Some((_, node)) => Err(format!("kup blames {node}, which has no fault")),
+            None => Ok(()),
+        }
+    }
+
+    /// Fails if the cluster differs from its start in something that the last screen does not name.
+    fn judge_end(&self, screen: &Screen) -> Result<(), Wrong> {
+        let Some(first) = self.runs.first() else { return Ok(()) };
+        if screen.text.contains("deleted by this run") {
+            return Ok(());
+        }
+        let end = end::inspect(&self.kup, first, &self.repaired);
+
+        // A person who accepts the state of a workload can give up its last pod.
+        let has_accepted =
+            self.story.iter().any(|part| part.starts_with("$ ") && part.contains("--accept not-recovered"));
+        if let Some(pod) = end.last_pods.first().filter(|_| !has_accepted) {
+            return Err(format!("kup has evicted the last ready pod {pod}"));
+        }
+
+        let nodes = || self.case.servers.iter().chain(&self.case.workers);
+        for difference in &end.differences {
+            let words: Vec<&str> = difference.split(' ').collect();
+            // A rollback need not look at a host that has lost its power, if the run has not changed it.
+            let is_off = end.without_power.iter().any(|node| words[0] == node);
+            if is_off && screen.state() == "compensated" && !difference.contains(" has the ") {
+                continue;
+            }
+            if !nodes().any(|node| words.contains(&node.as_str()) && screen.names(node)) {
+                return Err(format!("the last screen does not say: {difference}"));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the name of a printed command in the counts.
+fn name_of(command: &str) -> &'static str {
+    let names = [
+        ("--accept", "accept"),
+        ("--node", "roll back one node"),
+        ("--without", "leave out"),
+        ("std/release", "release"),
+        ("std/node-replace", "replace"),
+        ("kup run", "new run"),
+        ("--set", "new setting"),
+        ("kup resume", "resume"),
+        ("kup rollback", "roll back"),
+        ("kup approve", "approve"),
+        ("kup abort", "abort"),
+        ("kup retry", "retry"),
+        ("kup skip", "skip"),
+    ];
+    names
+        .into_iter()
+        .find(|(sign, _)| command.contains(sign))
+        .unwrap_or_else(|| panic!("unknown: {command}"))
+        .1
+}
+
+/// Prints for each kind of stop what the operator has done, and how these seeds have ended.
+fn print_counts(seeds: usize, stops: &[(String, &'static str, String)]) {
+    type Counts<'a> = BTreeMap<&'a str, usize>;
+
+    let mut kinds: BTreeMap<&str, (Counts, Counts)> = BTreeMap::new();
+    for (kind, choice, end) in stops {
+        let (choices, ends) = kinds.entry(kind).or_default();
+        *choices.entry(choice).or_default() += 1;
+        *ends.entry(end).or_default() += 1;
+    }
+    println!("{seeds} seeds, {} stops", stops.len());
+    for (kind, (choices, ends)) in kinds {
+        println!("{kind}: {} stops; entered {choices:?}; ended {ends:?}", ends.values().sum::<usize>());
+    }
+}
+
+#[test]
+fn the_printed_commands_lead_to_a_healthy_cluster() {
+    let seeds = tier::seeds(60);
+    let stops = Mutex::new(Vec::new());
+    let wrong = side_by_side(&seeds, |seed| {
+        let mut operator = Operator::new(*seed);
+        let ended = operator.work();
+        let end = ended.clone().unwrap_or("wrong".to_string());
+        stops
+            .lock()
+            .unwrap()
+            .extend(operator.stops.drain(..).map(|(kind, choice)| (kind, choice, end.clone())));
+
+        // The story is long, so only a single seed has it.
+        let story = if seeds.len() == 1 { operator.story.join("\n") } else { operator.case.first_command() };
+        Vec::from_iter(ended.err().map(|why| format!("KUP_SEED={seed}: {why}: {story}")))
+    });
+
+    print_counts(seeds.len(), &stops.into_inner().unwrap());
+    assert!(wrong.is_empty(), "{} of {} seeds:\n{}", wrong.len(), seeds.len(), wrong.join("\n"));
+}
