@@ -2,6 +2,7 @@
 
 use engine::event::Outcome;
 
+use crate::plan::way_back;
 use crate::record::next_command::node_rollbacks;
 use crate::record::run_record::RunRecord;
 use crate::run::decision::find_node;
@@ -79,6 +80,9 @@ fn for_node(saved: &RunRecord, node: &str) -> String {
 }
 
 /// Adds the playbooks that go back after the point of no return.
-fn with_new_runs(_saved: &RunRecord, error: Error) -> Error {
+fn with_new_runs(saved: &RunRecord, mut error: Error) -> Error {
+    for (purpose, command) in way_back::for_run(saved) {
+        error = error.hint(format!("a new run goes back, {purpose}: `{command}`"));
+    }
     error
 }
