@@ -59,7 +59,7 @@ fn the_servers_of_a_node_run_at_the_pause_although_its_new_kubelet_does_not_star
             assert_eq!(run.resume(&store, &ann(), resume()).await, Outcome::Paused, "{shape}");
             assert_eq!(servers(&run, node), ("v1.33.4".to_string(), true), "{shape}");
 
-            lock(&run.cluster.world).nodes[node].faults.clear();
+            run.cluster.repair(node);
             assert_eq!(run.resume(&store, &ann(), resume()).await, Outcome::Done, "{shape}");
             assert_eq!(servers(&run, node), ("v1.34.2".to_string(), true), "{shape}");
         });

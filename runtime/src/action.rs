@@ -121,6 +121,8 @@ pub struct Context {
     /// if the installed version runs already. For a step that waits, whether a step of the user may have changed a control
     /// plane node or an etcd host.
     pub has_new_settings: bool,
+    /// Whether the call belongs to the rollback of one node, whose kubelet may be broken until a later undo.
+    pub repairs_node: bool,
     /// The watch of the run's applications. A plan has none, and neither has the run of an older version.
     pub applications: Option<Arc<dyn Applications>>,
 }

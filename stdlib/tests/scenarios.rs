@@ -88,6 +88,7 @@ impl Scenario {
             gives: false,
             again: false,
             has_new_settings: false,
+            repairs_node: false,
             applications: None,
         }
     }

@@ -95,6 +95,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         gives: step.kind != dsl::program::Kind::File,
         again: false,
         has_new_settings: false,
+        repairs_node: false,
         applications: None,
     }
 }

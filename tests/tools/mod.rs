@@ -157,6 +157,7 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         gives: false,
         again: false,
         has_new_settings: false,
+        repairs_node: false,
         applications: None,
     }
 }

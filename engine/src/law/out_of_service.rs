@@ -132,6 +132,11 @@ impl OutOfService {
         self.nodes.get(node).is_some_and(|outage| outage.cause == Cause::Drain)
     }
 
+    /// Returns whether a node was out of service, and is back.
+    pub(crate) fn has_returned(&self, node: &str) -> bool {
+        self.returned.contains(node)
+    }
+
     /// Returns the names of the nodes that are out of service.
     pub fn nodes(&self) -> impl Iterator<Item = &str> {
         self.nodes.keys().map(String::as_str)

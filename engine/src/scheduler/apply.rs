@@ -81,6 +81,7 @@ impl State {
     pub(super) fn apply(&mut self, plan: &Plan, now: u64, event: &Event) -> Vec<Vertex> {
         self.stops.add(event);
         self.out_of_service.add(plan, now, event);
+        self.suspects.add(plan, &self.out_of_service, event);
         self.changes.add(plan, event);
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);

@@ -29,6 +29,8 @@ pub struct Call {
     /// Whether the run may have changed the settings of the service that the step restarts. The service then restarts even if
     /// the installed version runs already.
     pub has_new_settings: bool,
+    /// Whether the call belongs to the rollback of one node, whose kubelet may be broken until a later undo.
+    pub repairs_node: bool,
     /// The node that must have no pods before the work starts. Only a claim of the user says that it is drained.
     pub claimed_drained: Option<String>,
     /// For a step on the local host: the node of its lane, if the step must not start after this node has left the cluster.
@@ -69,12 +71,21 @@ impl Scheduler {
         // The steps of an undo come after the change that they undo.
         let has_new_settings = matches!(operation, Operation::Undo { .. })
             || (step.kind == Kind::Restart && self.has_changed_node_of(id));
+        let repairs_node = matches!(operation, Operation::Undo { .. }) && self.state.node_rollback.is_some();
         let claimed = self.claimed_drained(id).filter(|_| matches!(operation, Operation::Probe(..)));
         let call = |(key, action, args, later): (String, &String, _, _)| {
             let args = self.fill_in(args, later, |name| is_line(action, name))?;
             let claimed_drained = claimed.map(str::to_string);
             let lane_node = self.node_of_local_step(id).map(str::to_string);
-            Ok(Call { key, args, again: record.again, has_new_settings, claimed_drained, lane_node })
+            Ok(Call {
+                key,
+                args,
+                again: record.again,
+                has_new_settings,
+                repairs_node,
+                claimed_drained,
+                lane_node,
+            })
         };
         actions.into_iter().map(call).collect()
     }

@@ -15,6 +15,7 @@ mod input;
 mod operation;
 mod redo;
 mod state;
+mod suspects;
 mod timers;
 
 #[cfg(test)]
@@ -34,7 +35,7 @@ pub use self::calls::Call;
 use self::decide::{ActiveRun, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT};
 pub use self::input::Input;
-pub use self::operation::{Operation, UnfinishedWork};
+pub use self::operation::{Health, Operation, UnfinishedWork};
 pub use self::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.

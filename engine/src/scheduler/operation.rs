@@ -55,8 +55,8 @@ pub enum Operation {
         unfinished: Option<UnfinishedWork>,
         /// Whether the undo is part of a rollback.
         rolls_back: bool,
-        /// The wait that must succeed first, because the undo uncordons the node. If it fails, the answer is `StaysCordoned`.
-        health: Option<StepId>,
+        /// The health of the node, if the undo uncordons it. If the node is not healthy, the answer is `StaysCordoned`.
+        health: Option<Health>,
         /// Whether the undo only succeeds when the API server and the member of etcd on its node work.
         awaits_server: bool,
     },
@@ -90,6 +90,15 @@ pub enum Operation {
         /// The output of the step that triggered the hook, or an empty string.
         output: String,
     },
+}
+
+/// How the driver finds out whether a node is healthy.
+#[derive(Clone, Debug, PartialEq)]
+pub enum Health {
+    /// This wait of the plan must succeed.
+    Wait(StepId),
+    /// No wait can show it, because the node looked healthy while pods failed there, with this cause.
+    Unknown(String),
 }
 
 /// Work that a step has started on its node.

@@ -374,6 +374,7 @@ impl RunSummary {
                 (of(step).1, None)
             }
             Event::StepDone { step, .. } => of(step),
+            Event::UndoDone { step } if self.was_kept_cordoned(plan, *step) => return,
             Event::UndoDone { step } => (of(step).1, of(step).0),
             _ => return,
         };
@@ -381,6 +382,17 @@ impl RunSummary {
             self.cordoned.remove(node);
         }
         self.cordoned.extend(cordoned.map(str::to_string));
+    }
+
+    /// Returns whether the undo of a drain has failed because of its node, and no other attempt has started. If a user skips
+    /// this undo, the node still has its cordon.
+    fn was_kept_cordoned(&self, plan: &Plan, step: StepId) -> bool {
+        let Some(node) = law::kept_out(plan.step(step)) else { return false };
+        let Some(failed) = self.steps.get(&step).and_then(|step| step.failures.last()) else { return false };
+
+        let is_blamed =
+            failed.failure.culprit.as_ref().is_some_and(|culprit| culprit.as_node() == Some(node));
+        failed.attempt == Attempt::LastUndo && failed.is_current && is_blamed
     }
 
     fn is_undoing(&self, step: StepId) -> bool {

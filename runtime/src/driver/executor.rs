@@ -490,7 +490,8 @@ impl Executor {
     }
 
     fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
-        let Call { key, args, again, has_new_settings, claimed_drained: _, lane_node: _ } = call;
+        let Call { key, args, again, has_new_settings, repairs_node, claimed_drained: _, lane_node: _ } =
+            call;
         Context {
             session: self.session_for(node),
             key,
@@ -502,6 +503,7 @@ impl Executor {
             gives: false,
             again,
             has_new_settings,
+            repairs_node,
             applications: self.applications.clone(),
         }
     }

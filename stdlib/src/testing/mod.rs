@@ -55,6 +55,7 @@ pub(crate) fn with(ports: Ports, inventory: Inventory, node: &str, args: &[(&str
         gives: false,
         again: false,
         has_new_settings: false,
+        repairs_node: false,
         applications: None,
     }
 }

@@ -138,6 +138,7 @@ impl Case {
             gives: false,
             again: false,
             has_new_settings: false,
+            repairs_node: false,
             applications: None,
         }
     }

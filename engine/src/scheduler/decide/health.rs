@@ -6,12 +6,21 @@ use dsl::value::Value;
 use crate::claim::Name;
 use crate::event::{Class, Event, Failure};
 use crate::plan::{StepId, service};
-use crate::scheduler::Scheduler;
+use crate::scheduler::{Health, Scheduler};
 
 /// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.
 pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
 
 impl Scheduler {
+    /// Returns how the driver judges the node before it undoes a step, if this uncordons the node in a rollback.
+    pub(super) fn health_before_undo(&self, drain: StepId) -> Option<Health> {
+        let node = service::kept_out(self.plan.step(drain)).filter(|_| self.rolls_back(drain))?;
+        match self.state.suspects.cause(node) {
+            Some(cause) => Some(Health::Unknown(cause.to_string())),
+            None => self.wait_before_undo(drain).map(Health::Wait),
+        }
+    }
+
     /// Returns the wait that must succeed before a rollback undoes a drain or a cordon. It is the one with which the playbook
     /// itself returns the node, so kup has the rights for it. A node that the run has not changed needs none.
     pub(super) fn wait_before_undo(&self, drain: StepId) -> Option<StepId> {

@@ -49,7 +49,9 @@ impl Scheduler {
             }
 
             self.run.restores.decided.insert(id);
-            if self.plan.step(id).kind == Kind::Restart && self.state.step(id).state == StepState::Failed {
+            let step = self.plan.step(id);
+            let may_be_lost = step.node.as_ref().is_some_and(|node| self.state.absent_nodes.contains(node));
+            if step.kind == Kind::Restart && self.state.step(id).state == StepState::Failed && !may_be_lost {
                 self.run.restores.next = self.restoring_undos(id);
             } else if self.guard.is_some() {
                 self.run.restores.asked = Some(id);
@@ -132,13 +134,14 @@ impl Scheduler {
         self.run.restores.asked.is_some()
     }
 
-    /// Restores the server if its API server or its member of etcd is certainly down.
+    /// Restores the server if its API server or its member of etcd is certainly down, and its host answers.
     pub(super) fn servers_answered(&mut self, cluster: Option<&LiveCluster>) {
         let Some(id) = self.run.restores.asked.take() else { return };
         let node = self.plan.step(id).node.as_deref().unwrap_or_default();
-        let problem = cluster.and_then(|cluster| cluster.problem_of(node));
+        let Some(problem) = cluster.and_then(|cluster| cluster.problem_of(node)) else { return };
 
-        if problem.is_some_and(|problem| matches!(problem.severity, Severity::ApiServer | Severity::Member)) {
+        let is_lost = problem.reason.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
+        if !is_lost && matches!(problem.severity, Severity::ApiServer | Severity::Member) {
             self.run.restores.next = self.restoring_undos(id);
         }
     }

@@ -220,7 +220,7 @@ impl Scheduler {
                 attempt: record.attempt,
             }),
             rolls_back: self.rolls_back(step),
-            health: self.wait_before_undo(step),
+            health: self.health_before_undo(step),
             awaits_server: self.ends_restore(step),
         }
     }

@@ -6,7 +6,7 @@ use super::*;
 use crate::event::Outcome;
 use crate::inventory::{Inventory, Node};
 use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
-use crate::scheduler::{Mode, StepState};
+use crate::scheduler::{Health, Mode, StepState};
 
 /// Returns the lane of the node whose rollback is in progress at the end of a journal.
 pub(super) fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
@@ -215,7 +215,9 @@ fn a_node_that_is_not_healthy_stays_cordoned() {
     driver.put(roll_back("n2"));
     driver.back("n2/install");
     let wait = driver.id("n2/wait");
-    assert!(matches!(driver.operations[0], Operation::Undo { health, .. } if health == Some(wait)));
+    assert!(
+        matches!(driver.operations[0], Operation::Undo { ref health, .. } if *health == Some(Health::Wait(wait)))
+    );
 
     driver.answer("n2/drain", |s, a| Input::StaysCordoned(s, a, Failure::last("n2 is sick")));
     assert_eq!(

@@ -4,11 +4,12 @@ use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use engine::culprit::Culprit;
 use engine::event::Failure;
-use engine::law::Severity;
+use engine::law::{Severity, kept_out};
 use engine::plan::StepId;
 use engine::reason::Reason;
-use engine::scheduler::{Call, HEALTH_TIMEOUT, Input};
+use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
 
 use super::Executor;
 use crate::action::Sources;
@@ -21,14 +22,26 @@ const REPORT_INTERVAL: u64 = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Executor {
-    /// Runs the step `wait` for the undo of a drain. Fails if the node must stay cordoned.
+    /// Judges a node before the undo of its drain. Fails if it must stay cordoned.
     pub(in crate::driver) async fn await_health(
         &self,
         drain: StepId,
         attempt: u32,
-        wait: Option<StepId>,
+        health: Option<Health>,
     ) -> Result<(), Failure> {
-        let Some(wait) = wait else { return Ok(()) };
+        let node = kept_out(self.plan.step(drain)).unwrap_or_default();
+        let wait = match health {
+            None => return Ok(()),
+            Some(Health::Wait(wait)) => wait,
+            Some(Health::Unknown(cause)) => {
+                let failure = Failure::last(format!("{node} could not run pods, so it stays cordoned"));
+                let hint = format!(
+                    "kup cannot see whether the undo has repaired this: check {node}, and repeat the rollback to uncordon it"
+                );
+                return Err(failure.because(cause).with_hint(hint).blaming(Culprit::node(node).lasting()));
+            }
+        };
+
         let step = self.plan.step(wait);
         let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
         let job = self.step(wait, attempt, vec![call])?;
@@ -54,7 +67,6 @@ impl Executor {
             Some(Err(failure)) => failure.reason(),
             None => last().clone(),
         };
-        let node = step.node.as_deref().unwrap_or_default();
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
         Err(failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback")))
     }

@@ -31,9 +31,10 @@ pub(super) async fn problem(
     Ok(Some(Reason::from(why).blaming(Culprit::node(name))))
 }
 
-/// Returns whether evicted pods count as gone, because they can end only after the playbook has repaired the kubelet.
+/// Returns whether evicted pods count as gone, because they can end only after the playbook or a rollback has repaired the kubelet.
 pub(super) fn awaits_repair(cx: &Context, node: &LiveNode) -> bool {
-    args::is_true(cx, "repairs_kubelet") && node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown")
+    (cx.repairs_node || args::is_true(cx, "repairs_kubelet"))
+        && node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown")
 }
 
 /// A kubelet that reports a problem can often still stop pods. So only a pod that does not end proves that it cannot.
