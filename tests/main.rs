@@ -14,6 +14,7 @@ mod injection;
 mod joined_nodes;
 mod language;
 mod laws;
+mod leftovers;
 mod linear_time;
 mod node_rollback;
 mod operator;

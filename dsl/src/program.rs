@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-pub use self::attachment::{Attachment, Point};
+pub use self::attachment::{Attachment, Point, Records};
 pub use self::expr::{Expr, ExprKind, Func, Set};
 pub use crate::ast::Op;
 use crate::law::Law;
@@ -38,6 +38,8 @@ pub struct Program {
     pub attachments: Vec<Attachment>,
     /// The step that waits for the applications of a drained node, if the playbook drains. The planner adds it.
     pub recovery: Option<Step>,
+    /// The steps that record an unfinished `after` on the cluster, if an attachment needs them.
+    pub records: Option<Records>,
     /// The IDs of those of [`RUN_SETTINGS`] that the module of this step declares.
     pub run_settings: Vec<u32>,
 }
@@ -223,6 +225,12 @@ pub enum Kind {
     DrainCheck,
     /// Waits for the applications of its node. The planner adds the one of the standard library after each drained node.
     Recovery,
+    /// Records that the `before` of an attachment begins to change something. The planner adds the one of the standard library.
+    AttachmentBegin,
+    /// Removes this record at the end of the `after`. If it has work before the run, an earlier run has left the `after` unfinished.
+    AttachmentEnd,
+    /// Returns what earlier runs have taken from its node. The planner adds each `after` that they can have left unfinished.
+    Release,
 }
 
 /// The things that a verb reads or changes.
@@ -619,6 +627,25 @@ impl Program {
         let undos = policies.filter_map(|policy| policy.undo.as_ref());
         let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
         next.extend(self.recovery.as_ref().map(|step| step.task));
+        next.extend(self.records.iter().flat_map(|records| [records.begin.task, records.end.task]));
+        self.called_from(next)
+    }
+
+    /// Returns whether a statement has a step that can change something.
+    pub fn can_change(&self, stmt: &Stmt) -> bool {
+        let inner = stmt.blocks().flat_map(Block::steps);
+        let own = if let Stmt::Step(step) = stmt { Some(step) } else { None };
+        let mut called = self.called_from(inner.chain(own).map(|step| step.task).collect());
+        called.any(|task| task.is_native() && task.header.effect != Effect::Reads)
+    }
+
+    /// Returns whether the playbook returns what earlier runs have taken. It then accepts the extensions of any playbook.
+    pub fn releases(&self) -> bool {
+        self.called().any(|task| task.header.kind == Kind::Release)
+    }
+
+    /// Returns some tasks, and all tasks that they call.
+    fn called_from(&self, mut next: Vec<TaskId>) -> impl Iterator<Item = &Task> + use<'_> {
         let mut seen = BTreeSet::new();
         while let Some(id) = next.pop() {
             if !seen.insert(id.0) {

@@ -355,6 +355,7 @@ mod tests {
         };
         Program {
             recovery: None,
+            records: None,
             run_settings: Vec::new(),
             title: String::new(),
             params: (0..).zip(params).map(param).collect(),

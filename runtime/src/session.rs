@@ -31,10 +31,15 @@ pub struct Session {
 }
 
 impl Session {
+    /// Returns whether the steps are only probed for a plan.
+    pub fn is_plan(&self) -> bool {
+        self.run_id == PLAN
+    }
+
     /// Returns whether this is a run on a large cluster. Hundreds of its nodes work at the same time, so kup sends no requests and
     /// commands that come too early to find a change, or that only inform the user. The result is the same.
     pub fn is_large_run(&self) -> bool {
-        self.run_id != PLAN && self.inventory.nodes.len() > MANY_NODES
+        !self.is_plan() && self.inventory.nodes.len() > MANY_NODES
     }
 
     /// Returns the session in which the steps of a plan are probed. It cannot change anything, and probes do

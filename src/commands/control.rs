@@ -14,6 +14,7 @@ use operations::record::run_record::RunRecord;
 use operations::record::state::waits_for_a_person;
 use operations::run::decision::{is_idle, must_be_open, open_step, reason};
 use operations::run::launch::{self, Claim};
+use operations::run::released_pods;
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
@@ -69,8 +70,21 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     }
     saved.append(Input::Abort { by, why }, too_late)?;
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
+    print_released_pods(cli, &saved);
     print_with_nodes(cli, &saved);
     Ok(Exit::Done)
+}
+
+/// Names the pods that an interrupted `surge` has left. They would serve their old image for ever.
+fn print_released_pods(cli: &Cli, saved: &RunRecord) {
+    let Some(pods) = released_pods::of_run(&cli.context, saved) else {
+        return cli
+            .console
+            .note("kup cannot ask the cluster whether the interrupted drain has left a pod of `surge`");
+    };
+    for pod in pods {
+        cli.console.say(&one_line(&format!("outside of its ReplicaSet: pod {} on {}", pod.name, pod.node)));
+    }
 }
 
 /// Skips a step of a run. In a rollback, the step counts as undone.

@@ -149,6 +149,8 @@ kinds! {
     DATA_LOSS: "data-loss", Object;
     /// A workload, a node or the object of an operator is not as healthy as before a drain.
     NOT_RECOVERED: "not-recovered", Object;
+    /// An earlier run has taken something from a node or from the cluster, and has not returned it.
+    LEFTOVER: "leftover", Object;
     /// The rehearsal of a plan could not judge some of its steps.
     UNJUDGED_STEPS: "unjudged-steps", Cluster;
 }

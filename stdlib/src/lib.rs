@@ -19,6 +19,7 @@ mod commands;
 pub mod drain_forecast;
 pub mod etcd;
 mod kubeadm;
+pub mod leftovers;
 pub mod node;
 mod os;
 pub mod preflight;
@@ -63,6 +64,7 @@ pub fn actions() -> Actions {
         preflight::verbs(),
         validate::verbs(),
         node::verbs(),
+        leftovers::verbs(),
         commands::verbs(),
         addons::verbs(),
         etcd::verbs(),

@@ -28,6 +28,7 @@ const JOBS: &[&[Job]] = &[
     &[
         ("kubeadm-minor", &[("target", "v1.34.4"), ("snapshots", "HERE")]),
         ("validate", &[]),
+        ("release", &[]),
         ("rollback-worker", &[("to", "v1.33.13")]),
         ("workers-only", &[("move_once", "true")]),
     ],
@@ -75,6 +76,7 @@ fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {
         // These checks send the same requests as others, or none.
         let text = "use std/kubeadm, std/os, std/preflight, std/validate\nplaybook \"p\"\nstage s {\n  check way back to=v1.34.4\n  \
                     check os script file=\"patch.sh\"\n  \
+                    begin attachment \"a\"\n  end attachment \"a\"\n  \
                     check evictions\n  check drains to=v1.34.4\n  check requests\n  check events\n  \
                     check apis manifests=\"workloads.yaml\" to=v1.34.4\n  check addresses url=[]\n  \
                     check containerd release=\"2.1.4\" package=\"containerd.io\"\n}\n";

@@ -59,7 +59,7 @@ const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
 
 /// Steps that change something but cannot break a law at any place. They and all steps that only read are not mutated.
-const HARMLESS: [(&str, &str); 22] = [
+const HARMLESS: [(&str, &str); 23] = [
     ("apply manifest", "the laws are not about add-ons"),
     ("delete node", "the node was drained and reset before"),
     ("download images", "a download changes nothing that runs"),
@@ -74,6 +74,7 @@ const HARMLESS: [(&str, &str); 22] = [
     ("mark old workers", "the scheduler may ignore a soft taint"),
     ("note workloads", "it writes a file on this machine"),
     ("package repository", "a repository changes nothing that runs"),
+    ("release node", "it only starts programs, and uncordons healthy nodes"),
     ("restore kubelet configuration", "the kubelet reads it at its next restart"),
     ("save workloads", "it writes a file on this machine"),
     ("set cluster version", "only the next upgrade reads it"),

@@ -36,6 +36,7 @@ const PLAYBOOKS: &[Job] = &[
     Job { playbook: "node-replace", given: &[("old", "cp2")], shape: "3+2@v1.33.4" },
     Job { playbook: "os-patch", given: &[], shape: "1+2@v1.33.4" },
     Job { playbook: "preflight", given: &[("target", "v1.34.2")], shape: "3+1@v1.33.4" },
+    Job { playbook: "release", given: &[], shape: "3+1@v1.33.4" },
     Job { playbook: "rke2", given: &[("target", "v1.34.2+rke2r1")], shape: "1+2@v1.33.4+rke2r1" },
     Job { playbook: "rollback-control-plane", given: &[("to", "v1.33.4")], shape: UPGRADED },
     Job { playbook: "rollback-worker", given: &[("to", "v1.33.4")], shape: UPGRADED },

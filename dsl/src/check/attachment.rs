@@ -68,6 +68,7 @@ impl<'a> Checker<'a> {
             settings,
             before,
             after,
+            record: None,
             slots: frame.slots,
             may_miss: lines.may_miss,
             name: path.rsplit('/').next().unwrap_or(path).to_string(),
@@ -190,7 +191,7 @@ impl<'a> Checker<'a> {
     /// Reports the attachments whose point is not in a program, and each `set` that no step reads. `assigned` has those at the
     /// top level of a file.
     pub(super) fn check_points(&mut self, program: &Program, assigned: &[(u32, Span)]) {
-        if program.attachments.is_empty() && assigned.is_empty() {
+        if (program.attachments.is_empty() && assigned.is_empty()) || program.releases() {
             return;
         }
         let read_anywhere = self.read_by(program);

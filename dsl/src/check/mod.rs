@@ -2,6 +2,7 @@
 //! types. It reports all errors at once.
 
 mod attachment;
+mod attachment_records;
 mod block;
 mod command_line;
 mod cycle;
@@ -213,6 +214,7 @@ impl<'a> Checker<'a> {
         self.unused();
         program.tasks = std::mem::take(&mut self.tasks);
         self.add_recovery(&mut program);
+        self.add_records(&mut program);
         let conflicts = self.add_params(&mut program);
         self.found.extend(conflicts);
         self.check_points(&program, &assigned);

@@ -1,6 +1,6 @@
 //! Checked attachments: the steps and policies that a file adds to a place in a playbook.
 
-use super::{Block, Expr, Policy};
+use super::{Block, Expr, Policy, Step, Stmt};
 use crate::span::Span;
 
 /// `at POINT where CONDITION { }`: steps and policies for a place in a playbook.
@@ -18,6 +18,9 @@ pub struct Attachment {
     pub before: Block,
     /// The steps after the point. They have the same frame as those before it.
     pub after: Block,
+    /// Its name on the cluster, such as `ceph.kup at outage`, if its `after` must follow a change of its `before`. An edit of
+    /// the file keeps this name.
+    pub record: Option<String>,
     /// The number of slots that the steps need.
     pub slots: u32,
     /// Why it may match nothing.
@@ -30,6 +33,16 @@ pub struct Attachment {
     pub text: String,
     /// The position of the point and its condition in the source.
     pub span: Span,
+}
+
+/// The steps that record an unfinished `after`. Their arguments are the first two slots of their frame: the name of the
+/// attachment, and its node or its stage.
+#[derive(Clone, Debug)]
+pub struct Records {
+    /// The step before the first change of a `before`.
+    pub begin: Step,
+    /// The last step of an `after`.
+    pub end: Step,
 }
 
 /// The places that an attachment matches.
@@ -68,6 +81,18 @@ impl Attachment {
     pub const RESULT: u32 = 2;
     /// The number of these slots.
     pub(crate) const SLOTS: u32 = 3;
+
+    /// Returns whether its `after` can run in another playbook: it uses neither the stage, nor a result of its point or its `before`.
+    pub fn can_end_alone(&self) -> bool {
+        let bound =
+            |stmt: &Stmt| if let Stmt::Step(step) = stmt { Some(step.result.as_ref()?.slot) } else { None };
+        let mut missing: Vec<u32> = self.before.all().into_iter().filter_map(bound).collect();
+        missing.extend([Attachment::STAGE, Attachment::RESULT]);
+
+        let mut parts = Vec::new();
+        self.after.add_expressions(None, &mut parts);
+        !parts.into_iter().flat_map(Expr::slots).any(|(slot, _)| missing.contains(&slot))
+    }
 
     /// Returns whether its steps, its question or its values use the variable in a slot.
     pub fn uses(&self, slot: u32) -> bool {

@@ -10,7 +10,8 @@ use dsl::value::Value;
 
 use super::build::{Draft, Frame, plan_error};
 use super::expand::{Place, is_node_param, node_in};
-use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, service};
+use super::policies::Policies;
+use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, Step, Undo, service};
 use crate::inventory::Inventory;
 
 /// The scopes of a plan that take nodes out of service, by their keys. Only a whole lane shows this, so they come from an
@@ -70,6 +71,8 @@ pub(super) struct Match<'p> {
     frame: Frame,
     /// The index of its `before` in [`Plan::attached`].
     before: Option<usize>,
+    /// Whether its `before` has a change that no rollback undoes.
+    has_lasting_change: bool,
 }
 
 /// The attachments at one point, in the order of their files.
@@ -141,7 +144,7 @@ impl<'p> Draft<'p> {
                 let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
                 self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
-                matches.all.push(Match { index, attachment, frame, before: None });
+                matches.all.push(Match { index, attachment, frame, before: None, has_lasting_change: false });
             }
         }
         matches
@@ -232,6 +235,91 @@ impl<'p> Draft<'p> {
         }
     }
 
+    /// Adds each `after` that an earlier run can have left unfinished: at a node, or else at a point without one.
+    pub(super) fn attach_unfinished(&mut self, node: Option<&str>, place: &Place<'p>, outer: &Frame) {
+        let program = self.program;
+        for (index, attachment) in program.attachments.iter().enumerate().rev() {
+            // The record of `at stage` belongs to a stage of the other playbook.
+            let fits =
+                attachment.point.has_node() == node.is_some() && attachment.point != Point::Stage(None);
+            if !fits
+                || outer.has_no_points
+                || self.record_of(attachment).is_none()
+                || !attachment.can_end_alone()
+            {
+                continue;
+            }
+            let frame = self.frame_of(attachment, node, Some(place.stage), outer);
+            if !self.holds_for_node(attachment, &frame, Some(place.stage)) {
+                continue;
+            }
+
+            self.plan.attachments[index].points += 1;
+            self.plan.attachments[index].matches += 1;
+            let mut found = Match { index, attachment, frame, before: None, has_lasting_change: false };
+            if let Some(at) = self.attach(&mut found, &attachment.after, true, place) {
+                let block = &mut self.plan.attached[at];
+                block.is_of_earlier_run = true;
+                block.is_for_canary = false;
+            }
+        }
+    }
+
+    /// Returns the name under which the cluster records an attachment. Plain hosts have no place for it.
+    fn record_of(&self, attachment: &'p Attachment) -> Option<&'p str> {
+        attachment.record.as_deref().filter(|_| !self.cluster.inventory.cluster.is_empty())
+    }
+
+    /// Adds the steps of a block. The record of its attachment lasts from the first change of `before` to the end of `after`.
+    fn recorded_block(&mut self, found: &mut Match<'p>, block: &'p Block, is_after: bool, place: &Place<'p>) {
+        let program = self.program;
+        let (Some(records), Some(_)) = (&program.records, self.record_of(found.attachment)) else {
+            return self.block(block, place, &mut found.frame);
+        };
+        if is_after {
+            self.block(block, place, &mut found.frame);
+            return self.record_step(&records.end, found, place);
+        }
+
+        let checks = block.0.iter().take_while(|stmt| !program.can_change(stmt)).count();
+        self.statements(&block.0[..checks], place, &mut found.frame);
+        let begin = self.plan.steps.len();
+        self.record_step(&records.begin, found, place);
+        self.statements(&block.0[checks..], place, &mut found.frame);
+
+        // If a rollback leaves a change of `before` in place, the `after` is still missing.
+        let stays = |step: &Step| step.can_change() && matches!(step.undo, Undo::Nothing | Undo::OneWay(_));
+        if let Some((begin, changes)) = self.plan.steps[begin..].split_first_mut()
+            && changes.iter().any(stays)
+        {
+            begin.undo = Undo::Nothing;
+            found.has_lasting_change = true;
+        }
+    }
+
+    fn record_step(&mut self, call: &'p program::Step, found: &Match<'p>, place: &Place<'p>) {
+        let Attachment { record, point, span, .. } = found.attachment;
+        let mut name = record.clone().unwrap_or_default();
+        if *point == Point::Stage(None) {
+            name = format!("{name} {}", self.plan.scope(place.stage).key);
+        }
+        let subject = found.frame.here.clone().filter(|_| point.has_node()).map_or(Value::None, Value::Text);
+        let mut frame =
+            Frame { locals: vec![Value::Text(name), subject], later: Vec::new(), ..found.frame.clone() };
+
+        // The policies around the point are meant for the user's steps.
+        let place = Place { policies: Policies::default(), line: Some(*span), ..place.clone() };
+        let first = self.plan.steps.len();
+        self.call(call, &place, &mut frame);
+        for step in &mut self.plan.steps[first..] {
+            // Its node and its attachment are those of its block.
+            step.text.clone_from(&step.action);
+            if found.has_lasting_change {
+                step.undo = Undo::Nothing;
+            }
+        }
+    }
+
     /// Adds a block in a new scope. Returns its index in [`Plan::attached`], unless it is empty.
     fn attach(
         &mut self,
@@ -260,8 +348,9 @@ impl<'p> Draft<'p> {
             point: 0..0,
             subject: found.frame.here.clone().unwrap_or_else(|| format!("stage {stage}")),
             is_for_canary,
+            is_of_earlier_run: false,
         });
-        self.block(block, &Place { scope, ..inner }, &mut found.frame);
+        self.recorded_block(found, block, is_after, &Place { scope, ..inner });
         Some(self.plan.attached.len() - 1)
     }
 }

@@ -47,6 +47,9 @@ pub struct AttachedBlock {
     pub subject: String,
     /// Whether it runs only if its lane is a canary.
     pub is_for_canary: bool,
+    /// Whether it is an `after` without its point, which runs only if an earlier run has left it unfinished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_earlier_run: bool,
 }
 
 impl Plan {
@@ -78,7 +81,7 @@ pub fn unmatched_attachments(
     plan: &Plan,
 ) -> Vec<Diagnostic> {
     let misses = |attachment: &Attachment| attachment.matches == 0 && attachment.may_miss.is_none();
-    if !plan.attachments.iter().any(misses) {
+    if !plan.attachments.iter().any(misses) || program.releases() {
         return Vec::new();
     }
     // The nodes that `--only` leaves out count too. Those of `--without` are unknown, so each of them may match.

@@ -83,6 +83,9 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         draft.attach_before(&mut matches, &place);
         draft.block(&stage.body, &place, &mut frame);
         draft.attach_after(matches, &place, None);
+        if number == 1 && program.releases() {
+            draft.attach_unfinished(None, &place, &frame);
+        }
         draft.await_recoveries((number < program.stages.len()).then_some(first), &place, &frame, stage.span);
     }
 }
@@ -140,7 +143,11 @@ impl<'p> Draft<'p> {
     }
 
     pub(super) fn block(&mut self, block: &'p Block, place: &Place<'p>, frame: &mut Frame) {
-        for stmt in &block.0 {
+        self.statements(&block.0, place, frame);
+    }
+
+    pub(super) fn statements(&mut self, stmts: &'p [Stmt], place: &Place<'p>, frame: &mut Frame) {
+        for stmt in stmts {
             if self.plan.steps.len() + self.plan.scopes.len() > LARGEST {
                 let text = format!("the plan has more than {LARGEST} steps and blocks");
                 let hints = [
@@ -219,6 +226,7 @@ impl<'p> Draft<'p> {
 
     /// Expands a call with its attachments.
     pub(super) fn call(&mut self, step: &'p program::Step, place: &Place<'p>, frame: &mut Frame) {
+        let first = self.plan.steps.len();
         let mut matches = self.matches_of_call(step, Some(place.stage), frame);
         let result = if matches.is_empty() {
             self.point(step, place, frame, &matches)
@@ -232,6 +240,11 @@ impl<'p> Draft<'p> {
         };
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             frame.bind(binding.slot, result);
+        }
+        if self.task(step).header.kind == program::Kind::Release
+            && let Some(node) = self.plan.steps.get(first).and_then(|release| release.node.clone())
+        {
+            self.attach_unfinished(Some(&node), place, frame);
         }
     }
 

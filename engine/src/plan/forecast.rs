@@ -38,8 +38,9 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
-    let forecast =
+    let mut forecast =
         Forecast::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
+    forecast.blocks.note_unfinished(&known);
     let purposes = forecast.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
     let blocks = &forecast.blocks;
@@ -120,6 +121,7 @@ fn mark_unused(branches: &mut [InBranch], blocks: &Blocks<'_>, in_plan: &[bool],
         for i in steps.filter(|i| in_plan[*i] && !counts[*i]) {
             branches[i] = InBranch::Unused(match blocks.can_change(block) {
                 true => "the steps to which it is attached have no work",
+                false if block.is_of_earlier_run => "no earlier run has left it unfinished",
                 false => "the playbook has no work",
             });
         }

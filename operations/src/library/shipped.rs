@@ -32,6 +32,7 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("node-replace", include_str!("../../playbooks/node-replace.kup")),
     ("os-patch", include_str!("../../playbooks/os-patch.kup")),
     ("preflight", include_str!("../../playbooks/preflight.kup")),
+    ("release", include_str!("../../playbooks/release.kup")),
     ("rke2", include_str!("../../playbooks/rke2.kup")),
     ("rollback-control-plane", include_str!("../../playbooks/rollback-control-plane.kup")),
     ("rollback-worker", include_str!("../../playbooks/rollback-worker.kup")),
@@ -162,7 +163,7 @@ mod tests {
         let experimental =
             all().filter(|playbook| status(playbook.text).is_some_and(|s| s.starts_with("experimental. ")));
         let names: Vec<&str> = experimental.map(|playbook| playbook.name).collect();
-        let expected = ["aks", "cilium", "eks", "gke", "k3s", "rke2", "windows-workers"];
+        let expected = ["aks", "cilium", "eks", "gke", "k3s", "release", "rke2", "windows-workers"];
         assert_eq!(names, expected);
     }
 

@@ -10,6 +10,7 @@ pub(crate) mod new_settings;
 pub mod next_command;
 pub mod node_progress;
 pub mod place;
+mod release;
 pub mod remaining;
 pub mod run_record;
 pub mod state;

@@ -12,7 +12,7 @@ use crate::options::hint::{Hint, Kind, Proposal};
 use crate::record::later_runs::LaterRuns;
 use crate::record::remaining::{for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
-use crate::record::{culprits, new_settings, stored_playbook};
+use crate::record::{culprits, new_settings, release, stored_playbook};
 use crate::{Context, shell_word};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
@@ -74,6 +74,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
                     .filter(|command| state.rollback_started && command.kind == Some(Kind::Resume)),
             );
             commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
+            commands.extend(saved.is_aborted().then(|| release::proposal(saved)).flatten());
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
             commands.extend(ways_forward(saved).into_iter().chain(node_rollbacks(saved)).chain(rollback));

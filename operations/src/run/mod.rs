@@ -12,6 +12,7 @@ pub mod launch;
 pub mod new_settings;
 mod notify;
 pub mod operator;
+pub mod released_pods;
 pub mod rollback;
 pub mod stay;
 mod telemetry;

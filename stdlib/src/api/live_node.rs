@@ -39,6 +39,8 @@ pub struct LiveNode {
     pub(crate) resource_version: Option<String>,
     /// The run that has cordoned it.
     pub(crate) cordoned_by: Option<String>,
+    /// Why it must stay cordoned, although it looks healthy.
+    pub(crate) broken: Option<String>,
     /// The socket of the container runtime that kubeadm uses.
     pub(crate) cri_socket: Option<String>,
     /// The marks for load balancers and autoscalers that it has.
@@ -112,6 +114,8 @@ struct Labels {
 struct Annotations {
     #[serde(rename = "kup.dev/cordoned")]
     cordoned_by: Option<String>,
+    #[serde(rename = "kup.dev/broken")]
+    broken: Option<String>,
     #[serde(rename = "kubeadm.alpha.kubernetes.io/cri-socket")]
     cri_socket: Option<String>,
     #[serde(rename = "kup.dev/marks")]
@@ -221,7 +225,7 @@ impl From<Object> for LiveNode {
         let status = status.unwrap_or_default();
         let info = status.node_info.unwrap_or_default();
         let Conditions { ready, problems } = status.conditions.unwrap_or_default();
-        let Annotations { cordoned_by, cri_socket, own_marks, no_scale_down, no_disruption } =
+        let Annotations { cordoned_by, broken, cri_socket, own_marks, no_scale_down, no_disruption } =
             metadata.annotations.unwrap_or_default();
         let Labels { no_traffic, karpenter_pool } = metadata.labels.unwrap_or_default();
         let marks =
@@ -230,6 +234,7 @@ impl From<Object> for LiveNode {
             name: metadata.name.unwrap_or_default(),
             resource_version: metadata.resource_version,
             cordoned_by,
+            broken,
             cri_socket,
             has_marks: marks.into_iter().filter_map(|(mark, value)| value.map(|_| mark)).collect(),
             own_marks,

@@ -11,7 +11,7 @@ pub mod releases;
 mod restore;
 pub mod snapshot;
 pub(crate) mod snapshot_tool;
-mod static_pods;
+pub(crate) mod static_pods;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

@@ -95,6 +95,24 @@ impl Action for EtcdRestore {
     }
 }
 
+/// Fails if a restore has reached only some members. If they started now, they would form two clusters.
+pub(crate) async fn must_not_be_half_done(cx: &Context) -> Result<()> {
+    let mut runs = Vec::new();
+    let mut is_half_done = false;
+    for node in cx.inventory.nodes.values().filter(|node| node.etcd) {
+        let host = Host::named(cx, node);
+        runs.push(host.read(MARK).await?);
+        is_half_done |= host.exists(&restored(&Peer::of(&host).await?.data)).await?;
+    }
+
+    runs.dedup();
+    if runs.len() == 1 && !is_half_done {
+        return Ok(());
+    }
+    let hint = "finish the restore with std/etcd-restore, or undo it with `kup rollback` of its run";
+    Err(Failure::last("etcd stays stopped, because a restore has not reached all members").with_hint(hint))
+}
+
 /// Puts the restored data into place when the tool has ended.
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
     failure::expect_work(WHAT, &output)?;

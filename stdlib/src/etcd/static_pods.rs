@@ -4,11 +4,18 @@
 //! the service.
 
 use crate::components::etcd::member::{self, MANIFESTS, STOPPED};
+use crate::etcd::restore;
 use crate::host::containers::container;
 use crate::verb::*;
 
 /// The component that may be a systemd service instead of a static pod.
 const ETCD: &str = "etcd";
+
+/// The file in [`STOPPED`] which records that kup has stopped the service of etcd.
+const ETCD_SERVICE: &str = "etcd.service";
+
+/// The pods that the verbs can stop.
+const PODS: [&str; 4] = [ETCD, "kube-apiserver", "kube-controller-manager", "kube-scheduler"];
 
 /// How often the containers are polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -102,10 +109,18 @@ impl StaticPods {
         for pod in pods.iter().filter(|pod| has(&there, pod)) {
             host.change(&["mv", "-f", "-T", &file(from, pod), &file(to, pod)]).await?;
         }
-        if service(host, pods).await?.is_some_and(|runs| runs == (self == StaticPods::Stop)) {
+        let Some(runs) = service(host, pods).await? else { return Ok(()) };
+        let mark = format!("{STOPPED}/{ETCD_SERVICE}");
+        if self == StaticPods::Stop && runs {
+            host.write(&mark, "kup has stopped this service\n", 0o600).await?;
+        }
+        if runs == (self == StaticPods::Stop) {
             // The first etcd member only becomes ready after other members have joined it.
             let verb = self.choose("stop", "start");
             host.change(&["systemctl", verb, "--no-block", ETCD]).await?;
+        }
+        if self == StaticPods::Start {
+            host.change(&["rm", "-f", &mark]).await?;
         }
         Ok(())
     }
@@ -123,6 +138,26 @@ impl StaticPods {
     fn done(self, pods: &[String]) -> String {
         format!("{} {}", pods.join(", "), self.choose("stopped", "running"))
     }
+}
+
+/// Returns whether `stop static pods` has put a file into [`STOPPED`].
+pub(crate) fn is_own(file: &str) -> bool {
+    file == ETCD_SERVICE || file.strip_suffix(".yaml").is_some_and(|pod| PODS.contains(&pod))
+}
+
+/// Starts the pod or the service of such a file, which an earlier run has left.
+pub(crate) async fn release(cx: &Context, host: &Host, file: &str) -> Result<()> {
+    let pod = file.split('.').next().unwrap_or(file);
+    if has(&host.files("-A", MANIFESTS).await?, pod) {
+        let text = format!("{} has a new manifest of {pod}, besides the one that kup has stopped", host.name);
+        return Err(
+            Failure::last(text).with_hint(format!("if the new one is right, delete {STOPPED}/{file} there"))
+        );
+    }
+    if pod == ETCD {
+        restore::must_not_be_half_done(cx).await?;
+    }
+    StaticPods::Start.shift(host, &[pod.to_string()]).await
 }
 
 /// Checks that none of these pods is running on a host or about to start.

@@ -105,6 +105,20 @@ impl BackgroundWork for Units {
     }
 }
 
+/// Returns the running units of all runs. `files` are those in [`FOLDER`].
+pub(crate) async fn running_units(host: &Host, files: &[String]) -> Result<Vec<String>> {
+    let mut running = Vec::new();
+    for unit in
+        files.iter().filter_map(|file| file.strip_suffix(".out")).filter(|unit| unit.starts_with("kup-"))
+    {
+        let found = state(host, unit).await.map_err(|error| failure::shell(&error))?;
+        if found.is_some_and(|properties| !properties.ended()) {
+            running.push(format!("{unit}.service"));
+        }
+    }
+    Ok(running)
+}
+
 /// Removes the units of this attempt and of earlier ones, except those that are still running: the step has timed out, and its
 /// next attempt follows the unit. Errors never fail the step, because the files are in /run and disappear at the next boot.
 pub async fn clean(cx: &Context) {

@@ -1,11 +1,13 @@
 //! `install`: installs Kubernetes packages of one version, and always restores their holds afterwards.
 //!
 //! apt removes the hold of a package when it is installed. kup therefore writes the names of the
-//! held packages to a file on the node first, and deletes the file after it has restored the holds.
+//! held packages to a file on the node first, and deletes the file after it has restored the holds. A step also takes over its
+//! packages from the files of earlier runs.
 
 use crate::host::FOLDER;
 use crate::host::background::Unit;
 use crate::node::restart_kubelet;
+use crate::packages::holds::{self, HoldNote};
 use crate::packages::{InstallMode, Package, Packages, checked_name, kubernetes};
 use crate::verb::*;
 
@@ -21,15 +23,15 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let installed = packages.installed(&names).await?;
-        let let_go = host.read(&held_file(cx)).await?;
+        let notes = notes_of(cx, &host, &names).await?;
         let fits = |package: &Package| package.is_at(&version);
-        if installed.len() == names.len() && installed.iter().all(fits) && let_go.is_none() {
+        if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
             return Ok(done(format!("{} at {version}", names.join(", "))));
         }
         let mut held = packages.held(&names).await?;
-        for name in let_go.iter().flat_map(|text| text.lines()) {
-            if names.iter().any(|n| n == name) && !held.iter().any(|h| h == name) {
-                held.push(name.to_string());
+        for name in notes.iter().flat_map(|note| &note.packages) {
+            if names.contains(name) && !held.contains(name) {
+                held.push(name.clone());
             }
         }
         let mut now: Vec<String> = installed
@@ -46,7 +48,10 @@ impl Action for Install {
         }
         let lower = Value::Bool(lower);
         let packages = to_value(&installed);
-        let before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
+        let mut before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
+        if notes.iter().any(|note| note.path != held_file(cx)) {
+            before = with_fields(&before, [("takes_over", Value::Bool(true))]);
+        }
         Ok(needs_with(now.join(", "), version.to_string(), before))
     }
 
@@ -65,7 +70,10 @@ impl Action for Install {
             return started(unit);
         }
         if !held.is_empty() {
-            host.write_private(&held_file(cx), &(held.join("\n") + "\n")).await?;
+            holds::write(&host, &held_file(cx), &held).await?;
+        }
+        if before.get("takes_over").is_some() {
+            take_over(cx, &host, &held).await?;
         }
         let command = packages.install(&exact, modes(before).0).await?;
         let command = if cx.long { host.with_proxies(command).await? } else { command };
@@ -199,6 +207,27 @@ async fn ended(
     Ok(Progress::Done(to_value(exact)))
 }
 
+/// Returns the files of all runs that name one of these packages.
+async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
+    // The sudo rules of an older kup may not allow `ls`.
+    let own = || vec![background::step_file(cx, holds::ENDING)];
+    let files = host.files("-A", FOLDER).await.unwrap_or_else(|_| own());
+    let mut notes = holds::read(host, &files).await?;
+    notes.retain(|note| note.packages.iter().any(|name| names.contains(name)));
+    Ok(notes)
+}
+
+/// Removes packages from the files of other steps. The file of this step must have them already.
+async fn take_over(cx: &Context, host: &Host, held: &[String]) -> Result<()> {
+    for mut note in notes_of(cx, host, held).await? {
+        if note.path != held_file(cx) {
+            note.packages.retain(|name| !held.contains(name));
+            holds::write(host, &note.path, &note.packages).await?;
+        }
+    }
+    Ok(())
+}
+
 /// Restores the holds, and deletes the file on the node.
 async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<()> {
     if held.is_empty() {
@@ -210,7 +239,7 @@ async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> R
 
 /// Returns the path of the file on the node with the packages to hold. It is not in /run, so that it survives a reboot.
 fn held_file(cx: &Context) -> String {
-    format!("{FOLDER}/{}", background::step_file(cx, "held"))
+    format!("{FOLDER}/{}", background::step_file(cx, holds::ENDING))
 }
 
 fn names(cx: &Context) -> Result<Vec<String>> {
@@ -262,6 +291,7 @@ mod tests {
         assert_eq!(value.to_string(), "{kubelet: 1.34.4-1.1, kubectl: 1.34.4-1.1}");
         expect_test::expect![[r#"
             dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n kubelet kubectl
+            ls -A /var/lib/kup
             apt-mark showhold
             apt-cache madison kubelet kubectl
             mkdir -p -m 0700 /var/lib/kup

@@ -16,7 +16,7 @@ pub mod restart_kubelet;
 pub(crate) mod service;
 mod uncordon;
 pub(crate) mod wait_gpus;
-mod wait_healthy;
+pub(crate) mod wait_healthy;
 mod wait_pods;
 
 /// Returns the actions of the native verbs.

@@ -50,6 +50,11 @@ async fn change(kube: &kube::Client, names: Vec<String>, patch: PatchOf) -> Resu
     futures::stream::iter(changes).buffer_unordered(AT_ONCE).try_collect().await
 }
 
+/// Removes the mark from one node.
+pub(crate) async fn unmark_one(kube: &kube::Client, name: &str) -> Result<()> {
+    change(kube, vec![name.to_string()], unmark).await
+}
+
 /// Removes all marks from the nodes of a cluster.
 async fn unmark_workers(ports: &Ports) -> Result<()> {
     let kube = api::client(ports)?;

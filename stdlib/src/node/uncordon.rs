@@ -1,5 +1,6 @@
 //! `uncordon`: makes a node schedulable again if kup cordoned it.
 
+use crate::node::drain::surge;
 use crate::scheduling::cordon::{self, CordonOwner, LEFT};
 use crate::verb::*;
 
@@ -10,17 +11,31 @@ impl Action for Uncordon {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let node = api::live_node(&api::client(&cx.ports)?, args::node_of(cx)?).await?;
         let claimed = node.cordoned_by.is_some();
+        let is_of_earlier_run = node.cordoned_by.as_ref().is_some_and(|run| *run != cx.run_id);
+        let before = if is_of_earlier_run { Value::Bool(true) } else { Value::None };
         Ok(match cordon::cordon_owner(&node) {
-            CordonOwner::None if claimed => needs("uncordoned by hand, still marked by kup", "schedulable"),
+            CordonOwner::None if claimed => {
+                needs_with("uncordoned by hand, still marked by kup", "schedulable", before)
+            }
             CordonOwner::None => done("schedulable"),
-            CordonOwner::Kup => needs("cordoned", "schedulable"),
+            CordonOwner::Kup => needs_with("cordoned", "schedulable", before),
             CordonOwner::Other => done(left_cordoned(args::node_of(cx)?)),
         })
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+    async fn start(&self, cx: &Context, is_of_earlier_run: &Value) -> Result<Progress> {
+        // The drain of that run may have ended in the middle of a `surge`.
+        let mut warning = None;
+        if *is_of_earlier_run == Value::Bool(true) {
+            let restored = surge::restore(&api::client(&cx.ports)?, args::node_of(cx)?).await;
+            warning = restored.err().map(|failure| format!("{}; see `kup run std/release`", failure.message));
+        }
+
         cordon::uncordon_step(cx).await?;
-        Ok(Progress::Done(Value::None))
+        Ok(match warning {
+            Some(warning) => Progress::Noted(Note::from("schedulable").with_warnings([warning])),
+            None => Progress::Done(Value::None),
+        })
     }
 }
 

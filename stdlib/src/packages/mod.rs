@@ -8,6 +8,7 @@ use crate::verb::*;
 pub(crate) mod apt_login;
 pub(crate) mod downloaded;
 pub(crate) mod files;
+pub(crate) mod holds;
 pub(crate) mod old_repository;
 pub(crate) mod repository;
 pub(crate) mod signing_key;

@@ -1,7 +1,9 @@
-//! `check nodes ready`: checks that every node is Ready, still has its kubelet, and has no resource pressure.
+//! `check nodes ready`: checks that every node is Ready, still has its kubelet, and has no resource pressure. A plan also
+//! shows the leftovers of earlier runs with this check, because nearly each playbook has it.
 
 use crate::finding::NODE_NOT_READY;
 use crate::health::{self, heartbeat};
+use crate::leftovers;
 use crate::verb::*;
 
 /// Implements `check nodes ready`.
@@ -30,13 +32,23 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         silent = heartbeat::silent_nodes(&cx.ports, &cx.inventory, &names).await?;
         unfit.extend(silent.names.iter().map(|name| (name.clone(), heartbeat::problem(name))));
     }
-    if let Some((_, first)) = unfit.first() {
-        let findings = unfit.iter().map(|(name, why)| NODE_NOT_READY.at(name, why.to_string())).collect();
-        // The node may become Ready a moment later.
-        let failure =
-            Failure { class: Class::Transient, culprit: first.culprit.clone(), ..Failure::of(findings) };
-        return Err(failure.with_hint("repair these nodes before you upgrade"));
+
+    let mut findings = Findings::default();
+    // During the run, its own cordons would count too.
+    if cx.is_plan() {
+        leftovers::warn(cx, &mut findings).await;
     }
+    if let Some((_, first)) = unfit.first() {
+        unfit.iter().for_each(|(name, why)| findings.refuse(NODE_NOT_READY.at(name, why.to_string())));
+        let failed = findings.conclude(String::new(), "repair these nodes before you upgrade");
+        // The node may become Ready a moment later.
+        return failed.map_err(|failure| Failure {
+            class: Class::Transient,
+            culprit: first.culprit.clone(),
+            ..failure
+        });
+    }
+
     let mut ready = format!("{} ready", count(names.len(), "node"));
     if !left_out.is_empty() {
         ready.push_str(&format!("; left out: {}", left_out.join(", ")));
@@ -44,8 +56,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if !cordoned.is_empty() {
         ready.push_str(&format!("; cordoned already: {}", cordoned.join(", ")));
     }
-    let warning = silent.lacks_right.then(|| format!("your user lacks {}", heartbeat::MISSING_RIGHT));
-    Ok(Note::from(ready).with_warnings(to_repair.into_iter().chain(warning)))
+    to_repair.into_iter().for_each(|text| findings.warn(nameless(text)));
+    if silent.lacks_right {
+        findings.warn(nameless(format!("your user lacks {}", heartbeat::MISSING_RIGHT)));
+    }
+    findings.conclude(ready, "")
 }
 
 #[cfg(test)]

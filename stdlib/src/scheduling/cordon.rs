@@ -72,10 +72,15 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
 /// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
 pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
     change(kube, name, |node| {
-        let mut patch =
-            json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+        let mut patch = json!({});
+        if node.cordoned_by.is_some() {
+            patch = json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+        }
+        if node.broken.is_some() {
+            patch["metadata"]["annotations"][BROKEN] = Json::Null;
+        }
         marks::remove(node, &mut patch);
-        node.cordoned_by.is_some().then_some(patch)
+        (patch != json!({})).then_some(patch)
     })
     .await
 }

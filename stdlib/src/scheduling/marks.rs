@@ -36,7 +36,7 @@ pub(crate) fn remove(node: &LiveNode, patch: &mut Json) {
 }
 
 /// Returns the marks that kup has added to a node.
-fn own(node: &LiveNode) -> impl Iterator<Item = &str> {
+pub(crate) fn own(node: &LiveNode) -> impl Iterator<Item = &str> {
     let listed = node.own_marks.iter().flat_map(|marks| marks.split(','));
     listed.filter(|mark| [NO_TRAFFIC, NO_SCALE_DOWN, NO_DISRUPTION].contains(mark))
 }

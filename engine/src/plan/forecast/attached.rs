@@ -1,10 +1,14 @@
 //! Decides which attached blocks run. The steps of the playbook decide this, and not the attached ones: a block runs if its point
 //! has a change with work. So a second run of an upgrade takes no node out of a load balancer. If a point only reads, the changes of
-//! the whole playbook decide.
+//! the whole playbook decide. An `after` also runs if the cluster records that an earlier run has left it unfinished.
 
 use std::collections::HashMap;
 use std::ops::Range;
 
+use dsl::program::Kind;
+
+use super::ProbeResult;
+use crate::check::Check;
 use crate::plan::{AttachedBlock, Plan, StepId};
 
 /// The attached blocks of a plan, with their steps.
@@ -14,6 +18,8 @@ pub(super) struct Blocks<'p> {
     steps: Vec<Range<usize>>,
     /// For each step, whether it is in one of the blocks.
     pub(super) is_attached: Vec<bool>,
+    /// For each block, whether it is an `after` that an earlier run has left unfinished.
+    is_unfinished: Vec<bool>,
 }
 
 impl<'p> Blocks<'p> {
@@ -23,7 +29,17 @@ impl<'p> Blocks<'p> {
             plan.attached.iter().map(|block| indexes(&ranges[block.scope.0 as usize])).collect();
         let mut is_attached = vec![false; plan.steps.len()];
         steps.iter().for_each(|steps| is_attached[steps.clone()].fill(true));
-        Blocks { plan, steps, is_attached }
+        Blocks { plan, is_unfinished: vec![false; steps.len()], steps, is_attached }
+    }
+
+    /// Finds the unfinished blocks in the probes of their last steps.
+    pub(super) fn note_unfinished(&mut self, probes: &[Option<&ProbeResult>]) {
+        let has_record = |i: usize| {
+            self.plan.steps[i].kind == Kind::AttachmentEnd
+                && matches!(probes[i], Some(Ok(Check::Needs { .. })))
+        };
+        self.is_unfinished =
+            self.steps.iter().map(|steps| steps.clone().next_back().is_some_and(has_record)).collect();
     }
 
     /// Returns each block with the indexes of its steps.
@@ -60,7 +76,10 @@ impl<'p> Blocks<'p> {
                 false => has_playbook_work && (own.peek().is_none() || own.any(|i| counts[i])),
             }
         };
-        self.plan.attached.iter().map(is_needed).collect()
+        let blocks = self.plan.attached.iter().zip(&self.is_unfinished);
+        blocks
+            .map(|(block, is_unfinished)| *is_unfinished || (!block.is_of_earlier_run && is_needed(block)))
+            .collect()
     }
 
     /// Adds the blocks that run to the steps that count. An attached change can need a drain or a snapshot, which can be a point

@@ -93,6 +93,9 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
         | Kind::Soak
         | Kind::Wait
         | Kind::Recovery
+        | Kind::AttachmentBegin
+        | Kind::AttachmentEnd
+        | Kind::Release
         | Kind::DrainCheck => Vec::new(),
     }
 }

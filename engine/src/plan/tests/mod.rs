@@ -305,6 +305,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
     };
     Program {
         recovery: None,
+        records: None,
         run_settings: Vec::new(),
         title: "Upgrade".into(),
         params: vec![param],

@@ -32,7 +32,7 @@ pub(crate) mod left_out;
 pub(crate) mod pods;
 pub(crate) mod remaining;
 mod rounds;
-mod surge;
+pub(crate) mod surge;
 mod work;
 
 /// How often the node is polled.

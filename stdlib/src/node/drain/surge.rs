@@ -2,8 +2,9 @@
 //! which then creates another one. The old pod still serves, and the Deployment itself never changes, so a crash leaves nothing to
 //! repair there. <https://kubernetes.io/docs/concepts/workloads/controllers/replicaset/#isolating-pods-from-a-replicaset>
 
+use k8s_openapi::api::apps::v1::ReplicaSet;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
-use kube::api::{Api, Patch, PatchParams};
+use kube::api::{Api, ListParams, Patch, PatchParams};
 
 use super::pods::{DrainedPod, pods_on};
 use crate::api::Source;
@@ -11,7 +12,7 @@ use crate::applications::REPLACED;
 use crate::verb::*;
 
 /// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.
-const REVISION: &str = "pod-template-hash";
+pub(crate) const REVISION: &str = "pod-template-hash";
 
 /// Takes a pod out of its ReplicaSet. Returns false if a new pod could not start beside it, because only one node can mount
 /// one of its volumes.
@@ -41,6 +42,28 @@ pub(super) async fn undo(kube: &kube::Client, node: &str) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Does the same as [`undo`] for the pods of an earlier run. Fails if a set does not exist any more, because nothing would ever
+/// delete its pod.
+pub(crate) async fn restore(kube: &kube::Client, node: &str) -> Result<()> {
+    let mut orphan = None;
+    for pod in pods_on(kube, node, Source::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
+        let Some(set) = &pod.replaced else { continue };
+        let Some((_, revision)) = set.rsplit_once('-') else { continue };
+        let sets = Api::<ReplicaSet>::namespaced(kube.clone(), &pod.target.namespace);
+        let params = ListParams::default().fields(&format!("metadata.name={set}"));
+        if api::list("list the ReplicaSets", &sets, params).await?.is_empty() {
+            orphan = Some(pod.target.clone());
+        } else {
+            patch(kube, pod, json!(revision), Json::Null).await?;
+        }
+    }
+
+    let Some(pod) = orphan else { return Ok(()) };
+    let hint =
+        format!("delete it if nothing needs it: `kubectl -n {} delete pod {}`", pod.namespace, pod.name);
+    Err(Failure::last(format!("the ReplicaSet of pod {pod} does not exist any more")).with_hint(hint))
 }
 
 async fn patch(kube: &kube::Client, pod: &DrainedPod, revision: Json, set: Json) -> Result<()> {

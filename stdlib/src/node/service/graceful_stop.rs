@@ -13,7 +13,10 @@ use crate::host::quote::in_one_shell;
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
 
-const UNIT: &str = "kup-restart-kubelet.service";
+pub(crate) const UNIT: &str = "kup-restart-kubelet.service";
+
+/// The file which records that kup has stopped the kubelet. A reboot removes it, and starts the kubelet.
+pub(crate) const MARK: &str = "/run/kup/kubelet-stopped";
 
 /// The static pods in the order in which they stop: each one before those that it needs.
 const ORDER: [&str; 4] = ["kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"];
@@ -52,8 +55,18 @@ pub(crate) async fn begin(host: &Host) -> Result<()> {
         }
     }
     commands.push(systemctl("start"));
+    commands.push(["rm", "-f", MARK].map(String::from).to_vec());
+
+    host.make_folder(background::FOLDER).await?;
+    host.write(MARK, "kup has stopped the kubelet\n", 0o600).await?;
     let run = ["systemd-run", &format!("--unit={UNIT}"), "--collect", "-q", "--"].map(String::from);
     host.ask(Command::change(run.into_iter().chain(in_one_shell(&commands, ";")?.argv))).await.map(drop)
+}
+
+/// Starts a kubelet whose unit has ended too early.
+pub(crate) async fn start_kubelet(host: &Host) -> Result<()> {
+    host.change(&["systemctl", "start", "kubelet"]).await?;
+    host.change(&["rm", "-f", MARK]).await
 }
 
 /// Returns whether the unit still stops the pods.

@@ -15,7 +15,7 @@ use crate::health::servers;
 use crate::host::quote::quoted_if_needed;
 use crate::verb::*;
 
-const MARK: &str = "/var/lib/kup/out-of-service";
+pub(crate) const MARK: &str = "/var/lib/kup/out-of-service";
 
 /// How often kup looks at the address and at the API server.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -48,6 +48,16 @@ impl Mark {
     async fn write(&self, host: &Host) -> Result<()> {
         host.write_private(MARK, &format!("{}\n", json!(self))).await
     }
+}
+
+/// Names what kup has taken away from a node that is out of service. `return to service` explains a mark that it cannot read.
+pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
+    let Ok(Some(mark)) = Mark::read(host).await else { return Vec::new() };
+    let mut parts: Vec<String> = mark.holders.iter().map(|holder| format!("{holder} is stopped")).collect();
+    if mark.balancer {
+        parts.push("out of the load balancer of the API".to_string());
+    }
+    parts
 }
 
 /// Returns whether a host is a control plane node, and another one can take its clients.

@@ -1,0 +1,75 @@
+//! The command that returns what a run has taken from its cluster.
+
+use std::path::Path;
+
+use dsl::program::Kind;
+use engine::params::Origin;
+use engine::plan::StepId;
+use engine::scheduler::StepState;
+
+use crate::options::RunOptions;
+use crate::options::hint::Proposal;
+use crate::playbook::compile;
+use crate::record::run_record::RunRecord;
+
+const PLAYBOOK: &str = "std/release";
+
+/// Returns the command, unless the run has changed nothing on its cluster. Only the cluster knows whether something is left.
+pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
+    let plan = saved.plan();
+    let has_changed = |id: StepId| {
+        let step = plan.step(id);
+        let record = saved.state().step(id);
+        let can_take =
+            (step.touches_cluster() && !step.only_downloads()) || step.kind == Kind::AttachmentBegin;
+        can_take && record.undo_state.is_some() && record.state != StepState::Undone
+    };
+    // A new run of the same playbook is proposed anyway.
+    let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
+    if releases || !plan.ids().any(has_changed) {
+        return None;
+    }
+
+    // A run from another machine does not have its command.
+    let old = saved.run_options().or_else(|| (!saved.is_simulated()).then(RunOptions::default))?;
+    let mut args = RunOptions {
+        file: Some(PLAYBOOK.into()),
+        without: old.without.clone(),
+        sim: old.sim.clone(),
+        hosts: old.hosts.clone(),
+        no_cluster: old.no_cluster,
+        ..RunOptions::default()
+    };
+    if !saved.scheduler().unfinished_pairs().is_empty() {
+        args.with.clone_from(&old.with);
+        args.path.clone_from(&old.path);
+    }
+
+    let program =
+        compile::read(Path::new(PLAYBOOK), &args.path, &args.with).ok().and_then(|checked| checked.program);
+    let Some(program) = program else {
+        // An extension has changed, or is gone. The playbook names its `after` without it.
+        return Some(Proposal::new_run(&RunOptions { with: Vec::new(), path: Vec::new(), ..args }));
+    };
+    for param in &program.params {
+        add_value(&mut args, &param.name, saved, &old);
+    }
+    Some(Proposal::new_run(&args))
+}
+
+/// Gives a parameter the value that it has in the run, unless that is its default.
+fn add_value(args: &mut RunOptions, name: &str, saved: &RunRecord, old: &RunOptions) {
+    let is_own = |pair: &&String| pair.split('=').next() == Some(name);
+    if let Some(pair) = old.set.iter().rfind(is_own) {
+        return args.set.push(pair.clone());
+    }
+    if let Some(pair) = old.set_file.iter().rfind(is_own) {
+        return args.set_file.push(pair.clone());
+    }
+
+    let plan = saved.plan();
+    let is_given = plan.origins.get(name).is_some_and(|origin| *origin != Origin::Default.to_string());
+    if is_given && let Some(value) = plan.params.get(name) {
+        args.set.push(format!("{name}={value}"));
+    }
+}

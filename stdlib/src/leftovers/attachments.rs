@@ -1,0 +1,126 @@
+//! `begin attachment` and `end attachment`: record on the cluster that the `before` of an attachment has begun to change
+//! something, and that its `after` has not ended. The planner adds both steps.
+//!
+//! Each record is an annotation of one Lease. Each run has the rights for it, and it outlives a node. It contains no command,
+//! because the cluster must not decide what runs on this machine.
+
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use serde::Serialize;
+
+use crate::host::hash;
+use crate::verb::*;
+
+const LEASE: &str = "kup-unfinished";
+
+/// The start of the key of each record.
+const PREFIX: &str = "kup.dev/after-";
+
+/// After so many attempts, a step continues without its record. The work of the user may be what brings the API back.
+const ATTEMPTS: u32 = 4;
+
+/// An attachment whose `after` is missing.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Unfinished {
+    /// Its file and its point, such as `ceph.kup at outage`.
+    pub(super) attachment: String,
+    /// The node of the point; empty if it has none.
+    pub(super) node: String,
+}
+
+impl Unfinished {
+    fn of(cx: &Context) -> Result<Unfinished> {
+        let node = args::optional_text(cx, "subject").unwrap_or_default().to_string();
+        Ok(Unfinished { attachment: args::text(cx, "attachment")?.to_string(), node })
+    }
+
+    fn key(&self) -> String {
+        format!("{PREFIX}{:.12}", hash::of(format!("{}\n{}", self.attachment, self.node)))
+    }
+
+    /// Returns the ways to finish it.
+    pub(super) fn hint(&self) -> String {
+        format!(
+            "run std/release or the same playbook again, with this extension and its values; if you have done its \
+             after by hand: `kubectl -n {} annotate lease {LEASE} {}-`",
+            api::SYSTEM,
+            self.key()
+        )
+    }
+}
+
+/// Reads all records.
+pub(super) async fn unfinished(kube: &kube::Client) -> Result<Vec<Unfinished>> {
+    let lease = api::find_in::<Lease>(&format!("read the lease {LEASE}"), kube, api::SYSTEM, LEASE).await?;
+    let annotations = lease.and_then(|lease| lease.metadata.annotations).unwrap_or_default();
+    let records = annotations.into_iter().filter(|(key, _)| key.starts_with(PREFIX));
+    Ok(records.filter_map(|(_, text)| serde_json::from_str(&text).ok()).collect())
+}
+
+/// Adds or removes the record of a step. A merge patch changes only its key, so lanes do not disturb each other.
+async fn write(cx: &Context, is_unfinished: bool) -> Result<()> {
+    let record = Unfinished::of(cx)?;
+    let leases = Api::<Lease>::namespaced(api::client(&cx.ports)?, api::SYSTEM);
+    let what = format!("write the lease {LEASE}");
+    let text = is_unfinished.then(|| json!(record).to_string());
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": { record.key(): text } } }));
+    let params = PatchParams::default();
+    if api::find(&what, leases.patch(LEASE, &params, &patch)).await?.is_some() || !is_unfinished {
+        return Ok(());
+    }
+
+    let metadata = ObjectMeta { name: Some(LEASE.to_string()), ..ObjectMeta::default() };
+    let empty = Lease { metadata, spec: None };
+    // Another lane can create it first.
+    api::unless(&[409], &what, leases.create(&PostParams::default(), &empty)).await?;
+    api::call(&what, leases.patch(LEASE, &params, &patch)).await.map(drop)
+}
+
+/// Implements both verbs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Record {
+    Begin,
+    End,
+}
+
+#[async_trait]
+impl Action for Record {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let record = Unfinished::of(cx)?;
+        let is_recorded = match unfinished(&api::client(&cx.ports)?).await {
+            Ok(all) => all.contains(&record),
+            // In a plan, work of `end attachment` means that an earlier run has left the record.
+            Err(failure) if cx.is_plan() => return Err(failure),
+            Err(_) => return Ok(needs("", "")),
+        };
+        Ok(match (self, is_recorded) {
+            (Record::Begin, true) => done("an earlier run has begun it"),
+            (Record::End, true) if cx.is_plan() => needs("left unfinished by an earlier run", "finished"),
+            (Record::Begin, false) | (Record::End, true) => needs("", ""),
+            (Record::End, false) => done("nothing is unfinished"),
+        })
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let Err(failure) = write(cx, *self == Record::Begin).await else {
+            return Ok(Progress::Done(Value::None));
+        };
+        if failure.class == Class::Transient && cx.attempt < ATTEMPTS {
+            return Err(failure);
+        }
+        let effect = match self {
+            Record::Begin => "only this run knows that the after must follow",
+            Record::End => "a later run may repeat the after",
+        };
+        let warning = format!("{}, so {effect}", failure.message);
+        Ok(Progress::Noted(Note::from("not recorded").with_warnings([warning])))
+    }
+
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
+        // A rollback must not wait for the API, because a later undo may bring it back. If the record stays, each check names it.
+        if let Err(failure) = write(cx, *self == Record::End).await {
+            tracing::warn!(error = failure.message, "the record of an attachment was not changed");
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,133 @@
+//! Finds the leftovers that the API shows: those of nodes, of pods and of attachments.
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, ListParams};
+use runtime::session::Session;
+
+use super::{Leftover, attachments};
+use crate::api::{LiveNode, Source};
+use crate::node::drain::pods::pods_on;
+use crate::node::drain::surge::REVISION;
+use crate::scheduling::cordon::{CORDONED, other_taints};
+use crate::scheduling::marks;
+use crate::verb::*;
+
+/// Leftovers, each with its node.
+type Found = Vec<(String, Leftover)>;
+
+/// A pod that `surge` has taken out of its ReplicaSet.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReleasedPod {
+    /// Its namespace and name.
+    pub name: String,
+    /// The name of its node.
+    pub node: String,
+}
+
+/// Returns the answer of each request. A role can lack the right for one of them.
+pub(super) async fn find_all(session: &Session) -> Vec<Result<Found>> {
+    let Some(kube) = &session.ports.kube else { return Vec::new() };
+    let nodes = async {
+        let mut found = Found::new();
+        for node in api::live_nodes(kube).await?.iter() {
+            found.extend(of_node(node).into_iter().map(|leftover| (node.name.clone(), leftover)));
+        }
+        Ok(found)
+    };
+    let pods = async {
+        let pods = released_pods(kube).await?.into_iter();
+        Ok(pods.map(|pod| (pod.node.clone(), Leftover::Pod(pod))).collect())
+    };
+    let afters = async {
+        let afters = attachments::unfinished(kube).await?.into_iter();
+        Ok(afters.map(|after| (after.node.clone(), Leftover::After(after))).collect())
+    };
+    let (nodes, pods, afters) = futures::join!(nodes, pods, afters);
+    vec![nodes, pods, afters]
+}
+
+/// Returns the leftovers of one node.
+pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>> {
+    let Some(kube) = &session.ports.kube else { return Ok(Vec::new()) };
+    let name = &node.name;
+    let mut found = Vec::new();
+    if !node.outside_cluster {
+        let pods = pods_on(kube, name, Source::Cache);
+        let (object, pods) = futures::try_join!(api::find_live_node(kube, name), pods)?;
+        for pod in pods.iter().filter(|pod| pod.replaced.is_some() && pod.end.is_none()) {
+            found.push(Leftover::Pod(ReleasedPod { name: pod.target.to_string(), node: name.clone() }));
+        }
+        found.extend(object.iter().flat_map(of_node));
+    }
+
+    let afters = attachments::unfinished(kube).await?.into_iter();
+    found.extend(afters.filter(|after| after.node == *name).map(Leftover::After));
+    Ok(found)
+}
+
+fn of_node(node: &LiveNode) -> Vec<Leftover> {
+    let mut found = Vec::new();
+    if other_taints(node).is_some() {
+        found.push(Leftover::Taint);
+    }
+
+    let mut marks: Vec<String> = marks::own(node).map(str::to_string).collect();
+    match &node.cordoned_by {
+        Some(run) if node.is_unschedulable => {
+            found.push(Leftover::Cordon { run: run.clone(), marks, broken: node.broken.clone() })
+        }
+        Some(_) => {
+            marks.push(CORDONED.to_string());
+            found.push(Leftover::Marks(marks));
+        }
+        None if !marks.is_empty() => found.push(Leftover::Marks(marks)),
+        None => {}
+    }
+    found
+}
+
+/// Lists the pods of a cluster that `surge` has taken out of their ReplicaSets, unless they are being deleted.
+pub async fn released_pods(kube: &kube::Client) -> Result<Vec<ReleasedPod>> {
+    // The API cannot select by annotations. This leaves out at least the ordinary pods of Deployments.
+    let params = ListParams::default().labels(&format!("!{REVISION}"));
+    let mut pods = Vec::new();
+    let add = |ListedPod { metadata, spec }: ListedPod| {
+        if metadata.annotations.replaced.is_some() && metadata.deletion_timestamp.is_none() {
+            pods.push(ReleasedPod {
+                name: format!("{}/{}", metadata.namespace, metadata.name),
+                node: spec.node_name,
+            });
+        }
+    };
+    api::pages("list the pods", &Api::<Pod>::all(kube.clone()), params, add).await?;
+    Ok(pods)
+}
+
+/// The parts of a Pod object that kup reads here.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct ListedPod {
+    metadata: Metadata,
+    spec: Spec,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Metadata {
+    namespace: String,
+    name: String,
+    annotations: Annotations,
+    deletion_timestamp: Option<String>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+struct Annotations {
+    #[serde(rename = "kup.dev/replaced")]
+    replaced: Option<String>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Spec {
+    node_name: String,
+}

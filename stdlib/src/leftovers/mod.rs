@@ -1,0 +1,187 @@
+//! Leftovers: what a run has taken from a cluster, and has not returned. The cluster records each of them before kup takes it,
+//! so any process finds them without the journal. The verbs are declared in `node.kup` and `preflight.kup`.
+//!
+//! ```text
+//! cordon, marks, soft taint      the Node
+//! pod outside its ReplicaSet     an annotation of the pod
+//! unfinished `after`             the Lease kube-system/kup-unfinished
+//! holds, out of service          files in /var/lib/kup
+//! stopped static pods            /etc/kubernetes/kup-stopped
+//! stopped kubelet, commands      files in /run/kup
+//! ```
+
+mod attachments;
+mod in_api;
+mod on_host;
+mod release;
+
+use std::fmt;
+
+use indexmap::IndexMap;
+use runtime::session::Session;
+
+use self::attachments::Unfinished;
+pub use self::in_api::{ReleasedPod, released_pods};
+use crate::checks::check;
+use crate::finding::LEFTOVER;
+use crate::host::together;
+use crate::packages::holds::HoldNote;
+use crate::verb::*;
+
+/// Returns the actions of the native verbs.
+pub(crate) fn verbs() -> Vec<Verb> {
+    vec![
+        check("check leftovers", |cx| Box::pin(check_leftovers(cx))),
+        verb("release node", release::ReleaseNode),
+        verb("begin attachment", attachments::Record::Begin),
+        verb("end attachment", attachments::Record::End),
+    ]
+}
+
+/// One thing that kup has not returned.
+#[derive(Clone, Debug, PartialEq, Eq)]
+enum Leftover {
+    /// The unit of a command that a run has started, and that has not ended.
+    Command(String),
+    Holds(HoldNote),
+    Kubelet,
+    /// A file in the folder of the stopped static pods.
+    Stopped(String),
+    /// The parts of its service that a control plane node has left.
+    OutOfService(Vec<String>),
+    Pod(ReleasedPod),
+    Taint,
+    /// The labels and annotations of a node that is not cordoned by kup any more.
+    Marks(Vec<String>),
+    Cordon {
+        run: String,
+        marks: Vec<String>,
+        /// Why the node must stay cordoned, although it looks healthy.
+        broken: Option<String>,
+    },
+    After(Unfinished),
+}
+
+impl fmt::Display for Leftover {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let text = match self {
+            Leftover::Command(unit) => format!("the command in the unit {unit} still runs"),
+            Leftover::Holds(note) => format!("the hold of {} is released", note.packages.join(" and ")),
+            Leftover::Kubelet => "a restart of the kubelet has not ended".to_string(),
+            Leftover::Stopped(file) => format!("{} is stopped", file.split('.').next().unwrap_or(file)),
+            Leftover::OutOfService(parts) if parts.is_empty() => "out of service".to_string(),
+            Leftover::OutOfService(parts) => format!("out of service ({})", parts.join(", ")),
+            Leftover::Pod(pod) => format!("pod {} is outside of its ReplicaSet", pod.name),
+            Leftover::Taint => format!("has the taint {}", crate::scheduling::cordon::OLD),
+            Leftover::Marks(marks) => format!("still has {}", marks.join(" and ")),
+            Leftover::Cordon { run, broken: Some(why), .. } => {
+                format!("cordoned by run {run}, because {why}")
+            }
+            Leftover::Cordon { run, marks, .. } if marks.is_empty() => format!("cordoned by run {run}"),
+            Leftover::Cordon { run, marks, .. } => {
+                format!("cordoned by run {run} (with {})", marks.join(", "))
+            }
+            Leftover::After(after) => format!("{} ran its before, but not its after", after.attachment),
+        };
+        f.write_str(&failure::printable(&text))
+    }
+}
+
+/// Describes several leftovers of one node.
+fn describe<'l>(leftovers: impl IntoIterator<Item = &'l Leftover>) -> String {
+    leftovers.into_iter().map(Leftover::to_string).collect::<Vec<String>>().join(", ")
+}
+
+/// The leftovers of a cluster.
+#[derive(Default)]
+struct Survey {
+    /// The leftovers by node. Those of the whole cluster have an empty name.
+    found: IndexMap<String, Vec<Leftover>>,
+    /// The places that kup could not read, each with the reason.
+    unseen: Vec<String>,
+}
+
+impl Survey {
+    /// Asks the API and all hosts. A source that does not answer does not hide what the others know.
+    async fn of(session: &Session) -> Survey {
+        let nodes: Vec<&Node> = session.inventory.nodes.values().collect();
+        let on_hosts = together(nodes.iter().map(|node| on_host::find(session, node)).collect());
+        let (on_hosts, in_api) = futures::join!(on_hosts, in_api::find_all(session));
+
+        let mut survey = Survey::default();
+        for (node, answer) in nodes.into_iter().zip(on_hosts) {
+            match answer {
+                Ok(found) => found.into_iter().for_each(|leftover| survey.add(&node.name, leftover)),
+                Err(failure) => survey.unseen.push(format!("on {}: {}", node.name, failure.message)),
+            }
+        }
+        for answer in in_api {
+            match answer {
+                Ok(found) => found.into_iter().for_each(|(node, leftover)| survey.add(&node, leftover)),
+                Err(failure) => survey.unseen.push(format!("in the API: {}", failure.message)),
+            }
+        }
+
+        survey.found.sort_keys();
+        survey
+    }
+
+    fn add(&mut self, node: &str, leftover: Leftover) {
+        self.found.entry(node.to_string()).or_default().push(leftover);
+    }
+
+    /// Returns one finding for the leftovers of each node, and one for each unfinished `after`, because it has its own way out.
+    fn findings(&self) -> Vec<Finding> {
+        let mut findings = Vec::new();
+        for (node, leftovers) in &self.found {
+            let place = if node.is_empty() { "cluster" } else { node };
+            let others = leftovers.iter().filter(|leftover| !matches!(leftover, Leftover::After(_)));
+            let text = describe(others);
+            if !text.is_empty() {
+                let hint = "`kup run std/release` returns what an earlier run has left";
+                findings.push(LEFTOVER.on(place, text).with_hint(hint));
+            }
+            for leftover in leftovers {
+                if let Leftover::After(after) = leftover {
+                    findings.push(LEFTOVER.on(place, leftover.to_string()).with_hint(after.hint()));
+                }
+            }
+        }
+        findings
+    }
+
+    fn unseen_text(&self) -> Option<String> {
+        let first = self.unseen.first()?;
+        Some(format!("kup cannot look for leftovers {first}{}", and_more(self.unseen.len())))
+    }
+}
+
+/// Returns the leftovers of a cluster as findings.
+pub async fn find(session: &Session) -> Vec<Finding> {
+    Survey::of(session).await.findings()
+}
+
+/// Adds the leftovers of earlier runs to the warnings of another check. They do not block a run, because it may finish them.
+pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
+    let survey = Survey::of(session).await;
+    survey.findings().into_iter().for_each(|finding| findings.warn(finding));
+    findings.notes.extend(survey.unseen_text());
+}
+
+/// Implements `check leftovers`.
+async fn check_leftovers(cx: &Context) -> Result<Note> {
+    let survey = Survey::of(cx).await;
+    let mut findings = Findings::default();
+    for finding in survey.findings() {
+        let is_left_out = cx.inventory.excluded.contains(&finding.places[0]);
+        let is_chosen = cx.inventory.is_chosen(&finding.places[0]);
+        findings.put(is_chosen && !is_left_out, finding);
+    }
+    if let Some(text) = survey.unseen_text() {
+        findings.warn(nameless(text));
+    }
+
+    let is_clean = survey.found.is_empty() && survey.unseen.is_empty();
+    let summary = if is_clean { "kup has left nothing behind" } else { "no other leftovers" };
+    findings.conclude(summary.to_string(), "")
+}

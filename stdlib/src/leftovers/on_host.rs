@@ -1,0 +1,68 @@
+//! Finds the leftovers on a host. One command lists kup's folders, and only their files lead to further questions.
+
+use runtime::session::Session;
+
+use super::Leftover;
+use crate::components::etcd::member::STOPPED;
+use crate::etcd::static_pods;
+use crate::host::FOLDER;
+use crate::node::service::{self, graceful_stop};
+use crate::packages::holds;
+use crate::verb::*;
+
+/// How long a host has for its answers.
+const TIMEOUT: Duration = Duration::from_secs(45);
+
+/// The line after the files of each folder. No file can have this name.
+const END: &str = "/";
+
+/// Returns the leftovers on a host, in the order in which kup returns them. There are none on a machine of a provider, or on Windows.
+pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>> {
+    let host = Host::on(&session.ports, node);
+    let silent = || Failure::transient(format!("{} does not answer", node.name));
+    if host.has_systemd() {
+        return tokio::time::timeout(TIMEOUT, ask(&host)).await.unwrap_or_else(|_| Err(silent()));
+    }
+
+    // kup has logged in to the other nodes, so this one was down when the plan was made.
+    let has_logins = || session.inventory.nodes.values().any(|other| !other.cgroup.is_empty());
+    if !node.windows && !node.ready && has_logins() { Err(silent()) } else { Ok(Vec::new()) }
+}
+
+async fn ask(host: &Host) -> Result<Vec<Leftover>> {
+    let [lasting, since_boot, stopped] = list(host, [FOLDER, background::FOLDER, STOPPED]).await?;
+    let has = |files: &[String], path: &str| {
+        files.iter().any(|file| path.rsplit('/').next() == Some(file.as_str()))
+    };
+    let mut found = Vec::new();
+
+    found.extend(background::running_units(host, &since_boot).await?.into_iter().map(Leftover::Command));
+    let is_out_of_service = has(&lasting, service::MARK);
+    let is_kubelet_stopped = has(&since_boot, graceful_stop::MARK);
+    // kup 0.4.0 has no file for its stop of the kubelet.
+    if (is_out_of_service || is_kubelet_stopped) && graceful_stop::is_running(host).await? {
+        found.push(Leftover::Command(graceful_stop::UNIT.to_string()));
+    } else if is_kubelet_stopped {
+        found.push(Leftover::Kubelet);
+    }
+
+    found.extend(holds::read(host, &lasting).await?.into_iter().map(Leftover::Holds));
+    found.extend(stopped.into_iter().filter(|file| static_pods::is_own(file)).map(Leftover::Stopped));
+    if is_out_of_service {
+        found.push(Leftover::OutOfService(service::taken_away(host).await));
+    }
+    Ok(found)
+}
+
+/// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
+async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
+    let script = folders.map(|folder| format!("ls -A {folder}; echo {END}")).join("; ");
+    let output = host.run(Command::read(["sh", "-c", &script]).as_root()).await?;
+    let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");
+    if !output.ok() || output.stderr.lines().any(has_failed) {
+        return Err(failure::classify("ls", &output));
+    }
+
+    let mut lines = output.stdout.lines();
+    Ok(folders.map(|_| lines.by_ref().take_while(|line| *line != END).map(str::to_string).collect()))
+}

@@ -1,0 +1,221 @@
+//! `release node`: returns the leftovers of a node. Each poll looks for them again, so the step can begin anew at any point.
+//! The cordon comes last, and stays unless the node is healthy.
+
+use std::sync::Arc;
+
+use serde::Serialize;
+
+use super::{Leftover, describe, in_api, on_host};
+use crate::etcd::static_pods;
+use crate::node::drain::surge;
+use crate::node::old_workers;
+use crate::node::service::{ReturnToService, graceful_stop};
+use crate::node::wait_healthy::WaitHealthy;
+use crate::scheduling::cordon;
+use crate::verb::*;
+
+/// How long the step waits for a node that is not healthy. A static pod that has just started needs about a minute.
+const PATIENCE: Duration = Duration::from_secs(120);
+
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct ReleaseNode;
+
+/// The results of the earlier polls. They are the handle of the step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct History {
+    /// How long the step has waited. A clock would also count the time in which no kup has run.
+    waited: Duration,
+    /// Whether the node must be healthy before the step ends.
+    needs_health: bool,
+    /// The handle of `wait healthy`.
+    health: Option<Value>,
+}
+
+impl History {
+    fn from_value(handle: &Value) -> History {
+        serde_json::from_str(read_text(Some(handle))).unwrap_or_default()
+    }
+
+    fn to_value(&self) -> Value {
+        Value::Text(json!(self).to_string())
+    }
+}
+
+/// The leftovers of a node.
+struct Found {
+    leftovers: Vec<Leftover>,
+    /// Why kup cannot look at the host.
+    unseen: Option<Failure>,
+}
+
+impl Found {
+    async fn of(cx: &Context) -> Result<Found> {
+        let node = cx.node.as_deref().ok_or_else(|| Failure::last("the step has no node"))?;
+        let (on_host, in_api) = futures::join!(on_host::find(cx, node), in_api::find(cx, node));
+        let (mut leftovers, unseen) = match on_host {
+            Ok(leftovers) => (leftovers, None),
+            Err(failure) => (Vec::new(), Some(failure)),
+        };
+        match in_api {
+            Ok(found) => leftovers.extend(found),
+            // The API may need the programs that kup has stopped.
+            Err(_) if leftovers.iter().any(is_stopped_program) => {}
+            Err(failure) => return Err(failure),
+        }
+        Ok(Found { leftovers, unseen })
+    }
+}
+
+fn is_stopped_program(leftover: &Leftover) -> bool {
+    matches!(leftover, Leftover::Kubelet | Leftover::Stopped(_) | Leftover::OutOfService(_))
+}
+
+#[async_trait]
+impl Action for ReleaseNode {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let Found { leftovers, unseen } = Found::of(cx).await?;
+        if !leftovers.is_empty() {
+            return Ok(needs(describe(&leftovers), "returned"));
+        }
+        // `check leftovers` warns of this host.
+        Ok(done(if unseen.is_some() { "no leftovers in the API" } else { "no leftovers" }))
+    }
+
+    async fn start(&self, _: &Context, _: &Value) -> Result<Progress> {
+        Ok(pending(&History::default().to_value(), "returning the leftovers", Duration::ZERO))
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        let mut history = History::from_value(handle);
+        let since = cx.ports.clock.now();
+        let mut reason = match release(cx, &mut history).await {
+            Ok(Next::Done) => return Ok(Progress::Done(Value::None)),
+            Ok(Next::Follow(reason)) => return Ok(pending(&history.to_value(), reason, POLL_INTERVAL)),
+            Ok(Next::Wait(reason)) => reason,
+            Err(failure) if failure.class == Class::Transient => failure.reason(),
+            Err(failure) => return Err(failure),
+        };
+
+        history.waited += cx.ports.clock.now().saturating_sub(since) + POLL_INTERVAL;
+        if history.waited < PATIENCE {
+            // Otherwise the run could end this wait, with a failure that does not say what stays.
+            reason.culprit = None;
+            return Ok(pending(&history.to_value(), reason, POLL_INTERVAL));
+        }
+        Err(stays(cx, &reason).await)
+    }
+}
+
+/// What the step does after a poll.
+enum Next {
+    Done,
+    /// It waits for a command, until the timeout of the step.
+    Follow(Reason),
+    /// It waits for the node, for [`PATIENCE`].
+    Wait(Reason),
+}
+
+/// Returns all that can be returned now.
+async fn release(cx: &Context, history: &mut History) -> Result<Next> {
+    let Found { leftovers, unseen } = Found::of(cx).await?;
+    // An installation would release the holds again, and an upgrade may still restart the node's programs.
+    if let Some(command) = leftovers.iter().find(|leftover| matches!(leftover, Leftover::Command(_))) {
+        return Ok(Next::Follow(command.to_string().into()));
+    }
+
+    // A leftover that cannot be returned does not keep the others, except for the cordon.
+    let mut failure = None;
+    let mut awaited = None;
+    for leftover in &leftovers {
+        history.needs_health |=
+            is_stopped_program(leftover) || matches!(leftover, Leftover::Cordon { .. } | Leftover::After(_));
+        match give_back(cx, leftover).await {
+            Ok(problem) => awaited = awaited.or(problem),
+            Err(new) => failure = failure.or(Some(new)),
+        }
+    }
+    if let Some(failure) = failure.or(unseen) {
+        return Err(failure);
+    }
+    if let Some(reason) = awaited {
+        return Ok(Next::Wait(reason));
+    }
+
+    // No pod starts on a cordoned node, so only a person knows whether such a node is repaired.
+    let is_broken = |leftover: &&Leftover| matches!(leftover, Leftover::Cordon { broken: Some(_), .. });
+    if let Some(cordon) = leftovers.iter().find(is_broken) {
+        let name = args::node_of(cx)?;
+        let hint = format!("repair {name}, and run `kubectl uncordon {name}`; then: kup resume");
+        return Err(Failure::last(format!("{name} stays {cordon}")).with_hint(hint));
+    }
+    if history.needs_health
+        && let Some(problem) = health(cx, history).await
+    {
+        return Ok(Next::Wait(problem));
+    }
+    if leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
+        cordon::uncordon_step(cx).await?;
+    }
+    Ok(Next::Done)
+}
+
+/// Returns one leftover, unless it needs a healthy node. The result is what kup still waits for.
+async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Problem> {
+    let name = args::node_of(cx)?;
+    match leftover {
+        Leftover::Holds(note) => note.restore(&Host::of(cx)?).await?,
+        Leftover::Kubelet => graceful_stop::start_kubelet(&Host::of(cx)?).await?,
+        Leftover::Stopped(file) => static_pods::release(cx, &Host::of(cx)?, file).await?,
+        Leftover::OutOfService(_) => match ReturnToService.poll(cx, &Value::None).await {
+            Ok(Progress::Pending { reason, .. }) => return Ok(Some(reason)),
+            Ok(Progress::Done(_) | Progress::Noted(_)) => {}
+            Err(failure) if failure.certain => {
+                return Err(
+                    failure.with_hint("run std/release with `--set api_join=COMMAND`, as in that run")
+                );
+            }
+            Err(failure) => return Err(failure),
+        },
+        Leftover::Pod(_) => surge::restore(&api::client(&cx.ports)?, name).await?,
+        Leftover::Taint => old_workers::unmark_one(&api::client(&cx.ports)?, name).await?,
+        Leftover::Marks(_) => cordon::uncordon_step(cx).await?,
+        // The `after` is in the next steps of the plan.
+        Leftover::Command(_) | Leftover::Cordon { .. } | Leftover::After(_) => {}
+    }
+    Ok(None)
+}
+
+/// Checks the node once, as `wait healthy` does. Returns `None` when it has been healthy for long enough.
+async fn health(cx: &Context, history: &mut History) -> Problem {
+    // An ordinary wait ignores the system pods that were broken before its run. Here, the earlier run may have broken them.
+    let mut cx = cx.clone();
+    if !cx.inventory.unhealthy.is_empty() {
+        Arc::make_mut(&mut cx.inventory).unhealthy.clear();
+    }
+    match WaitHealthy.poll(&cx, &history.health.take().unwrap_or(Value::None)).await {
+        Ok(Progress::Done(_) | Progress::Noted(_)) => None,
+        Ok(Progress::Pending { handle, reason, .. }) => {
+            history.health = Some(handle);
+            Some(reason)
+        }
+        Err(failure) => Some(failure.reason()),
+    }
+}
+
+/// Returns the failure for a node that does not become healthy. It names what stays.
+async fn stays(cx: &Context, reason: &Reason) -> Failure {
+    let name = args::node_of(cx).unwrap_or_default();
+    let leftovers = Found::of(cx).await.map(|found| found.leftovers).unwrap_or_default();
+    let mut text = format!("{name} is not healthy");
+    if !leftovers.is_empty() {
+        text.push_str(&format!(", so it stays as it is: {}", describe(&leftovers)));
+    }
+
+    let mut hint = format!("repair {name}, then: kup resume");
+    if leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
+        hint.push_str(&format!("; if it may take pods as it is, first run `kubectl uncordon {name}`"));
+    }
+    Failure::last(text).waiting_for(reason).with_hint(hint)
+}

@@ -1,0 +1,131 @@
+//! The commands with which a user finds and returns leftovers.
+
+use crate::support::{Kup, Ran};
+
+/// Returns the proposed command that contains a text, without `kup`.
+#[track_caller]
+fn next(ran: &Ran, text: &str) -> String {
+    let mut lines = ran.stderr.lines().filter_map(|line| line.strip_prefix("next: kup "));
+    lines.find(|line| line.contains(text)).unwrap_or_else(|| panic!("{}", ran.stderr)).to_string()
+}
+
+/// Returns the option for the simulated cluster of the last run.
+fn same_cluster(kup: &Kup) -> String {
+    let runs = kup.run("runs --json").json();
+    format!("--sim run:{}", runs.last().unwrap()["run"].as_str().unwrap())
+}
+
+/// Returns the steps of a run that have changed something, as text.
+fn changes(ran: &Ran) -> Vec<String> {
+    let changed =
+        ran.json().into_iter().filter(|event| event["type"] == "step_done" && event["changed"] == true);
+    changed.map(|event| event["text"].as_str().unwrap().to_string()).collect()
+}
+
+#[test]
+fn abort_proposes_the_command_that_returns_a_control_plane_node() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"keepalived\"\n\
+                 pool = [{ name = \"w\", count = 1 }]\n";
+    let fails = "at restart kubelet where name == \"cp2\" { after { read command \"cat /nothing\" } }\n";
+    let values = "api_leave = \"touch\"\napi_join = \"rm -f\"\n";
+    let kup = Kup::new().with("shape.toml", shape).with("fails.kup", fails).with("values.toml", values);
+    kup.run("upgrade v1.34.2 --with fails.kup --values values.toml --sim shape.toml --yes").exits(3);
+    let cluster = same_cluster(&kup);
+    let release = next(&kup.enter("abort --why 'no time' --yes").exits(0), "std/release");
+    assert_eq!(release, format!("run std/release --set 'api_join=rm -f' {cluster}"));
+
+    let named =
+        "cp2: out of service (keepalived is stopped, out of the load balancer of the API), cordoned by run";
+    kup.run(&format!("run std/validate {cluster} --yes")).exits(4).says(named).says("kup run std/release");
+    kup.run(&format!("plan std/node-reboot {cluster}")).exits(0).says(named);
+
+    kup.enter(&format!("{release} --yes")).exits(0);
+    assert_eq!(changes(&kup.run(&format!("run std/release {cluster} --yes --json")).exits(0)), [""; 0]);
+    let plan = kup.run(&format!("plan std/node-reboot {cluster}")).exits(0);
+    assert!(!plan.stderr.contains("cp2: "), "{}", plan.stderr);
+}
+
+#[test]
+fn abort_names_the_pod_of_an_interrupted_surge() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 2 }]\n\
+                 workload = [{ name = \"wiki\", namespace = \"shop\", startup = \"720h\" }]\n";
+    let kup = Kup::new().with("shape.toml", shape);
+    kup.run("run std/node-reboot --set always=true --set surge=true --sim shape.toml --yes").exits(3);
+
+    // kup is killed while the drain waits for the new pod.
+    let run = std::fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().path();
+    let journal = std::fs::read_to_string(run.join("journal.jsonl")).unwrap();
+    let kept: String =
+        journal.split_inclusive('\n').take_while(|line| !line.contains("\"step_failed\"")).collect();
+    std::fs::write(run.join("journal.jsonl"), kept).unwrap();
+
+    let aborted =
+        kup.enter("abort --why 'no time' --yes").exits(0).says("outside of its ReplicaSet: pod shop/wiki-");
+    kup.enter(&format!("{} --yes", next(&aborted, "std/release"))).exits(0);
+    kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(0).says("0 changes");
+}
+
+const DNS: &str = r#"param zone: string
+at outage where worker {
+  before { run command "dns remove ${node}.${zone}" on=local { undo { run command "dns add ${node}" on=local } } }
+  after {
+    read command "probe ${node}" on=local
+    run command "dns add ${node}.${zone}" on=local { undo { run command "dns remove ${node}" on=local } }
+  }
+}
+at workers {
+  before { run command "alerts off" on=local { undo { run command "alerts on" on=local } } }
+  after { run command "alerts on" on=local { undo { run command "alerts off" on=local } } }
+}
+at drain { set grace=1m }
+"#;
+
+/// Upgrades w2, and pauses in its `after`.
+fn paused_in_after() -> Kup {
+    let kup = Kup::new().with("dns.kup", DNS);
+    kup.enter(
+        "upgrade v1.34.2 --with dns.kup --set zone=shop --sim 1+2@v1.33.4 --answer 'probe w1=ok' --yes",
+    )
+    .exits(3);
+    kup
+}
+
+#[test]
+fn the_command_that_finishes_the_job_runs_the_missing_after() {
+    let kup = paused_in_after();
+    let finish = next(&kup.run("resume --without w2 --yes"), "--only w2");
+    let validate = format!("run std/validate {} --yes", same_cluster(&kup));
+    kup.run(&validate).exits(4).says("w2: dns.kup at outage ran its before, but not its after");
+
+    let ran = kup.enter(&format!("{finish} --answer 'probe w2=ok' --yes --json")).exits(0);
+    let mut commands = changes(&ran);
+    commands.retain(|text| text.contains("dns "));
+    assert_eq!(commands, ["run command \"dns add w2.shop\" on=local"]);
+    kup.run(&validate).exits(0);
+}
+
+#[test]
+fn release_runs_each_missing_after_with_the_extension_and_names_it_without() {
+    let kup = paused_in_after();
+    let cluster = same_cluster(&kup);
+    let release = next(&kup.enter("abort --why 'no time' --yes").exits(0), "std/release");
+    assert_eq!(release, format!("run std/release --with dns.kup --set zone=shop {cluster}"));
+    let without = kup.run(&format!("run std/release {cluster} --yes")).exits(3);
+    without.says("w2: dns.kup at outage ran its").says("cluster: dns.kup at workers ran its");
+
+    let ran = kup.enter(&format!("{release} --answer 'probe w2=ok' --yes --json")).exits(0);
+    let mut commands = changes(&ran);
+    commands.retain(|text| text.starts_with("run command"));
+    assert_eq!(commands, ["run command \"dns add w2.shop\" on=local", "run command \"alerts on\" on=local"]);
+}
+
+#[test]
+fn a_rollback_removes_the_record_of_an_after() {
+    let kup = Kup::new().with("dns.kup", DNS);
+    kup.run("run std/node-reboot --set always=true --with dns.kup --set zone=shop --sim 1+2@v1.33.4 --yes")
+        .exits(3);
+    let validate = format!("run std/validate {} --yes", same_cluster(&kup));
+    kup.run(&validate).exits(4).says("w1: dns.kup at outage");
+    kup.run("rollback --yes").exits(0);
+    kup.run(&validate).exits(0);
+}
