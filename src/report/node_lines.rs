@@ -56,6 +56,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("cordoned by this run", names(&summary.cordoned)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("taken out of service by this run", out_of_rotation(scheduler)),
+        ("rolled back, and to do again", rolled_back(scheduler)),
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
     ]);
@@ -131,6 +132,14 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
         nodes.insert(node.clone());
     }
     left
+}
+
+/// Names the nodes that have gone back alone, if a resumed run would change them again.
+fn rolled_back(scheduler: &Scheduler) -> String {
+    let state = scheduler.state();
+    let mut nodes = scheduler.rolled_back_nodes();
+    nodes.retain(|node| state.can_go_forward() && state.exceptions.of(node).is_none());
+    nodes.join(", ")
 }
 
 /// Describes the changes that were running when kup ended: `package repository on w1, w2`.

@@ -26,7 +26,7 @@ fn follow(kup: &Kup, ran: &Ran, end: &str) -> Ran {
 fn a_worker_goes_back_alone_and_the_run_continues_without_it() {
     let kup = Kup::new();
     let paused = kup.run(&format!("{UPGRADE} 1+3@v1.36.8 --fault F23@w2")).exits(3);
-    let back = follow(&kup, &paused, "--node w2").exits(0).prints("w2 is rolled back");
+    let back = follow(&kup, &paused, "--node w2").exits(0).says("rolled back, and to do again: w2");
     assert!(!back.stderr.contains("cordoned by this run"), "{}", back.stderr);
     assert_eq!(node(&kup, "w1"), json!(["done", "v1.37.3", null]));
     assert_eq!(node(&kup, "w2"), json!(["rolled_back", "v1.36.8", null]));
@@ -86,4 +86,14 @@ fn a_rollback_sends_no_pods_to_a_node_whose_network_is_broken() {
 
     kup.run("runs repair w2").exits(0);
     kup.run("rollback --yes").exits(0);
+}
+
+#[test]
+fn a_kubelet_that_does_not_start_costs_two_members_of_etcd_no_request() {
+    let kup = Kup::new();
+    kup.run(&format!("{UPGRADE} 2+1@v1.36.8 --fault F23@cp1")).exits(3);
+    let failed = || kup.run("status --json").json()[0]["harm"]["addresses"][0]["failed"].as_u64().unwrap();
+    let before = failed();
+    kup.run("resume --yes").exits(3);
+    assert_eq!(failed(), before);
 }

@@ -29,11 +29,17 @@ const ETCD_GRACE: u64 = 30;
 /// Returns whether a kubelet of this version would kill the static pods of a host, and other hosts can take their work.
 pub(crate) async fn is_needed(cx: &Context, host: &Host, next: &Version) -> Result<bool> {
     let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
-    if !has_static_pods || !has_other_server(cx, host) {
+    if !has_static_pods || !has_other_server(cx, host) || is_needed_for_quorum(cx, host) {
         return Ok(false);
     }
     let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);
     Ok(running.is_some_and(|running| running.minor() != next.minor()))
+}
+
+/// Returns whether etcd stops working without the member of a host. A kubelet that does not start leaves this member alone.
+fn is_needed_for_quorum(cx: &Context, host: &Host) -> bool {
+    let members = cx.inventory.nodes.values().filter(|node| node.etcd).count();
+    members <= 2 && host.node.as_ref().is_some_and(|node| node.etcd)
 }
 
 /// Starts the unit, unless an earlier process has started it.
