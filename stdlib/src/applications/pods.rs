@@ -267,9 +267,12 @@ impl Pods {
                 None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
                 None => now.saturating_sub(ready.age(wall)),
             };
+            // A pod that kup returns to its ReplicaSet has no controller for a moment.
+            let is_orphan = metadata.owner_references.iter().flatten().next().is_none();
+            let returned = old.as_ref().filter(|old| old.is_replaced && is_orphan);
             Pod {
                 name: old.as_ref().map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
-                workload: self.index_of_workload(object),
+                workload: returned.map_or_else(|| self.index_of_workload(object), |old| old.workload),
                 node: self.index_of_node(&spec.node_name),
                 ready_since: ready.map(since),
                 is_ending,

@@ -108,7 +108,7 @@ impl Action for Drain {
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         cordon::uncordon_step(cx).await?;
         match Watch::of(cx) {
-            Some(_) => surge::undo(&api::client(&cx.ports)?, args::node_of(cx)?).await,
+            Some(_) => surge::undo(cx, &api::client(&cx.ports)?, args::node_of(cx)?).await,
             None => Ok(()),
         }
     }

@@ -14,6 +14,9 @@ use crate::verb::*;
 /// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.
 pub(crate) const REVISION: &str = "pod-template-hash";
 
+/// How long an undo waits until a ReplicaSet has taken its pod back.
+const ADOPTION: Duration = Duration::from_secs(10);
+
 /// Takes a pod out of its ReplicaSet. Returns false if a new pod could not start beside it, because only one node can mount
 /// one of its volumes.
 pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool> {
@@ -35,11 +38,21 @@ pub(super) async fn begin(kube: &kube::Client, pod: &DrainedPod) -> Result<bool>
 }
 
 /// Returns the pods of a node to their ReplicaSets. A set then deletes the pod that it does not need.
-pub(super) async fn undo(kube: &kube::Client, node: &str) -> Result<()> {
+pub(super) async fn undo(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
+    let mut returned = Vec::new();
     for pod in pods_on(kube, node, Source::Etcd).await?.iter().filter(|pod| pod.end.is_none()) {
         if let Some((_, revision)) = pod.replaced.as_ref().and_then(|set| set.rsplit_once('-')) {
             patch(kube, pod, json!(revision), Json::Null).await?;
+            returned.push(pod.target.clone());
         }
+    }
+
+    // Until its set has adopted a pod, the next attempt of the drain would refuse it as one without a controller.
+    let limit = cx.ports.clock.now() + ADOPTION;
+    while !returned.is_empty() && cx.ports.clock.now() < limit {
+        cx.ports.clock.sleep(super::POLL_INTERVAL).await;
+        let pods = pods_on(kube, node, Source::Etcd).await?;
+        returned.retain(|target| pods.iter().any(|pod| pod.target == *target && pod.owner.is_none()));
     }
     Ok(())
 }
