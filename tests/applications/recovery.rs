@@ -224,3 +224,25 @@ fn a_pod_that_needs_its_long_startup_probe_also_gets_the_time_to_count() {
         kup.run("run p.kup --sim c.toml --set recovery_timeout=20s --yes").exits(0);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_a_budget_blocks_blames_the_workload() {
+    let budget = r#"budget = [{ namespace = "shop", name = "web", max_unavailable = 0 }]"#;
+    let trial = Trial::new(&(shape(2, &[r#"name = "web", replicas = 2"#]) + budget)).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    let status = trial.kup.run("status --json").json().remove(0);
+    let culprit = &status["culprits"][0];
+    assert_eq!((&culprit["name"], &culprit["blocks"]), (&json!("shop/Deployment/web"), &json!("w1")));
+}
+
+#[test]
+fn a_wait_for_pods_that_cannot_start_blames_their_node_within_two_minutes() {
+    let kup = Kup::new().with("p.kup", REBOOT).with("c.toml", shape(2, &[SLOW]));
+    let events = kup.run("run p.kup --sim c.toml --fault F52@w2 --yes --json").exits(3).json();
+
+    let failed = events.iter().find(|event| event["type"] == "step_failed").unwrap();
+    let began = events.iter().find(|event| event["step"] == failed["step"]).unwrap();
+    assert_eq!(failed["failure"]["culprit"], json!({ "kind": "node", "name": "w2", "waiting_helps": false }));
+    assert!(failed["at"].as_u64().unwrap() - began["at"].as_u64().unwrap() <= 120_000, "{failed}");
+}

@@ -159,6 +159,12 @@ impl Watch {
         self.state().evict(uid, self.now());
     }
 
+    /// Returns the name of the workload of a pod.
+    pub(crate) fn workload_name(&self, uid: &str) -> Option<String> {
+        let state = self.state();
+        state.pods.get(uid).map(|pod| state.pods.name(pod.workload).to_string())
+    }
+
     /// Records that the API has not accepted the eviction of a pod.
     pub(crate) fn keep(&self, uid: &str) {
         self.state().pods.set_leaving(uid, false);

@@ -195,7 +195,7 @@ impl Watch {
         }
 
         let mut reason = reason.blaming(culprit_of(&obstacle.place));
-        if reason.is_lasting() && self.can_recover_anyway(&obstacle).await {
+        if reason.is_lasting() && self.can_recover_anyway(node, &obstacle).await {
             reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
         }
         let lasting = self.state().waits.get_mut(node).map(|wait| wait.lasting.note(&reason, now));
@@ -214,11 +214,13 @@ impl Watch {
     }
 
     /// Returns whether a workload can get the pods that it needs although some are stuck, because these were missing before.
-    async fn can_recover_anyway(&self, obstacle: &Obstacle) -> bool {
+    async fn can_recover_anyway(&self, node: &str, obstacle: &Obstacle) -> bool {
         let Subject::Workload(index) = obstacle.subject else { return false };
         let (spare, unready) = {
             let state = self.state();
-            let need = state.need(index).max(if obstacle.keeps_last_pod { 2 } else { 0 });
+            let lacked = state.notes.nodes.get(node).and_then(|note| note.lacked.get(&obstacle.place));
+            let need = state.need(index).saturating_sub(lacked.copied().unwrap_or(0));
+            let need = need.max(if obstacle.keeps_last_pod { 2 } else { 0 });
             let unready: Vec<String> =
                 state.pods.unready(index).take(MOST_READ).map(|pod| pod.name.to_string()).collect();
             (state.pods.workloads[index].size().saturating_sub(need), unready)

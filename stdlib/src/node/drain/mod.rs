@@ -181,7 +181,7 @@ async fn step(
     if work.pods.is_empty() {
         return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
     }
-    Ok(Some(reason(work, node, &pods, now, own)))
+    Ok(Some(reason(cx, work, node, &pods, now, own)))
 }
 
 /// Evicts the pods that are due and whose applications can spare them, and notes why the others wait.
@@ -338,7 +338,14 @@ async fn delay_own_pod(
 }
 
 /// Returns which pods block the drain: first those that cannot be evicted yet, then those that do not end.
-fn reason(work: &DrainState, node: &str, pods: &[DrainedPod], now: Duration, own: Option<&str>) -> Reason {
+fn reason(
+    cx: &Context,
+    work: &DrainState,
+    node: &str,
+    pods: &[DrainedPod],
+    now: Duration,
+    own: Option<&str>,
+) -> Reason {
     let culprit = |pod: &eviction::Target| {
         Culprit::workload(format!("{}/Pod/{}", pod.namespace, pod.name)).blocking(node)
     };
@@ -348,7 +355,10 @@ fn reason(work: &DrainState, node: &str, pods: &[DrainedPod], now: Duration, own
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
         let pod = format!("pod {}{}", first.target, and_more(held.len()));
-        let reason = Reason::from(pod).because(first.why.clone()).blaming(culprit(&first.target));
+        let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
+        let culprit =
+            workload.map_or_else(|| culprit(&first.target), |name| Culprit::workload(name).blocking(node));
+        let reason = Reason::from(pod).because(first.why.clone()).blaming(culprit);
         // The timeout of the drain continues as long as a pod waits for anything else.
         let awaited = first.why.awaited.filter(|_| held.iter().all(|victim| victim.why.awaited.is_some()));
         return awaited.into_iter().fold(reason, Reason::awaiting);
