@@ -210,6 +210,9 @@ pub trait Quarantine: Send + Sync {
         node: &str,
         was_in_run: bool,
     ) -> Result<Option<String>, Failure>;
+
+    /// Records on the cluster why a node that kup has cordoned must stay cordoned, although it looks healthy.
+    async fn note_broken(&self, session: &Session, node: &str, why: &str) -> Result<(), Failure>;
 }
 
 /// Looks for the work of a `long` step, which continues on its node without kup.

@@ -37,12 +37,12 @@ fn abort_proposes_the_command_that_returns_a_control_plane_node() {
     let named =
         "cp2: out of service (keepalived is stopped, out of the load balancer of the API), cordoned by run";
     kup.run(&format!("run std/validate {cluster} --yes")).exits(4).says(named).says("kup run std/release");
-    kup.run(&format!("plan std/node-reboot {cluster}")).exits(0).says(named);
+    kup.run(&format!("plan std/node-reboot --values values.toml {cluster}")).exits(0).prints(named);
 
     kup.enter(&format!("{release} --yes")).exits(0);
     assert_eq!(changes(&kup.run(&format!("run std/release {cluster} --yes --json")).exits(0)), [""; 0]);
     let plan = kup.run(&format!("plan std/node-reboot {cluster}")).exits(0);
-    assert!(!plan.stderr.contains("cp2: "), "{}", plan.stderr);
+    assert!(!plan.stdout.contains("cp2: "), "{}", plan.stdout);
 }
 
 #[test]
@@ -63,6 +63,16 @@ fn abort_names_the_pod_of_an_interrupted_surge() {
         kup.enter("abort --why 'no time' --yes").exits(0).says("outside of its ReplicaSet: pod shop/wiki-");
     kup.enter(&format!("{} --yes", next(&aborted, "std/release"))).exits(0);
     kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(0).says("0 changes");
+}
+
+#[test]
+fn release_keeps_the_cordon_that_a_rollback_has_kept() {
+    let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 3, version = \"v1.33.4\" }]\n";
+    let kup = Kup::new().with("shape.toml", shape);
+    kup.run("run std/workers-only --sim shape.toml --fault F25@w2 --yes").exits(3);
+    kup.run("rollback --yes").exits(6);
+    let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(3);
+    release.says("w2 stays cordoned by run simulated, because pods did not run there");
 }
 
 const DNS: &str = r#"param zone: string

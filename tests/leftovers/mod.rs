@@ -162,7 +162,7 @@ fn after_a_kill_at_any_point_validate_names_the_leftovers_and_release_returns_th
             for line in left(&before, &run) {
                 let words: Vec<&str> = line.split(' ').collect();
                 seen.lock().unwrap().insert(words[1].to_string());
-                if !named.iter().any(|message| message.starts_with(&format!("{}: ", words[0]))) {
+                if !named.iter().any(|message| message.split(':').next().unwrap().contains(words[0])) {
                     wrong.push(format!("change {point}: std/validate does not name `{line}`: {named:?}"));
                 }
             }

@@ -41,8 +41,8 @@ impl Unfinished {
     /// Returns the ways to finish it.
     pub(super) fn hint(&self) -> String {
         format!(
-            "run std/release or the same playbook again, with this extension and its values; if you have done its \
-             after by hand: `kubectl -n {} annotate lease {LEASE} {}-`",
+            "std/release and the same playbook run this after, if they get its extension and its values; if you \
+             have done it by hand: `kubectl -n {} annotate lease {LEASE} {}-`",
             api::SYSTEM,
             self.key()
         )

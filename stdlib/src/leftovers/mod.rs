@@ -28,6 +28,8 @@ use crate::host::together;
 use crate::packages::holds::HoldNote;
 use crate::verb::*;
 
+const HINT: &str = "`kup run std/release` returns what an earlier run has left";
+
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
@@ -131,14 +133,13 @@ impl Survey {
     }
 
     /// Returns one finding for the leftovers of each node, and one for each unfinished `after`, because it has its own way out.
-    fn findings(&self) -> Vec<Finding> {
+    fn findings(&self, hint: &str) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (node, leftovers) in &self.found {
             let place = if node.is_empty() { "cluster" } else { node };
             let others = leftovers.iter().filter(|leftover| !matches!(leftover, Leftover::After(_)));
             let text = describe(others);
             if !text.is_empty() {
-                let hint = "`kup run std/release` returns what an earlier run has left";
                 findings.push(LEFTOVER.on(place, text).with_hint(hint));
             }
             for leftover in leftovers {
@@ -158,13 +159,13 @@ impl Survey {
 
 /// Returns the leftovers of a cluster as findings.
 pub async fn find(session: &Session) -> Vec<Finding> {
-    Survey::of(session).await.findings()
+    Survey::of(session).await.findings(HINT)
 }
 
 /// Adds the leftovers of earlier runs to the warnings of another check. They do not block a run, because it may finish them.
 pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
     let survey = Survey::of(session).await;
-    survey.findings().into_iter().for_each(|finding| findings.warn(finding));
+    survey.findings(HINT).into_iter().for_each(|finding| findings.warn(finding));
     findings.notes.extend(survey.unseen_text());
 }
 
@@ -172,7 +173,8 @@ pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
 async fn check_leftovers(cx: &Context) -> Result<Note> {
     let survey = Survey::of(cx).await;
     let mut findings = Findings::default();
-    for finding in survey.findings() {
+    let hint = if args::is_true(cx, "released") { "" } else { HINT };
+    for finding in survey.findings(hint) {
         let is_left_out = cx.inventory.excluded.contains(&finding.places[0]);
         let is_chosen = cx.inventory.is_chosen(&finding.places[0]);
         findings.put(is_chosen && !is_left_out, finding);

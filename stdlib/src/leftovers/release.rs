@@ -7,7 +7,8 @@ use serde::Serialize;
 
 use super::{Leftover, describe, in_api, on_host};
 use crate::etcd::static_pods;
-use crate::node::drain::surge;
+use crate::health::blame;
+use crate::node::drain::{left_out, surge};
 use crate::node::old_workers;
 use crate::node::service::{ReturnToService, graceful_stop};
 use crate::node::wait_healthy::WaitHealthy;
@@ -194,8 +195,10 @@ async fn health(cx: &Context, history: &mut History) -> Problem {
     if !cx.inventory.unhealthy.is_empty() {
         Arc::make_mut(&mut cx.inventory).unhealthy.clear();
     }
-    match WaitHealthy.poll(&cx, &history.health.take().unwrap_or(Value::None)).await {
-        Ok(Progress::Done(_) | Progress::Noted(_)) => None,
+    match WaitHealthy.poll(&cx, history.health.as_ref().unwrap_or(&Value::None)).await {
+        Ok(Progress::Done(_) | Progress::Noted(_)) => {
+            stuck_pod(&cx).await.unwrap_or_else(|failure| Some(failure.reason()))
+        }
         Ok(Progress::Pending { handle, reason, .. }) => {
             history.health = Some(handle);
             Some(reason)
@@ -204,18 +207,29 @@ async fn health(cx: &Context, history: &mut History) -> Problem {
     }
 }
 
+/// Returns a pod that does not run because of the node. A node without its network plugin can look healthy otherwise.
+async fn stuck_pod(cx: &Context) -> Result<Problem> {
+    let Some(kube) = &cx.ports.kube else { return Ok(None) };
+    let name = args::node_of(cx)?;
+    let pods = api::pods_of(kube, name, api::Source::Etcd).await?;
+    let Some(pod) = left_out::stuck_because_of(cx, name, &pods).await else { return Ok(None) };
+
+    let reason = Reason::from(format!("pod {} does not run there", api::full_name(&pod.metadata)));
+    Ok(Some(reason.because(blame::judge(cx, pod).await)))
+}
+
 /// Returns the failure for a node that does not become healthy. It names what stays.
 async fn stays(cx: &Context, reason: &Reason) -> Failure {
     let name = args::node_of(cx).unwrap_or_default();
     let leftovers = Found::of(cx).await.map(|found| found.leftovers).unwrap_or_default();
     let mut text = format!("{name} is not healthy");
     if !leftovers.is_empty() {
-        text.push_str(&format!(", so it stays as it is: {}", describe(&leftovers)));
+        text.push_str(&format!(", so this stays: {}", describe(&leftovers)));
     }
 
     let mut hint = format!("repair {name}, then: kup resume");
     if leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
         hint.push_str(&format!("; if it may take pods as it is, first run `kubectl uncordon {name}`"));
     }
-    Failure::last(text).waiting_for(reason).with_hint(hint)
+    Failure::last(text).because(reason.clone()).with_hint(hint)
 }

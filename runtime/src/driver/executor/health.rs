@@ -34,6 +34,10 @@ impl Executor {
             None => return Ok(()),
             Some(Health::Wait(wait)) => wait,
             Some(Health::Unknown(cause)) => {
+                // Another run would not know this. If the API does not answer, the failure below still keeps the cordon.
+                if let Some(quarantine) = &self.actions.quarantine {
+                    quarantine.note_broken(&self.session, node, "pods did not run there").await.ok();
+                }
                 let failure = Failure::last(format!("{node} could not run pods, so it stays cordoned"));
                 let hint = format!(
                     "kup cannot see whether the undo has repaired this: check {node}, and repeat the rollback to uncordon it"

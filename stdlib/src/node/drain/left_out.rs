@@ -41,19 +41,25 @@ impl Quarantine for CordonBrokenNode {
 
         let mut has_changed = cordon::cordon(kube, name, &session.run_id).await?;
         if node.is_ready() {
-            let note = json!({ "metadata": { "annotations": { BROKEN: why } } });
-            cordon::change(kube, name, |node| (cordon_owner(node) == CordonOwner::Kup).then(|| note.clone()))
-                .await?;
+            self.note_broken(session, name, &why).await?;
         }
         for pod in pods.iter().filter(|pod| can_start_elsewhere(pod)) {
             has_changed |= evict(kube, pod).await;
         }
         Ok(has_changed.then_some(why))
     }
+
+    async fn note_broken(&self, session: &Session, name: &str, why: &str) -> Result<()> {
+        let Some(kube) = &session.ports.kube else { return Ok(()) };
+        let note = json!({ "metadata": { "annotations": { BROKEN: why } } });
+        cordon::change(kube, name, |node| (cordon_owner(node) == CordonOwner::Kup).then(|| note.clone()))
+            .await?;
+        Ok(())
+    }
 }
 
 /// Returns a pod that does not run because of its node.
-async fn stuck_because_of<'p>(session: &Session, node: &str, pods: &'p [Pod]) -> Option<&'p Pod> {
+pub(crate) async fn stuck_because_of<'p>(session: &Session, node: &str, pods: &'p [Pod]) -> Option<&'p Pod> {
     let stuck: Vec<&Pod> =
         pods.iter().filter(|pod| blame::is_stuck(session, pod)).take(MOST_JUDGED).collect();
     for pod in stuck {
