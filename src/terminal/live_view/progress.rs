@@ -137,7 +137,8 @@ impl Progress {
         let failures =
             self.summary.failures().into_iter().filter(|(id, _)| !self.summary.to_skip.contains(id));
         let rows = failures.take(SHOWN).map(|(id, failed)| {
-            let node = one_line(plan.subject(id).unwrap_or("-"));
+            let blamed = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node());
+            let node = one_line(blamed.or(plan.subject(id)).unwrap_or("-"));
             Line::from(format!("  ✗ {node:<12} {}", one_line(&root_cause(&failed.failure))))
                 .light_red()
                 .bold()
