@@ -214,7 +214,8 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 Ok(process.on(etcd::last_error))
             }
             ("sh", ["-c", script, _, pod]) if script.starts_with("find /var/log/pods ") => {
-                Ok(process.on(|n| pod_logs::tail(n, pod)))
+                let now = process.world(|w| w.clock.stamp());
+                Ok(process.on(|n| pod_logs::tail(n, pod, &now)))
             }
             _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
             ("curl", _) => curl::curl(process, args, command).await,

@@ -10,9 +10,9 @@ use crate::world::{FaultKind, Node};
 const PROXY_ERROR: &str = "E0101 00:00:00.000000       1 run.go:72] \"command failed\" err=\"failed complete: \
     unrecognized feature gate: KubeProxyDrainingTerminatingNodes\"";
 
-/// Returns the end of the logs of `NAMESPACE_POD`.
-pub(super) fn tail(node: &mut Node, pod: &str) -> Output {
-    let line = last_error(node, pod).map(|line| format!("2026-01-01T00:00:00.000000000Z stderr F {line}\n"));
+/// Returns the end of the logs of `NAMESPACE_POD`. A container that ends at once has just done so again.
+pub(super) fn tail(node: &mut Node, pod: &str, now: &str) -> Output {
+    let line = last_error(node, pod).map(|line| format!("{now} stderr F {line}\n"));
     success(line.unwrap_or_default())
 }
 

@@ -22,21 +22,6 @@ const MISSING_IMAGE: [&str; 2] = ["not found", "manifest unknown"];
 /// The words of a pull that is refused, and not only slow or interrupted.
 const REFUSED_PULL: [&str; 4] = ["forbidden", "unauthorized", "denied", "x509"];
 
-/// The words of a program that ends because something else does not answer. That can be a pod that is just moving.
-const NEEDS_ANOTHER: [&str; 11] = [
-    "connect",
-    "timeout",
-    "timed out",
-    "deadline exceeded",
-    "no such host",
-    "resolve",
-    "no route to host",
-    "unreachable",
-    "unavailable",
-    "not ready",
-    "leader",
-];
-
 /// The exit codes of a container that has not failed by itself. The kubelet stops one that is too slow for its probes.
 const STOPPED: [i32; 3] = [0, 137, 143];
 
@@ -213,9 +198,8 @@ async fn crashing(
 
     let log = last_log(session, pod, node, end).await;
     let line = cause::decisive_line(&log);
-    let is_own_fault = !log.is_empty()
-        && !STOPPED.contains(&end.exit_code)
-        && !has_any(line.unwrap_or(&log), &NEEDS_ANOTHER);
+    let is_own_fault =
+        !log.is_empty() && !STOPPED.contains(&end.exit_code) && !cause::needs_another(line.unwrap_or(&log));
 
     // The log of an application can have the data of its users, so it stays out of the journal.
     let is_system = node::is_critical(&pod.metadata, pod.spec.as_ref());

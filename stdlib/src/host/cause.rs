@@ -14,6 +14,21 @@ const FATAL_WORDS: [&str; 5] =
 /// The beginnings of the lines with other errors.
 const ERRORS: [&str; 6] = ["error:", "error execution phase", "E: ", "ERROR", "[ERROR]", "fatal:"];
 
+/// The words of a program that ends because something else does not answer. That can be a pod that is just moving.
+const NEEDS_ANOTHER: [&str; 11] = [
+    "connect",
+    "timeout",
+    "timed out",
+    "deadline exceeded",
+    "no such host",
+    "resolve",
+    "no route to host",
+    "unreachable",
+    "unavailable",
+    "not ready",
+    "leader",
+];
+
 /// Returns the decisive line of a log, without its time and its source file. Returns `None` if no line reports an error.
 pub fn decisive_line(log: &str) -> Option<&str> {
     let known = || {
@@ -38,6 +53,12 @@ pub(crate) fn fatal_line(log: &str) -> Option<&str> {
             || begins_with(line, &FATAL)
             || FATAL_WORDS.iter().any(|words| line.contains(words))
     })
+}
+
+/// Returns whether an error says that another program does not answer. The next start can then succeed.
+pub(crate) fn needs_another(error: &str) -> bool {
+    let error = error.to_lowercase();
+    NEEDS_ANOTHER.iter().any(|words| error.contains(words))
 }
 
 /// Returns a line of a log as a cause. It is not shortened, because kup would not recognize a part of a secret.

@@ -2,7 +2,7 @@
 
 use crate::components::etcd::member::MANIFESTS;
 use crate::health;
-use crate::host::pod_log;
+use crate::host::{cause, pod_log};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
 
@@ -12,7 +12,10 @@ pub(super) const ASIDE: &str = "/etc/kubernetes/kup-manifest.yaml";
 /// How often a pod is polled.
 pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a static pod may take to become Ready. `kubeadm upgrade` has the same limit (`upgradeManifests`).
-pub(super) const START_TIMEOUT: Duration = Duration::from_secs(300);
+const START_TIMEOUT: Duration = Duration::from_secs(300);
+
+/// After this time, kup reads the log of a pod that is not Ready.
+const USUAL_START: Duration = Duration::from_secs(60);
 
 /// Returns the path of the manifest of a component.
 pub(crate) fn path(name: &str) -> String {
@@ -62,6 +65,19 @@ pub(super) async fn missing(
             Some(_) => None,
         },
     }
+}
+
+/// Returns whether a step must stop waiting for a new pod: its time is over, or it ends with an error that waiting cannot cure.
+/// `since` is the time at which its manifest was written, since the Unix epoch.
+pub(super) async fn is_overdue(cx: &Context, host: &Host, name: &str, since: Duration) -> bool {
+    let waited = cx.ports.clock.wall().saturating_sub(since);
+    if waited < USUAL_START || waited > START_TIMEOUT {
+        return waited > START_TIMEOUT;
+    }
+
+    let log = pod_log::read(host, api::SYSTEM, &format!("{name}-{}", host.name)).await;
+    cause::fatal_line(&pod_log::since(&log, timestamp(since)))
+        .is_some_and(|error| !cause::needs_another(error))
 }
 
 /// Returns the failure of a pod that is not new and Ready in time. An error in its log is the cause, or else a node that

@@ -5,7 +5,7 @@
 
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server};
-use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
+use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
 
@@ -106,7 +106,7 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress> {
         }
         let wanted = format!("{name} {to}");
         if let Some(reason) = manifest::missing(cx, &host, name, &wanted, |pod| runs(pod, &to)).await {
-            if now.saturating_sub(since) > START_TIMEOUT {
+            if manifest::is_overdue(cx, &host, name, since).await {
                 let hint = format!(
                     "see `crictl ps -a --name {name}` and `crictl logs` there; `kup rollback` puts the newer one back"
                 );

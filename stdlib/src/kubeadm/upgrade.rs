@@ -295,7 +295,9 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
     let found = host.run(Command::read(["sh", "-c", SEARCH]).as_root()).await;
     let found = found.map(|output| output.stdout).unwrap_or_default();
     if let Some(known) = failure::known(&found) {
-        return failure
+        // kubeadm would stop etcd for some minutes again, and fail in the same way.
+        let class = if known.class == Class::Final { Class::Final } else { failure.class };
+        return Failure { class, ..failure }
             .because(known.message.as_str())
             .because(quoted(decisive_line(&found)))
             .with_hint(&known.hint);

@@ -6,7 +6,7 @@
 use indexmap::IndexMap;
 
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
-use crate::kubeadm::manifest::{self, POLL_INTERVAL, START_TIMEOUT};
+use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::options;
 use crate::kubeadm::upgrade::{self, Component};
 use crate::verb::*;
@@ -66,7 +66,7 @@ impl Action for WriteStaticPods {
                 }
                 ended => ended,
             },
-            Some(_) if now(cx).saturating_sub(since) > START_TIMEOUT.as_secs() => {
+            Some(_) if manifest::is_overdue(cx, &host, name, Duration::from_secs(since)).await => {
                 let text = format!("{name} of {} does not start with the new configuration", host.name);
                 let hint = format!(
                     "see `crictl ps -a --name {name}` and `crictl logs` there: a flag that it does not know?"
