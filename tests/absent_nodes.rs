@@ -9,8 +9,8 @@ use runtime::journal::Store;
 use sim::node::{power_off, reboot};
 use sim::world::lock;
 
-use crate::support::side_by_side;
 use crate::support::simulation::{Job, SimulatedRun, shipped};
+use crate::support::{side_by_side, tier};
 
 const UPGRADE: Job = Job { playbook: "kubeadm-minor", given: &[("target", "v1.34.2")], shape: "3+2@v1.33.4" };
 
@@ -62,8 +62,11 @@ fn a_node_that_is_away_for_some_minutes_does_not_pause_the_run() {
         }
     }
 
+    assert!(outages.len() > 20, "{outages:?}");
+    let outages = Vec::from_iter(outages.into_iter().step_by(if tier::is_quick() { 7 } else { 1 }));
+
     let paused = side_by_side(&outages, |(node, at, absence)| {
         Vec::from_iter(sim::runtime().block_on(pause(&program, node, *at, *absence)))
     });
-    assert!(outages.len() > 20 && paused.is_empty(), "{} outages:\n{}", outages.len(), paused.join("\n"));
+    assert!(paused.is_empty(), "{}", paused.join("\n"));
 }

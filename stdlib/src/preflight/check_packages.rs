@@ -38,6 +38,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     // The result is only transient if all that prevents the upgrade is a transient failure.
     let mut is_transient = true;
     let mut busy = true;
+    let mut absence = None;
     for (node, answer) in nodes.iter().zip(answers) {
         match answer {
             Ok(None) => {}
@@ -46,7 +47,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
                 findings.put(weight == Weight::Refuse, finding);
             }
             Err(failure) => {
-                is_transient &= failure.class == Class::Transient;
+                is_transient &= failure.class == Class::Transient || failure.is_absence();
+                if failure.is_absence() {
+                    absence.clone_from(&failure.culprit);
+                }
                 busy &= failure.busy;
                 findings.refuse(PACKAGES_UNKNOWN.on(&node.name, failure.message).with_hint(failure.hint));
             }
@@ -60,7 +64,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     findings
         .conclude(summary, "repair the package repository of these nodes, or name another version")
-        .map_err(|failure| Failure { class, busy: busy && is_transient, ..failure })
+        .map_err(|failure| Failure { class, busy: busy && is_transient, culprit: absence, ..failure })
 }
 
 /// Returns the hint for a kubelet that is not from a package: the playbook that fits the cluster, if there is one.
