@@ -291,5 +291,6 @@ fn check_service(service: &APIService, began: Option<Timestamp>) -> Problem {
         return None;
     }
     let reason = down.reason.as_deref().unwrap_or("no reason given");
-    Some(format!("API {} is not available ({reason})", api::name(&service.metadata)).into())
+    let text = format!("API {} is not available ({reason})", api::name(&service.metadata));
+    Some(Reason::from(text).blaming(Culprit::cluster()))
 }

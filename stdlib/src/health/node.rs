@@ -125,7 +125,9 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
             let hint = format!(
                 "on {name}, `journalctl -u {unit}` shows the cause, and `systemctl restart {unit}` often repairs it"
             );
-            Failure::last(why).because(cause).with_hint(hint).blaming(Culprit::node(name).lasting())
+            // A kubelet that runs can find its API server again.
+            let culprit = Culprit { waiting_helps: output.ok(), ..Culprit::node(name) };
+            Failure::last(why).because(cause).with_hint(hint).blaming(culprit)
         }
         // The node may only be restarting.
         Err(away) if away.is_absence() => Failure::transient(why).because(away.reason()).with_hint(away.hint),

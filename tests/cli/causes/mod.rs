@@ -62,7 +62,7 @@ fn wrong_culprit(kup: &Kup, row: &Row) -> Option<String> {
     let name = culprit["name"].as_str().filter(|name| !name.is_empty()).or(culprit["kind"].as_str());
     let named =
         format!("{}{}", name.unwrap_or_default(), if culprit["waiting_helps"] == false { "!" } else { "" });
-    if named != row.culprit {
+    if named != row.culprit.trim_end_matches('*') {
         return Some(format!("the culprit is {named}, and not {}", row.culprit));
     }
 
@@ -71,7 +71,7 @@ fn wrong_culprit(kup: &Kup, row: &Row) -> Option<String> {
     let start =
         events.iter().find(|event| event["type"] == "attempt_started" && event["step"] == failed["step"])?;
     let seconds = (failed["at"].as_u64()? - start["at"].as_u64()?) / 1000;
-    (named.ends_with('!') && seconds > 120)
+    (row.culprit.ends_with('!') && seconds > 120)
         .then(|| format!("waiting cannot help, but the step has waited for {seconds}s"))
 }
 

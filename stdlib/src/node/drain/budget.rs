@@ -40,7 +40,13 @@ pub(super) async fn causes(
     }
     let causes =
         on_sick_pod(cx, budget, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
-    let causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
+    let mut causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
+    // A pod that finds no other node needs the drained one.
+    if let Some(culprit) = causes.culprit.as_mut().filter(|culprit| culprit.as_node().is_none())
+        && pods.iter().any(|pod| health::pod::unschedulable(pod).is_some())
+    {
+        culprit.blocks = drained.to_string();
+    }
     let allows_none = budget.status.as_ref().is_some_and(|all| all.desired_healthy >= all.expected_pods);
     Some((causes, if allows_none { only_own() } else { nodes }))
 }
