@@ -60,7 +60,7 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     next.iter().for_each(|command| console.result(&format!("next: {command}")));
     let is_overtaken = later.is_some_and(|later| later.overtaken_by(later.own_direction()).is_some());
     if !run.alive && saved.state().can_go_forward() && !is_overtaken {
-        let open = accept::open(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
+        let open = accept::open_in_run(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
         for (what, command) in accept::commands(&open, &saved.command("resume")) {
             console.result(&format!("to accept {}: {}", printable(&what), printable(&command)));
         }

@@ -106,7 +106,7 @@ impl RunOutput {
         print_with_nodes(cli, saved);
         if outcome == Outcome::Paused && saved.state().can_go_forward() {
             let failures = summary.failures().into_iter().map(|(_, failed)| &failed.failure);
-            print_how_to_accept(console, &accept::open(failures), &saved.command("resume"));
+            print_how_to_accept(console, &accept::open_in_run(failures), &saved.command("resume"));
         }
         explain_backups(console, saved);
     }

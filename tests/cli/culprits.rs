@@ -71,7 +71,8 @@ fn a_lost_control_plane_node_always_gets_its_warning_and_its_way_out() {
             .says(&warning)
             .says(&command);
 
-        kup.run("status").prints(&warning).prints(&command);
+        let shown = kup.run("status").prints(&warning).prints(&command).stdout;
+        assert!(!shown.contains("--accept"), "{shown}");
         kup.run("report").prints(&warning);
         assert_eq!(status(&kup)["culprits"][0]["name"], lost, "{more}");
     }

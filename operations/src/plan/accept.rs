@@ -147,6 +147,11 @@ pub fn open<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> 
     names.into_iter().collect()
 }
 
+/// Returns the same for a run. A check that could not reach its node has found nothing, and the next step would fail there too.
+pub fn open_in_run<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> {
+    open(failures.into_iter().filter(|failure| !failure.unreachable))
+}
+
 /// Returns the commands that accept findings: one for each finding, and one for all of them.
 pub fn commands(names: &[String], command: &str) -> Vec<(String, String)> {
     let accepting = |names: &[String]| {
