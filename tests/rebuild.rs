@@ -70,7 +70,8 @@ fn state(request: &RunRequest) -> BTreeSet<String> {
         add(format!("up {}, boots {}, etcd {}", node.up, node.boots, world.etcd.is_up(name)));
         add(format!("kubelet {} {} {:?}", node.kubelet_running, node.kubelet_active, node.kubelet_failure));
         add(format!("packages {:?}, held {:?}", node.packages.installed, node.packages.held));
-        for fault in &node.faults {
+        // F20 changes nothing, and counts each slow request.
+        for fault in node.faults.iter().filter(|fault| fault.kind != FaultKind::SlowApi) {
             add(format!("{:?} has occurred: {}", fault.kind, fault.occurrences > 0));
         }
         for path in ["/etc", "/var/lib"].into_iter().flat_map(|folder| node.files.under(folder)) {
@@ -186,8 +187,8 @@ fn a_repair_ends_each_fault_that_pauses_an_upgrade() {
 
 #[test]
 fn a_drain_that_a_resumed_run_has_repeated_stays() {
-    let drain = "playbook \"Drain\"\nstage one {\n  drain first(workers)\n  approve \"well?\"\n  \
-        reboot first(workers) { allow undo-or-say-so \"a test\" }\n  approve \"again?\"\n  uncordon first(workers)\n}\n";
+    let drain = "playbook \"Drain\"\nstage one {\n  drain first(workers)\n  \
+        reboot first(workers) always=true { approve \"well?\" }\n  uncordon first(workers) { approve \"again?\" }\n}\n";
     let uncordon = "playbook \"Uncordon\"\nstage one {\n  \
         run command \"kubectl uncordon w1\" on=first(workers) { allow undo-or-say-so \"a test\" }\n}\n";
     let kup = Kup::new().with("drain.kup", drain).with("uncordon.kup", uncordon);
@@ -195,5 +196,6 @@ fn a_drain_that_a_resumed_run_has_repeated_stays() {
     kup.run(&format!("run uncordon.kup --sim run:{run} --yes")).exits(0);
     id(&kup.run(&format!("approve {run}")).exits(3).prints("w1 is not drained any more"));
 
-    kup.run(&format!("plan std/preflight --set target=v1.34.2 --sim run:{run}")).says("w1 is cordoned");
+    kup.run(&format!("plan std/preflight --set target=v1.34.2 --steps --sim run:{run}"))
+        .prints("cordoned already: w1");
 }

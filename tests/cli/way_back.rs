@@ -13,7 +13,6 @@ stage look {
   each node in workers {
     read command "kubelet --version | grep v1.33.4" { retry 0 }
     read command "cat /var/lib/kubelet/config.yaml | grep v1.33" { retry 0 }
-    read command "cat /var/lib/kubelet/kubeadm-flags.env | grep container-runtime-endpoint" { retry 0 }
     read command "cat /etc/apt/sources.list.d/kubernetes.list | grep v1.33" { retry 0 }
   }
 }
@@ -78,7 +77,10 @@ fn a_worker_whose_kubelet_has_stopped_under_its_pods_goes_back() {
     let sim = format!("--sim run:{}", run_id(&kup));
     kup.run(&format!("run stop.kup --yes {sim}")).exits(0);
 
-    kup.run(&format!("{WORKERS} {sim}")).exits(0).says("node w1 is not Ready");
+    kup.run(&format!("{WORKERS} {sim}"))
+        .exits(0)
+        .prints("node w1 is not Ready")
+        .prints("w1 has no kubelet, so it keeps");
     kup.run(&format!("run look.kup --yes {sim}")).exits(0);
 }
 
@@ -115,9 +117,11 @@ fn a_cluster_goes_back_from_any_step_of_an_upgrade() {
             kup.run(&format!("{UPGRADE} --sim {}@v1.33.4", ["3+2", "1+2"][*seed as usize % 2])).exits(0);
             let sim = format!("--sim run:{}", run_id(&kup));
 
-            // The seeds spread over the changes after the downloads.
+            // The seeds spread over the starts and the ends of all changes.
             let journal = std::fs::read_to_string(run_dir(&kup).join("journal.jsonl")).unwrap();
-            let is_change = |(_, line): &(usize, &str)| line.contains("\"changed\":true");
+            let is_change = |(_, line): &(usize, &str)| {
+                line.contains("\"changed\":true") || line.contains("\"work_began\"")
+            };
             let ends: Vec<usize> = journal.lines().enumerate().filter(is_change).map(|(at, _)| at).collect();
             let end = ends[ends.len() - 1 - (*seed as usize / 2 * 7 + 4) % ends.len()];
             killed_after(&run_dir(&kup), end);

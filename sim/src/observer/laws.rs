@@ -94,6 +94,8 @@ struct LastState {
     proxy: String,
     /// The minor version of the last API server that was running.
     api_server: Option<u16>,
+    /// The time of this state, if the node was not Ready then.
+    silent_at: Option<Duration>,
 }
 
 impl LastState {
@@ -290,6 +292,7 @@ impl Findings {
             kubelet_active: node.kubelet_active,
             proxy: node.proxy_running.clone(),
             api_server,
+            silent_at: is_silent(world, &node.name).then_some(self.now),
         };
         self.hosts.insert(index, state);
         let Some(last) = last.filter(|_| !node.is_plain_host()) else { return };
@@ -308,7 +311,10 @@ impl Findings {
         if !(has_new_kubelet || has_rebooted) || is_managed || is_drained(world, &node.name) {
             return;
         }
-        if has_new_kubelet && !has_only_evicted_pods(world, &node.name) {
+        // Nothing can drain a node without a kubelet. Its new one can be Ready a moment before its version changes here.
+        let was_silent = last.silent_at.is_some_and(|at| self.now <= at + Duration::from_secs(2));
+        let is_repair = (was_silent || is_silent(world, &node.name)) && world.is_cordoned(&node.name);
+        if has_new_kubelet && !is_repair {
             let reason = format!("{} got a new kubelet and was not drained", node.name);
             self.breaks(Law::DrainFirst, &node.name, reason);
         }
@@ -434,13 +440,9 @@ pub fn is_drained(world: &World, node: &str) -> bool {
     !world.store.has("nodes", "", node) || (world.is_cordoned(node) && world.pods_to_evict(node).is_empty())
 }
 
-/// Returns whether a node is drained as far as this is possible without a kubelet, which must stop the evicted pods.
-fn has_only_evicted_pods(world: &World, node: &str) -> bool {
-    let is_silent = world.store.get("nodes", "", node).is_some_and(|node| !object::condition(node, "Ready"));
-    let is_evicted = |(namespace, name): &(String, String)| {
-        world.store.get("pods", namespace, name).is_some_and(|pod| object::terminating(pod))
-    };
-    is_silent && world.is_cordoned(node) && world.pods_to_evict(node).iter().all(is_evicted)
+/// Returns whether the API shows a node as not Ready.
+fn is_silent(world: &World, node: &str) -> bool {
+    world.store.get("nodes", "", node).is_some_and(|node| !object::condition(node, "Ready"))
 }
 
 #[cfg(test)]

@@ -31,7 +31,8 @@ pub(super) async fn problem(
     Ok(Some(Reason::from(why).blaming(Culprit::node(name))))
 }
 
-/// Returns whether evicted pods count as gone, because they can end only after the playbook or a rollback has repaired the kubelet.
+/// Returns whether a drain must end after one round, because no pod can end before the playbook or a rollback has repaired
+/// the kubelet. Further rounds would never come: a StatefulSet replaces no pod that has not ended.
 pub(super) fn awaits_repair(cx: &Context, node: &LiveNode) -> bool {
     (cx.repairs_node || args::is_true(cx, "repairs_kubelet"))
         && node.ready.as_ref().is_some_and(|ready| ready.status == "Unknown")

@@ -64,11 +64,10 @@ impl Action for Drain {
         // A plan checks all nodes, so the list comes from the cache.
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
         let mut pods = sorted.whole()?.evict;
-        let is_left = |pod: &DrainedPod| pod.end.is_none() || !kubelet::awaits_repair(cx, &node);
-        if !pods.iter().any(is_left) && cordon::cordon_owner(&node) != CordonOwner::None {
+        if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
             pods = list(Source::Etcd).await?.whole()?.evict;
-            if !pods.iter().any(is_left) {
+            if pods.is_empty() {
                 return Ok(done("cordoned, nothing left to evict"));
             }
         }
@@ -92,7 +91,13 @@ impl Action for Drain {
         let name = args::node_of(cx)?;
         let mut work = DrainState::from_value(handle)?;
         let (reason, again) = match step(cx, &kube, name, &mut work, pod::uid().as_deref()).await {
-            Ok(None) => return Ok(Progress::Done(Value::Text(work.summary()))),
+            Ok(None) if work.pods.is_empty() => return Ok(Progress::Done(Value::Text(work.summary()))),
+            Ok(None) => {
+                let pods = count(work.pods.len(), "pod");
+                let warning =
+                    format!("{name} has no kubelet, so it keeps {pods}, which the next one can restart");
+                return Ok(Progress::Noted(Note::from(work.summary()).with_warnings([warning])));
+            }
             Ok(Some(reason)) => (reason, POLL_INTERVAL),
             // The apiserver may be running on this node, or may be restarting.
             Err(failure) if failure.class == Class::Transient => (failure.reason(), 2 * POLL_INTERVAL),
@@ -165,10 +170,6 @@ async fn step(
     for victim in &mut work.pods {
         victim.evicted |= victim.find(&pods).is_some_and(|pod| pod.end.is_some());
     }
-    let awaits_repair = object.as_ref().is_some_and(|node| kubelet::awaits_repair(cx, node));
-    if awaits_repair && !work.pods.iter().any(|victim| victim.is_kept(&pods)) {
-        return Ok(None);
-    }
     if !work.pods.is_empty()
         && let Some(why) = kubelet::problem(cx, object.as_ref(), &pods, work, now).await?
     {
@@ -178,6 +179,11 @@ async fn step(
         delay_own_pod(kube, node, work, &pods, pod, now).await?;
     }
     evict_round(cx, kube, node, work, &pods, own, now).await?;
+    if object.as_ref().is_some_and(|node| kubelet::awaits_repair(cx, node)) {
+        work.pods.retain(|victim| victim.is_kept(&pods));
+        work.total = work.total.saturating_sub(work.pods.len());
+        return Ok(None);
+    }
     if work.pods.is_empty() {
         return finish(cx, kube, node, work, &pods_on(kube, node, Source::Etcd).await?, now).await;
     }
