@@ -115,10 +115,14 @@ async fn on_sick_pod(
     if usize::try_from(spare.unwrap_or_default()).is_ok_and(|spare| stuck.len() < spare) {
         reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
     }
+
+    // A node that is left out does not come back in this run.
+    let cordoned =
+        Vec::from_iter(cordoned.iter().filter(|node| !cx.inventory.excluded.contains(node)).cloned());
     if cordoned.is_empty() || health::pod::unschedulable(pod).is_none() {
         return Some(reason);
     }
-    Some(reason.because(format!("kup has cordoned {}, where this pod could run", first_of(cordoned, NODES))))
+    Some(reason.because(format!("kup has cordoned {}, where this pod could run", first_of(&cordoned, NODES))))
 }
 
 /// Returns a pod that a budget counts as evicted although it is not ending. The API notes an eviction in the budget before it deletes
