@@ -290,7 +290,9 @@ impl RunSummary {
                 if let Value::Version(version) = value {
                     step.version = Some(version.clone());
                 }
-                step.outcome = match *changed && !step.change.is_empty() {
+                // With a warning, the step may have done less than its check has announced.
+                let has_warnings = warnings.as_ref().is_some_and(|warnings| !warnings.is_empty());
+                step.outcome = match *changed && !step.change.is_empty() && !has_warnings {
                     true => step.change.as_str().into(),
                     false => Note::of_step(value, warnings.as_deref()).map(one_line),
                 };
