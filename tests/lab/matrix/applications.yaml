@@ -3,7 +3,7 @@
 # A database that needs 90 s to start.
 apiVersion: apps/v1
 kind: StatefulSet
-metadata: {name: db}
+metadata: {name: db, labels: {part: database}}
 spec:
   replicas: 2
   podManagementPolicy: Parallel

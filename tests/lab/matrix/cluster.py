@@ -51,7 +51,10 @@ class Cluster:
 
     def kup(self, *words: str) -> subprocess.Popen:
         """Starts kup, which prints JSON."""
-        options = ["--json", "--ssh-config", self.vars["SSH_CONFIG"], "--state-dir", "state"]
+        options = ["--json"]
+        # A command that kup has printed has these already.
+        for name, value in [("--ssh-config", self.vars["SSH_CONFIG"]), ("--state-dir", "state")]:
+            options += [] if name in words else [name, value]
         if words[0] == "run" and self.vars["ETCDS"]:
             (self.folder / "hosts.toml").write_text("".join(f'[[host]]\nname = "{name}"\nroles = ["etcd"]\n' for name in self.vars["ETCDS"].split()))
             options += ["--hosts", "hosts.toml"]

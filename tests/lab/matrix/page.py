@@ -15,6 +15,15 @@ PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
 LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 
+# The rows in which something breaks, each with its situation and what it checks.
+WAYS_OUT = {
+    "bad-server": ("The new kubelet of a control plane node does not start.", "At the pause, it runs its old kubelet, and etcd has {pause[healthy_members]} healthy members. The longest time between two answers of the API was {pause[longest_api_gap]} s."),
+    "bad-worker": ("The new kubelet of a worker does not start.", "It goes back alone, and the other nodes stay upgraded."),
+    "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
+    "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
+    "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),
+}
+
 
 def minor(version: str) -> int:
     return int(version.split(".")[1])
@@ -30,7 +39,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back"):
+        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back", *WAYS_OUT):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -130,6 +139,19 @@ def applications(passed: list[dict]) -> list[str]:
     ]
 
 
+def ways_out(passed: list[dict]) -> list[str]:
+    """Returns the last run of each row in which something breaks."""
+    runs = {run["row"]: run for run in passed if run.get("row") in WAYS_OUT}
+    if not runs:
+        return []
+    lines = ["### After a failure", "", "These runs used only commands that kup had printed:", ""]
+    lines += ["| situation | result | command in `tests/lab` |", "| --- | --- | --- |"]
+    for row, (situation, result) in WAYS_OUT.items():
+        if row in runs:
+            lines.append(f"| {situation} | {result.format(**runs[row].get('figures', {}))} | `{runs[row]['command']}` |")
+    return [*lines, ""]
+
+
 def control_plane(passed: list[dict]) -> list[str]:
     """Returns the time of the control plane and what API clients saw, for the newest hop that was also upgraded by hand."""
     is_plain = lambda run: run.get("row") in ("hop", "by-hand") and "fault" not in run and run["nodes"].startswith("3+")
@@ -186,7 +208,7 @@ def measured(results: list[dict]) -> str:
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
     lines = [f"The nodes had these systems: {systems_of(passed, False)}. These upgrades have passed:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", ""]
-    lines += control_plane(passed) + applications(passed) + faults(results) + failures(results)
+    lines += control_plane(passed) + applications(passed) + ways_out(passed) + faults(results) + failures(results)
     return "\n".join(lines)
 
 
