@@ -5,8 +5,8 @@ use operations::options::stored::load_run_options;
 use operations::plan::accept::commands;
 use operations::playbook::compile::{self, own_digest};
 use operations::record::next_command::{explanation, for_run};
-use operations::record::remaining;
 use operations::record::run_record::RunRecord;
+use operations::record::{earlier_run, remaining};
 use operations::{one_line, printable};
 
 use crate::cli::Cli;
@@ -45,6 +45,14 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
         .for_each(|line| cli.console.say(&format!("{YELLOW}{line}{RESET}")));
     explanation(saved).iter().for_each(|text| cli.console.say(text));
     print_next_commands(cli, saved);
+}
+
+/// Leads back to the run that has waited for a repair.
+pub(crate) fn print_unfinished_run(cli: &Cli, repair: &RunRecord) {
+    let Some(saved) = earlier_run::unfinished_before(&cli.context, repair) else { return };
+    let text = one_line(&format!("run {} ({}) is not finished", saved.id(), saved.description()));
+    cli.console.say(&format!("{YELLOW}{text}{RESET}"));
+    print_next_commands(cli, &saved);
 }
 
 /// Reports the local files of the steps that have changed since the run started.

@@ -16,7 +16,7 @@ use operations::{printable, shell_word};
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
 use crate::report::{Report, harm_lines, reporter, state_text, warning_lines};
-use crate::run::next_steps::{print_exceptions, print_how_to_accept, print_with_nodes};
+use crate::run::next_steps::{print_exceptions, print_how_to_accept, print_unfinished_run, print_with_nodes};
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -108,6 +108,7 @@ impl RunOutput {
             let failures = summary.failures().into_iter().map(|(_, failed)| &failed.failure);
             print_how_to_accept(console, &accept::open_in_run(failures), &saved.command("resume"));
         }
+        print_unfinished_run(cli, saved);
         explain_backups(console, saved);
     }
 }

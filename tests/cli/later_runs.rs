@@ -115,6 +115,42 @@ fn a_repair_is_named_and_the_run_continues() {
     kup.run(&format!("approve {run}")).exits(0).says(&format!("since the start of this run, run {reboot} ("));
 }
 
+#[test]
+fn a_repair_leads_back_to_the_run_that_waits_for_it() {
+    let (kup, run) = upgrade_after_its_canary();
+    let reboot =
+        kup.run(&format!("run std/node-reboot --set always=true --only w2 --sim run:{run} --yes")).exits(0);
+    reboot.says(&format!("run {run} (Upgrade ")).says(&format!("is not finished\nnext: kup approve {run}\n"));
+}
+
+#[test]
+fn after_the_replacement_of_a_control_plane_node_a_new_run_finishes_the_upgrade() {
+    let kup = Kup::new();
+    let run = id(&kup.run("upgrade v1.37.3 --sim 3+1@v1.36.8 --fault F16@cp2 --yes").exits(3));
+    let replace = format!("run std/node-replace --set old=cp3 --set gone=true --sim run:{run} --yes");
+    let replacement = id(&kup.run(&replace).exits(3));
+    let replaced = kup.run(&format!("approve {replacement}")).exits(0);
+
+    let printed =
+        |ran: &Ran| ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap().to_string();
+    assert!(printed(&replaced).starts_with(&format!("abort {run} ")), "{}", replaced.stderr);
+    let aborted = kup.enter(&format!("{} --yes", printed(&replaced))).exits(0);
+    kup.enter(&format!("{} --yes", printed(&aborted))).exits(0);
+}
+
+#[test]
+fn an_aborted_replacement_names_the_node_that_it_has_deleted() {
+    let kup = Kup::new();
+    kup.run("run std/node-replace --set old=w2 --sim 1+3@v1.36.8 --yes").exits(3);
+    let aborted =
+        kup.run("abort --why enough --yes").exits(0).says("deleted by this run: w2; join its machine");
+    assert!(
+        !aborted.stderr.contains("kup run std/node-replace"),
+        "it would refuse the node: {}",
+        aborted.stderr
+    );
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn the_cluster_names_a_later_run_of_another_machine() {
     let kup = real_cluster().await.0.with("raise.kup", CLAIMS_KUBELETS);

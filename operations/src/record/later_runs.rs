@@ -43,6 +43,9 @@ pub struct ChangingRun {
     workers: Vec<String>,
     /// Whether it has changed more workers than these.
     has_more_workers: bool,
+    /// The control plane nodes that it has deleted, usually to replace their machines.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deleted_servers: Vec<String>,
 }
 
 /// What a command is about to do with a run.
@@ -79,6 +82,9 @@ impl ChangingRun {
             return None;
         }
 
+        let deleted = steps.iter().filter_map(|id| Name::Deleted.subject_in(&saved.plan().step(*id).ensures));
+        let deleted_servers =
+            deleted.filter(|node| is_control_plane(saved, node)).map(str::to_string).collect();
         let (servers, mut workers): (Vec<&str>, Vec<&str>) =
             versioned_by(saved, steps).into_iter().partition(|name| is_control_plane(saved, name));
         let has_more_workers = workers.len() > MAX_WORKERS;
@@ -91,6 +97,7 @@ impl ChangingRun {
             control_plane: !servers.is_empty(),
             workers: workers.into_iter().map(str::to_string).collect(),
             has_more_workers,
+            deleted_servers,
         })
     }
 
@@ -103,6 +110,9 @@ impl ChangingRun {
     pub fn text(&self) -> String {
         let what = match (self.control_plane, self.workers.as_slice()) {
             (true, _) => "the version of the control plane".to_string(),
+            (false, []) if !self.deleted_servers.is_empty() => {
+                format!("the machine of {}", first_of(&self.deleted_servers))
+            }
             (false, []) => "the cluster".to_string(),
             (false, _) if self.has_more_workers => format!("the version of more than {MAX_WORKERS} workers"),
             (false, workers) => format!("the version of {}", first_of(workers)),
@@ -208,6 +218,13 @@ impl<'r> LaterRuns<'r> {
             command.kind != Some(Kind::Rollback) || self.overtaken_by(Direction::Back(node)).is_none()
         });
         let state = self.saved.state();
+        // kup does not continue a run on a control plane with other machines.
+        let replacement = self.all.iter().find(|later| !later.deleted_servers.is_empty());
+        if let Some(later) = replacement.filter(|_| state.can_go_forward()) {
+            *commands = vec![self.abort(later)];
+            return;
+        }
+
         let Some(later) = self.overtaken_by(self.own_direction()) else { return };
         let continues = [Kind::Resume, Kind::Approve, Kind::Retry, Kind::Skip].map(Some);
         commands.retain(|command| !continues.contains(&command.kind));

@@ -3,6 +3,7 @@
 pub mod cluster_name;
 pub mod control_socket;
 pub mod culprits;
+pub mod earlier_run;
 pub(crate) mod in_secrets;
 pub mod key;
 pub mod later_runs;

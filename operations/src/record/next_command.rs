@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use crate::options::RunOptions;
 use crate::options::hint::{Hint, Kind, Proposal};
 use crate::record::later_runs::LaterRuns;
-use crate::record::remaining::{for_left_out_nodes, only_for};
+use crate::record::remaining::{deleted_nodes, for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
 use crate::record::{culprits, new_settings, release, stored_playbook};
 use crate::{Context, shell_word};
@@ -173,6 +173,10 @@ pub fn explanation(saved: &RunRecord) -> Option<&'static str> {
 
 /// Returns the command that starts the playbook again after a user has ended its run for good.
 fn new_run(saved: &RunRecord) -> Option<Proposal> {
+    // A new run knows only the nodes of the cluster.
+    if !deleted_nodes(saved).is_empty() {
+        return None;
+    }
     let args = saved.run_options()?;
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another

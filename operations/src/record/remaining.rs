@@ -1,7 +1,10 @@
 //! The work that remains after a run for the nodes that it has left out or lost, or that have joined, and the command for it.
 
+use engine::claim::Name;
 use engine::event::Outcome;
 use engine::exceptions::Exception;
+use engine::plan::StepId;
+use engine::scheduler::StepState;
 
 use crate::options::RunOptions;
 use crate::options::hint::Proposal;
@@ -50,7 +53,30 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
         let joins = if lost.len() == 1 { "the lost node joins" } else { "the lost nodes join" };
         lines.push(format!("if {joins} again: {}", saved.options.complete(&command.line)));
     }
+    for node in deleted_nodes(saved).iter().filter(|_| saved.is_aborted()) {
+        lines.push(format!(
+            "deleted by this run: {node}; join its machine with `kubeadm join`, as `kubeadm token create --print-join-command` shows it"
+        ));
+    }
     lines.iter().map(|line| one_line(line)).collect()
+}
+
+/// Returns the nodes that a run has deleted, and has not joined again as it had planned.
+pub(super) fn deleted_nodes(saved: &RunRecord) -> Vec<&str> {
+    let plan = saved.plan();
+    let is_done = |id: StepId| saved.state().step(id).state == StepState::Done;
+    let mut deleted = Vec::new();
+    let mut waiting = Vec::new();
+    for id in plan.ids() {
+        let step = plan.step(id);
+        if is_done(id) {
+            deleted.extend(Name::Deleted.subject_in(&step.ensures));
+        } else if step.changes() {
+            waiting.extend(Name::Deleted.subject_in(&step.follows));
+        }
+    }
+    deleted.retain(|node| waiting.contains(node));
+    deleted
 }
 
 /// Returns the nodes with an exception. If one has joined the cluster again, the command for joined nodes includes it.
