@@ -203,7 +203,8 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
 
 #[test]
 fn every_shipped_playbook_is_tested_with_faults() {
-    for Job { playbook: name, .. } in jobs() {
+    // std/release has work only after another run, so its faults are in `tests/leftovers`.
+    for Job { playbook: name, .. } in jobs().into_iter().filter(|job| job.playbook != "release") {
         let faults = REHEARSALS
             .iter()
             .filter(|rehearsal| rehearsal.playbook == name)

@@ -170,14 +170,14 @@ pub(super) const REHEARSALS: [Rehearsal; 32] = [
             ("F18@cp2", 1, FaultResult::Pauses("still a learner")),
         ],
     },
-    // These clusters have no leftovers. The tests in `tests/leftovers` give it work.
+    // These clusters have no leftovers. The tests in `tests/leftovers` give it work, and faults.
     Rehearsal {
         playbook: "release",
         own_given: None,
         shapes: [("1+1@v1.33.4", 0), (DNF_33, 0), (EXTERNAL_33, 0)],
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
-        faults: &[("F40@w1", 0, FaultResult::Succeeds), ("F41@cp1", 1, FaultResult::Succeeds)],
+        faults: &[],
     },
     Rehearsal {
         playbook: "validate",

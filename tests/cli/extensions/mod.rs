@@ -286,7 +286,8 @@ fn a_fleet_has_extensions_for_all_clusters_and_for_one() {
                  [cluster.a]\nsim = \"shape.toml\"\n[cluster.b]\nsim = \"shape.toml\"\nwith = [\"ceph.kup\"]\n";
     let kup = kup().with("fleet.toml", fleet);
     let rows = kup.run("fleet plan --json").exits(0).json();
-    assert_eq!(rows[1]["steps"].as_u64().unwrap(), rows[0]["steps"].as_u64().unwrap() + 2);
+    // Two commands, and the two steps of their record.
+    assert_eq!(rows[1]["steps"].as_u64().unwrap(), rows[0]["steps"].as_u64().unwrap() + 4);
     kup.run("fleet run --yes").exits(0);
     let runs = std::fs::read_dir(kup.state().join("runs")).unwrap().map(|run| run.unwrap().file_name());
     let shown: Vec<String> =
