@@ -75,6 +75,26 @@ fn release_keeps_the_cordon_that_a_rollback_has_kept() {
     release.says("w2 stays cordoned by run simulated, because pods did not run there");
 }
 
+#[test]
+fn a_lost_node_does_not_keep_the_others_and_comes_back_after_its_repair() {
+    let playbook = r#"playbook "Cordon"
+stage cordon {
+  allow budget "a test"
+  each node in workers { cordon }
+  each node in workers where name == "w2" { package repository minor=v1.34 }
+}
+"#;
+    let kup = Kup::new().with("cordon.kup", playbook);
+    kup.run("run cordon.kup --sim 1+2@v1.33.4 --fault F56@w2 --yes").exits(3);
+
+    let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(3);
+    assert!(
+        release.says("w2 is not healthy, so this stays: cordoned").stdout.contains("w1 done release node")
+    );
+    kup.run("runs repair w2").exits(0);
+    kup.run("resume --yes").exits(0);
+}
+
 const DNS: &str = r#"param zone: string
 at outage where worker {
   before { run command "dns remove ${node}.${zone}" on=local { undo { run command "dns add ${node}" on=local } } }

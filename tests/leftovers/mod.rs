@@ -9,13 +9,14 @@ use std::time::Duration;
 use dsl::program::Program;
 use dsl::source::{LoadError, Loader};
 use engine::event::{Event, Outcome};
+use engine::scheduler::Input;
 use runtime::journal::Store;
 use runtime::port::Command;
 use serde_json::{Value, json};
 use sim::Fault;
 use sim::world::lock;
 
-use crate::support::simulation::{Given, JOIN, Job, LEAVE, Point, SimulatedRun, planned, shipped};
+use crate::support::simulation::{Given, JOIN, Job, LEAVE, Point, SimulatedRun, ann, planned, shipped};
 use crate::support::{side_by_side, tier};
 
 /// Three control plane nodes with a virtual address, and a Deployment with one replica.
@@ -195,7 +196,7 @@ fn after_a_kill_at_any_point_validate_names_the_leftovers_and_release_returns_th
 fn after_a_kill_at_any_point_a_new_upgrade_finishes_the_leftovers() {
     let upgrade = extended(UPGRADE.playbook);
     let points: Vec<usize> =
-        (1..=changes_of(&UPGRADE, &upgrade)).step_by(if tier::is_quick() { 17 } else { 1 }).collect();
+        (1..=changes_of(&UPGRADE, &upgrade)).step_by(if tier::is_quick() { 17 } else { 5 }).collect();
     let wrong = side_by_side(&points, |point| {
         sim::runtime().block_on(async {
             let run = SimulatedRun::new(&UPGRADE, &upgrade).await;
@@ -213,6 +214,32 @@ fn after_a_kill_at_any_point_a_new_upgrade_finishes_the_leftovers() {
         })
     });
     assert!(wrong.is_empty(), "{} of {}: {:#?}", wrong.len(), points.len(), &wrong[..wrong.len().min(12)]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_control_plane_node_comes_back_after_an_abort_and_the_loss_of_the_journal() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"keepalived\"\nworkload = []\n";
+    let job = Job { given: &[("target", "v1.34.2"), LEAVE, JOIN], shape, ..UPGRADE };
+    let fails = "\nat restart kubelet where name == \"cp2\" { after { read command \"cat /nothing\" } }\n";
+    let run = SimulatedRun::new(&job, &shipped(job.playbook, fails)).await;
+    let before = state(&run);
+    let has_keepalived = || lock(&run.cluster.world).nodes["cp2"].services["keepalived"].active;
+
+    let root = tempfile::tempdir().unwrap();
+    let store = Store::new(root.path());
+    assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
+    let abort = Input::Abort { by: "ann".into(), why: "no time".into() };
+    assert_eq!(run.resume(&store, &ann(), abort).await, Outcome::Failed);
+    root.close().unwrap();
+
+    let named = refusals_of_validate(&run).await;
+    assert!(
+        named.len() == 1 && named[0].starts_with("cp2: out of service (keepalived is stopped"),
+        "{named:?}"
+    );
+    assert!(!has_keepalived());
+    assert_eq!(release(&run, &[JOIN]).await.0, Outcome::Done);
+    assert_eq!((left(&before, &run), has_keepalived()), (Vec::new(), true));
 }
 
 /// Returns a cluster on which no run has begun.

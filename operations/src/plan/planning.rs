@@ -151,8 +151,12 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     if !unmatched.is_empty() {
         return Err(Refusal::Playbook(unmatched));
     }
+    // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
+    let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
+    let only_releases =
+        program.releases() && !plan.ids().any(|id| is_other_change(plan.step(id)) && !plan.is_attached(id));
     let (lost, needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
-        lost.into_iter().partition(|lost| can_run_without(&plan, &inventory, &lost.node));
+        lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
     stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
         .map_err(Refusal::Inventory)?;
     let origins = params::origins(program, given).into_iter();

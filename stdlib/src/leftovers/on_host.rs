@@ -19,14 +19,15 @@ const END: &str = "/";
 /// Returns the leftovers on a host, in the order in which kup returns them. There are none on a machine of a provider, or on Windows.
 pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>> {
     let host = Host::on(&session.ports, node);
-    let silent = || Failure::transient(format!("{} does not answer", node.name));
-    if host.has_systemd() {
-        return tokio::time::timeout(TIMEOUT, ask(&host)).await.unwrap_or_else(|_| Err(silent()));
+    // If kup has logged in to other nodes, such a one was only down when the plan was made.
+    let has_logins = || session.inventory.nodes.values().any(|other| !other.cgroup.is_empty());
+    let is_own = host.has_systemd() || (!node.windows && !node.ready && has_logins());
+    if !is_own {
+        return Ok(Vec::new());
     }
 
-    // kup has logged in to the other nodes, so this one was down when the plan was made.
-    let has_logins = || session.inventory.nodes.values().any(|other| !other.cgroup.is_empty());
-    if !node.windows && !node.ready && has_logins() { Err(silent()) } else { Ok(Vec::new()) }
+    let silent = |_| Err(Failure::transient(format!("{} does not answer", node.name)));
+    tokio::time::timeout(TIMEOUT, ask(&host)).await.unwrap_or_else(silent)
 }
 
 async fn ask(host: &Host) -> Result<Vec<Leftover>> {
