@@ -94,7 +94,7 @@ struct LastState {
     proxy: String,
     /// The minor version of the last API server that was running.
     api_server: Option<u16>,
-    /// The time of this state, if the node was not Ready then.
+    /// When the node was last seen not Ready.
     silent_at: Option<Duration>,
 }
 
@@ -292,7 +292,7 @@ impl Findings {
             kubelet_active: node.kubelet_active,
             proxy: node.proxy_running.clone(),
             api_server,
-            silent_at: is_silent(world, &node.name).then_some(self.now),
+            silent_at: is_silent(world, &node.name).then_some(self.now).or_else(|| last.as_ref()?.silent_at),
         };
         self.hosts.insert(index, state);
         let Some(last) = last.filter(|_| !node.is_plain_host()) else { return };

@@ -85,8 +85,8 @@ pub(super) fn surpassed(
         return surpassed;
     }
     // The versions to which the playbook goes back on purpose, for example to practise it.
-    let allow = Value::Word("allow".to_string());
-    let goes_back = |step: &&Step| step.args.get(DOWN) == Some(&allow);
+    let words = ["allow", "only"].map(|word| Value::Word(word.to_string()));
+    let goes_back = |step: &&Step| step.args.get(DOWN).is_some_and(|down| words.contains(down));
     let intended: HashSet<Minor> =
         plan.steps.iter().filter(goes_back).filter_map(version).map(|version| version.minor()).collect();
     // The current version, as the probe of a step or of a later one has found it.

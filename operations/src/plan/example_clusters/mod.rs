@@ -298,8 +298,11 @@ impl Versions {
         let rollback = rollback.map(|task| task.name.as_str());
         // kube-proxy and the ClusterConfiguration can also get a newer version.
         let rollback: Vec<&str> = rollback.filter(|name| !name.starts_with("set ")).collect();
-        let goes_back =
-            |step: &Step| has_word(step, "down", "allow") || rollback.contains(&step.action.as_str());
+        let goes_back = |step: &Step| {
+            has_word(step, "down", "allow")
+                || has_word(step, "down", "only")
+                || rollback.contains(&step.action.as_str())
+        };
         if plan.steps.iter().any(goes_back) {
             let newer = other_minor(&target, 1);
             return Versions { control_plane: newer.clone(), workers: newer, target };
