@@ -496,7 +496,8 @@ impl State {
     /// Sets the state of a step that has ended.
     fn end(&mut self, now: u64, id: StepId, state: StepState) {
         self.ended += 1;
-        let ended = self.ended;
+        // A step that runs again keeps its place, because the later steps still build on it.
+        let ended = if self.redo.contains(&id) { self.step(id).end_place } else { self.ended };
         let record = self.set(id, state);
         record.end_place = ended;
         record.ended_at = Some(now);

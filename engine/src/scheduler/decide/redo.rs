@@ -58,9 +58,10 @@ impl Scheduler {
             return true;
         }
         if !self.state.redo.contains(&id) {
-            return !self.state.is_late(id) && self.awaits_ended_lane(scope);
+            let is_under_way = matches!(self.state.step(id).state, StepState::BackingOff { .. });
+            return !is_under_way && !self.state.is_late(id) && self.awaits_ended_lane(scope);
         }
-        self.is_in_ended_lane(id) && (self.next_in_ended_lane() != Some(id) || self.has_other_work())
+        self.is_in_ended_lane(id) && (self.next_in_ended_lane() != Some(id) || self.has_other_work(id))
     }
 
     /// Returns whether a scope outside of the open lanes must wait for a lane that runs again.
@@ -78,12 +79,13 @@ impl Scheduler {
         self.state.scope(self.plan.lane_or_stage(id)).closed && self.state.step(id).skipped_by.is_none()
     }
 
-    /// Returns whether the lane of a node is open, or a change is in progress.
-    fn has_other_work(&self) -> bool {
+    /// Returns whether the lane of a node is open, or another change is in progress.
+    fn has_other_work(&self, own: StepId) -> bool {
         let plan = &self.plan;
         let is_changing = |id: StepId| {
             let state = self.state.step(id).state;
-            plan.step(id).can_change()
+            id != own
+                && plan.step(id).can_change()
                 && matches!(state, StepState::Running { .. } | StepState::BackingOff { .. })
         };
         plan.scope_ids().any(|id| plan.node_of(id).is_some() && self.is_open(id))

@@ -86,7 +86,7 @@ impl Scheduler {
         undos.retain(|other| {
             let change = self.state.step(*other);
             // An older failure says nothing about a change that was made again.
-            let has_seen_it = record.state != StepState::Failed || change.end_place < record.end_place;
+            let has_seen_it = record.state != StepState::Failed || change.ended_at <= record.ended_at;
             let is_here = plan.step(*other).node == plan.step(id).node && !plan.takes_out(*other);
             *other < id && is_here && change.state == StepState::Done && has_seen_it
         });

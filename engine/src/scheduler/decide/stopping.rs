@@ -19,7 +19,11 @@ impl Scheduler {
         let then = AfterStop::rollback(&stop);
         if self.run.active {
             // A run that is already stopping records the new reason at once.
-            if !self.state.rollback_started && matches!(self.state.mode, Mode::Going | Mode::Stopping) {
+            // During the last hooks it is too late, because the end of the run would drop the request.
+            if !self.state.rollback_started
+                && self.run.ending.is_none()
+                && matches!(self.state.mode, Mode::Going | Mode::Stopping)
+            {
                 self.stop_for(stop, then);
             }
             return;

@@ -1,6 +1,7 @@
 //! Tests of the scheduler with a simulated driver. The tests define the plans, the answers and the time.
 
 mod approvals;
+mod canaries;
 mod checks;
 mod cleanup;
 mod deadlocks;

@@ -9,7 +9,7 @@ use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
 use crate::scheduler::{Health, Mode, StepState};
 
 /// Returns the lane of the node whose rollback is in progress at the end of a journal.
-pub(super) fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
+fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
     for (_, event) in journal.iter().rev() {
         match event {
             Event::NodeRollbackStarted { scope, .. } => return Some(*scope),
@@ -18,6 +18,14 @@ pub(super) fn lane_in_rollback(journal: &[(u64, Event)]) -> Option<ScopeId> {
         }
     }
     None
+}
+
+/// Returns the lane of a step if its node has gone back alone. Its undos then come before those of later steps elsewhere.
+pub(super) fn lane_that_goes_alone(plan: &Plan, journal: &[(u64, Event)], step: StepId) -> Option<ScopeId> {
+    let lane = plan.lane_or_stage(step);
+    let went_back = |(_, event): &(u64, Event)| matches!(event, Event::NodeRollbackStarted { scope, .. } if *scope == lane);
+    let is_whole = |(_, event): &(u64, Event)| matches!(event, Event::RollbackStarted { .. });
+    (journal.iter().any(went_back) && !journal.iter().any(is_whole)).then_some(lane)
 }
 
 /// Returns whether a step has an undo in the journal, and has not succeeded or been skipped since.
@@ -170,6 +178,21 @@ fn a_lane_that_had_ended_runs_again_after_the_open_ones_and_before_the_rest() {
     assert_eq!(driver.work_until("n1/leave"), "n2/restart n2/wait n2/uncordon n2/return");
     let again = "n1/leave n1/drain n1/install n1/restart n1/wait n1/uncordon n1/return last";
     assert_eq!(driver.work_until(""), again);
+}
+
+#[test]
+fn a_rollback_of_the_run_keeps_its_order_after_a_lane_has_run_again() {
+    let lanes = vec![("n1".to_string(), vec![step("a")])];
+    let elements = [Element::Each(lanes, vec![1], 0, 0), step("last")];
+    let mut driver = TestDriver::started(&plan(OnFailure::Pause(String::new()), &elements));
+    driver.work_until("");
+    driver.put(roll_back("n1"));
+    driver.undo_all();
+    driver.put(resume());
+    assert_eq!(driver.work_until(""), "n1/a");
+
+    driver.put(Input::Rollback { by: "ana".into(), why: String::new() });
+    assert_eq!(driver.undo_all(), "last n1/a");
 }
 
 #[test]

@@ -148,7 +148,8 @@ impl World {
             }
             Operation::Undo { step, attempt, ref before, .. } => {
                 assert_eq!(*before, Value::Text("was".into()), "what the first probe found");
-                self.undone.push((step, node_rollback::lane_in_rollback(&self.journal)));
+                self.undone
+                    .push((step, node_rollback::lane_that_goes_alone(&self.plan, &self.journal, step)));
                 let leaves = failure.is_some() && self.dice.chance(10);
                 if failure.is_none() || leaves {
                     self.done[step.0 as usize] = false;
@@ -426,6 +427,7 @@ impl World {
     fn asked_about(&self, step: StepId) -> Vec<Gate> {
         let is_canary = |id: &ScopeId| {
             self.plan.lanes(*id).is_some_and(|lanes| self.counted_lanes(*id).len() < lanes.canary)
+                || canaries::runs_again(&self.plan, &self.journal, *id, step)
         };
         self.plan.around(self.plan.step(step).scope).filter(|id| !is_canary(id)).map(Gate::Scope).collect()
     }
@@ -442,21 +444,8 @@ impl World {
         })
     }
 
-    /// Returns when the lanes of an `each` have ended that count for its canaries and its batch.
     fn counted_lanes(&self, each: ScopeId) -> Vec<u64> {
-        let changes_in = |id: StepId, scope| {
-            self.plan.step(id).effect != Effect::Reads && self.plan.is_in(self.plan.step(id).scope, scope)
-        };
-        let only_reads = !self.plan.ids().any(|id| changes_in(id, each));
-        let has_changed = |lane: ScopeId| {
-            let mut events = self.journal.iter();
-            events.any(|(_, e)| matches!(e, Event::WorkFound { step, .. } if changes_in(*step, lane)))
-        };
-        let counts =
-            |lane: ScopeId| self.plan.each_of(lane) == Some(each) && (only_reads || has_changed(lane));
-        let ends =
-            self.journal.iter().filter(|(_, e)| matches!(e, Event::ScopeClosed { scope } if counts(*scope)));
-        ends.map(|(at, _)| *at).collect()
+        canaries::counted_lanes(&self.plan, &self.journal, each)
     }
 
     /// Returns whether all changes after a gate depend on results.
