@@ -59,7 +59,7 @@ const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
 
 /// Steps that change something but cannot break a law at any place. They and all steps that only read are not mutated.
-const HARMLESS: [(&str, &str); 23] = [
+const HARMLESS: [(&str, &str); 24] = [
     ("apply manifest", "the laws are not about add-ons"),
     ("delete node", "the node was drained and reset before"),
     ("download images", "a download changes nothing that runs"),
