@@ -418,7 +418,7 @@ pub enum Event {
         why: String,
     },
     /// A user asked to roll back one node. The run lets its running steps finish, and then undoes the lane of this node.
-    /// `{"type":"node_rollback_started","node":"w2","scope":"workers/w2","by":"ann@laptop"}`
+    /// `{"type":"node_rollback_started","node":"w1","scope":"workers/w1","by":"ann@laptop"}`
     NodeRollbackStarted {
         /// The node that goes back.
         node: String,
@@ -431,7 +431,7 @@ pub enum Event {
         why: String,
     },
     /// The rollback of one node has ended. A resumed run does the undone steps again.
-    /// `{"type":"node_rollback_ended","node":"w2","complete":true}`
+    /// `{"type":"node_rollback_ended","node":"w1","complete":true}`
     NodeRollbackEnded {
         /// The node that went back.
         node: String,
