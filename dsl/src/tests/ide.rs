@@ -55,17 +55,20 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "drain ¦",
         expect![
-            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait="
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet="
         ],
     );
     completes(
         "drain box gr¦",
         expect![
-            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`"
+            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`"
         ],
     );
     completes("drain emptydir=¦", expect!["refuse, delete, mode"]);
-    completes("drain emptydir=refuse ¦", expect!["node=, grace=, unmanaged=, surge=, balancer_wait="]);
+    completes(
+        "drain emptydir=refuse ¦",
+        expect!["node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet="],
+    );
     completes("install ¦", expect!["kubeadm, kubelet, kubectl, version=, packages=, node=, down="]);
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, v1.34"]);
@@ -153,7 +156,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if box.z¦",
         expect![
-            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`"
+            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, schedulable for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`"
         ],
     );
     completes("if mode == ¦", expect!["refuse, delete, mode"]);
@@ -257,7 +260,13 @@ fn hover_describes_a_word() {
         expect![[r#"
             `package repository`
             ```kup
-            native task package repository (; minor: minor, node: node = here, base: string? = mirror, key: keep | fetch = key)
+            native task package repository (;
+              minor: minor,
+              node: node = here,
+              base: string? = mirror,
+              key: keep | fetch = key,
+              down: allow | only = allow
+            )
               changes  node
               ensures  repository(node)
               undo     itself
@@ -278,6 +287,7 @@ fn hover_describes_a_word() {
             already has. If the repository serves an old key, kup asks that of the newest release too. Old keys stay, even after an undo.
             If kubeadm and the kubelet of the node are plain files, `base` is a mirror of https://dl.k8s.io/release, or a folder on
             the node. The node keeps it in /var/lib/kup/releases for later installations.
+            With `down=only`, a node with the repository of an older minor release keeps it.
 
             *std/node*"#]],
     );
@@ -419,9 +429,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:189:13 `install`
+            std/node:239:13 `install`
             - test.kup:4:46 `install`
-            - std/node:189:13 `install`"#]],
+            - std/node:239:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),
