@@ -74,7 +74,7 @@ const HARMLESS: [(&str, &str); 24] = [
     ("mark old workers", "the scheduler may ignore a soft taint"),
     ("note workloads", "it writes a file on this machine"),
     ("package repository", "a repository changes nothing that runs"),
-    ("release node", "it only starts programs, and uncordons healthy nodes"),
+    ("release leftovers", "it only starts programs, and uncordons healthy nodes"),
     ("replace kube-proxy pods", "it only finishes a rollout that a dead node has stopped"),
     ("restore kubelet configuration", "the kubelet reads it at its next restart"),
     ("save workloads", "it writes a file on this machine"),

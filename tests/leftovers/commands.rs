@@ -89,10 +89,25 @@ stage cordon {
 
     let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(3);
     assert!(
-        release.says("w2 is not healthy, so this stays: cordoned").stdout.contains("w1 done release node")
+        release
+            .says("w2 is not healthy, so this stays: cordoned")
+            .stdout
+            .contains("w1 done release leftovers")
     );
     kup.run("runs repair w2").exits(0);
     kup.run("resume --yes").exits(0);
+}
+
+#[test]
+fn release_starts_a_service_of_etcd_that_kup_has_stopped() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\netcd = { hosts = 3 }\n";
+    let playbook = "use std/etcd\nplaybook \"Stop\"\nstage stop { stop static pods etcd node=first(etcd) }\n";
+    let kup = Kup::new().with("shape.toml", shape).with("stop.kup", playbook);
+    kup.run("run stop.kup --sim shape.toml --yes").exits(0);
+    let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(0);
+    release
+        .prints("e1 done release leftovers: etcd is stopped -> returned")
+        .prints("kup has left nothing behind");
 }
 
 const DNS: &str = r#"param zone: string

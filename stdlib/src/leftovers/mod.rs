@@ -34,7 +34,7 @@ const HINT: &str = "`kup run std/release` returns what an earlier run has left";
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         check("check leftovers", |cx| Box::pin(check_leftovers(cx))),
-        verb("release node", release::ReleaseNode),
+        verb("release leftovers", release::ReleaseLeftovers),
         verb("begin attachment", attachments::Record::Begin),
         verb("end attachment", attachments::Record::End),
     ]
@@ -155,11 +155,6 @@ impl Survey {
         let first = self.unseen.first()?;
         Some(format!("kup cannot look for leftovers {first}{}", and_more(self.unseen.len())))
     }
-}
-
-/// Returns the leftovers of a cluster as findings.
-pub async fn find(session: &Session) -> Vec<Finding> {
-    Survey::of(session).await.findings(HINT)
 }
 
 /// Adds the leftovers of earlier runs to the warnings of another check. They do not block a run, because it may finish them.

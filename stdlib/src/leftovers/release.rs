@@ -1,4 +1,4 @@
-//! `release node`: returns the leftovers of a node. Each poll looks for them again, so the step can begin anew at any point.
+//! `release leftovers`: returns those of a node. Each poll looks for them again, so the step can begin anew at any point.
 //! The cordon comes last, and stays unless the node is healthy.
 
 use std::sync::Arc;
@@ -20,7 +20,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
-pub(super) struct ReleaseNode;
+pub(super) struct ReleaseLeftovers;
 
 /// The results of the earlier polls. They are the handle of the step.
 #[derive(Default, Serialize, Deserialize)]
@@ -74,7 +74,7 @@ fn is_stopped_program(leftover: &Leftover) -> bool {
 }
 
 #[async_trait]
-impl Action for ReleaseNode {
+impl Action for ReleaseLeftovers {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let Found { leftovers, unseen } = Found::of(cx).await?;
         if !leftovers.is_empty() {
