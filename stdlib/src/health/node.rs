@@ -116,7 +116,7 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
     let known = cx.inventory.nodes.get(name).map(|node| Host::named(cx, node));
     let Some(host) = known.filter(Host::has_systemd) else {
         let hint = format!("`kubectl describe node {name}` shows more");
-        return Failure::transient(why).with_hint(hint).blaming(Culprit::node(name).down());
+        return Failure::last(why).with_hint(hint).blaming(Culprit::node(name).down());
     };
     let unit = rancher::kubelet_unit(&host);
     match host.run(Command::read(["systemctl", "is-active", unit])).await {
@@ -129,8 +129,6 @@ pub(crate) async fn kubelet_failure(cx: &Context, name: &str, why: String) -> Fa
             let culprit = Culprit { waiting_helps: output.ok(), ..Culprit::node(name) };
             Failure::last(why).because(cause).with_hint(hint).blaming(culprit)
         }
-        // The node may only be restarting.
-        Err(away) if away.is_absence() => Failure::transient(why).because(away.reason()).with_hint(away.hint),
         Err(failure) => Failure::last(why).because(failure.reason()).with_hint(failure.hint),
     }
 }

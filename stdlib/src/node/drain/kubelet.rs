@@ -1,5 +1,7 @@
 //! Finds out whether the kubelet of a node can stop pods. If it cannot, a drain would only wait for its timeout.
 
+use engine::culprit::ABSENCE;
+
 use super::overdue;
 use super::pods::DrainedPod;
 use super::work::DrainState;
@@ -7,8 +9,8 @@ use crate::api::LiveNode;
 use crate::health;
 use crate::verb::*;
 
-/// How long a drain waits for the kubelet. If it only restarts, it is back by then.
-const TIMEOUT: Duration = Duration::from_secs(2 * 60);
+/// A kubelet that only restarts is back after this time. Then kup asks its node.
+const USUAL_RESTART: Duration = Duration::from_secs(30);
 
 /// Returns why the kubelet of a node cannot stop pods now, or `None` if it can. Fails if this lasts too long. Ignores a node
 /// that was not Ready when the plan was made, because the user has accepted this.
@@ -25,10 +27,15 @@ pub(super) async fn problem(
         work.away = None;
         return Ok(None);
     };
-    if now.saturating_sub(*work.away.get_or_insert(now)) >= TIMEOUT {
-        return Err(health::node::kubelet_failure(cx, name, why).await);
+
+    let waited = now.saturating_sub(*work.away.get_or_insert(now));
+    if waited < USUAL_RESTART {
+        return Ok(Some(Reason::from(why).blaming(Culprit::node(name))));
     }
-    Ok(Some(Reason::from(why).blaming(Culprit::node(name))))
+
+    // The run gives up earlier if the node answers, and its kubelet stays stopped.
+    let failure = health::node::kubelet_failure(cx, name, why).await;
+    if waited < ABSENCE { Ok(Some(failure.reason())) } else { Err(failure) }
 }
 
 /// Returns whether a drain must end after one round, because no pod can end before the playbook or a rollback has repaired

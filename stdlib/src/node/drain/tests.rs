@@ -519,7 +519,7 @@ const SILENT: &str =
     "node w1 is not Ready (NodeStatusUnknown) since 2026-11-21 11:59 UTC, so it cannot stop its pods";
 
 #[tokio::test]
-async fn waits_two_minutes_for_a_silent_kubelet() {
+async fn waits_five_minutes_for_a_silent_node() {
     let cluster = cluster();
     let cx = context(&cluster, "w1", &[]).await;
     let handle = begin(&cx).await;
@@ -537,7 +537,7 @@ async fn waits_two_minutes_for_a_silent_kubelet() {
     assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");
     set_ready(&cluster, "Unknown", "NodeStatusUnknown");
     let (handle, _) = poll(&cx, &handle).await.unwrap();
-    cx.ports.clock.sleep(Duration::from_secs(119)).await;
+    cx.ports.clock.sleep(Duration::from_secs(299)).await;
     let (handle, _) = poll(&cx, &handle).await.unwrap();
     cx.ports.clock.sleep(Duration::from_secs(1)).await;
     let failure = Drain.poll(&cx, &handle).await.unwrap_err();
@@ -550,9 +550,9 @@ async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
     let answers = Fixture::default().on("w1").says("systemctl is-active kubelet", "inactive\n");
     let repair =
         "on w1, `journalctl -u kubelet` shows the cause, and `systemctl restart kubelet` often repairs it";
-    for (fixture, cause, hint) in [
-        (answers, "its service kubelet is inactive", repair),
-        (Fixture::unreachable(), "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
+    for (fixture, is_lasting, cause, hint) in [
+        (answers, true, "its service kubelet is inactive", repair),
+        (Fixture::unreachable(), false, "cannot reach w1: connection refused", "try `ssh w1 true` from here"),
     ] {
         let cluster = cluster();
         let mut cx = context(&cluster, "w1", &[]).await;
@@ -561,7 +561,11 @@ async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
         let handle = begin(&cx).await;
         set_ready(&cluster, "Unknown", "NodeStatusUnknown");
         let (handle, _) = poll(&cx, &handle).await.unwrap();
-        cx.ports.clock.sleep(Duration::from_secs(120)).await;
+        cx.ports.clock.sleep(Duration::from_secs(30)).await;
+        let Ok(Progress::Pending { reason, .. }) = Drain.poll(&cx, &handle).await else { panic!("it waits") };
+        assert_eq!(reason.is_lasting(), is_lasting, "{reason}");
+
+        cx.ports.clock.sleep(Duration::from_secs(270)).await;
         let failure = Drain.poll(&cx, &handle).await.unwrap_err();
         assert_eq!((failure.message, failure.hint.as_str()), (format!("{SILENT} <- {cause}"), hint));
     }
