@@ -336,7 +336,8 @@ mod tests {
                 ("emptydir", Some("refuse")),
                 ("unmanaged", Some("refuse")),
                 ("surge", Some("false")),
-                ("balancer_wait", Some("15s"))
+                ("balancer_wait", Some("15s")),
+                ("repairs_kubelet", Some("false"))
             ]
         );
         let header: Vec<&str> = drain.header.lines().collect();
