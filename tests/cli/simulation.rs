@@ -382,18 +382,18 @@ fn a_failed_rollback_names_the_nodes_to_look_at_and_the_next_one_continues() {
                    stage workers {\n  each node in workers {\n    package repository minor=v1.34\n    drain\n    \
                    install kubelet, kubectl version=v1.34.2\n    restart kubelet\n    uncordon\n  }\n}\n\
                    stage fails {\n  soak 2h\n  read command \"false\" on=local { retry 0 }\n}\non failure { rollback }\n";
-    // Without a2, the budget allows no eviction on a1. The new node a3 ends this.
+    // Without a2, the last pod of `db` is on a1. The new node a3 ends this.
     let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\n\
                  [[pool]]\nname = \"a\"\ncount = 2\nversion = \"v1.33.4\"\nupdates = []\n\
                  [[pool]]\nname = \"b\"\ncount = 1\nversion = \"v1.33.4\"\nupdates = []\n\
                  [[workload]]\nname = \"db\"\nreplicas = 2\none_per_node = true\npools = [\"a\"]\n\
                  [[budget]]\nname = \"db\"\nmax_unavailable = 1\n\
-                 [[leave]]\nnode = \"a2\"\nafter = \"1h\"\n[[join]]\nnode = \"a3\"\nafter = \"2h55m\"\n";
+                 [[leave]]\nnode = \"a2\"\nafter = \"1h\"\n[[join]]\nnode = \"a3\"\nafter = \"2h15m\"\n";
     let kup = Kup::new().with("upgrade.kup", upgrade).with("shape.toml", shape);
     let ran = kup.run("run upgrade.kup --yes --sim shape.toml").exits(6);
     let nodes =
         "\nleft the cluster: a2\ncordoned by this run: a1\nhalf undone: a1\nnot rolled back yet: 1 node\n";
-    ran.says(&format!("{nodes}next: kup rollback {}\n", run_id(&kup)));
+    ran.says(&format!("{nodes}next: kup rollback {}\n", run_id(&kup))).says("kup.dev/health: ignore");
     kup.run("status").exits(0).prints(nodes);
     kup.run("why cp1").exits(0).prints("cp1 is not rolled back yet\n  <- a1 cannot be undone\n");
     kup.run("why b1").exits(0).prints("b1 was undone\n");

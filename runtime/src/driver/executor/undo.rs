@@ -94,6 +94,10 @@ impl Executor {
     pub(super) async fn undo_failed(&self, step: StepId, attempt: u32, failure: Failure) -> Input {
         let node = self.plan.step(step).node.as_deref();
         if !self.is_missing(node).await {
+            // A rollback takes no `--accept`.
+            let hint =
+                "repair it, or give a workload the annotation kup.dev/health: ignore; then roll back again";
+            let failure = if failure.pauses { failure.with_hint(hint) } else { failure };
             return Input::Undone(step, attempt, Err(failure));
         }
         if self.is_worker(node) {
