@@ -9,7 +9,10 @@ fn each_playbook_that_uses_a_package_manager_has_the_setting_key() {
     let files = files.map(|file| file.unwrap().file_name().into_string().unwrap());
     let mut names: Vec<String> =
         files.filter_map(|file| Some(file.strip_suffix(".kup")?.to_string())).collect();
-    names.retain(|name| kup.run(&format!("rbac std/{name}")).exits(0).stdout.contains("apt-"));
+    // `apt-mark` reads no repository.
+    names.retain(|name| {
+        kup.run(&format!("rbac std/{name}")).exits(0).stdout.replace("apt-mark", "").contains("apt-")
+    });
     assert!(names.len() >= 9, "{names:?}");
     for name in names {
         kup.run(&format!("plan std/{name} --sim 1+1@v1.33.4 --set key=fetc")).says("did you mean `fetch`?");
