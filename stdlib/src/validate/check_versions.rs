@@ -28,7 +28,16 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
     others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default(), &target)));
     if !others.is_empty() {
+        // If no worker has the version, no single node is at fault.
+        let is_worker =
+            |name: &String| cx.inventory.nodes.get(name).is_some_and(|known| !known.control_plane);
+        let has_good_worker = nodes.iter().any(|node| is_worker(&node.name) && kubelet(node).is_none());
+        let culprit = match nodes.iter().find(|node| kubelet(node).is_some()) {
+            Some(node) if has_good_worker => Culprit::node(&node.name),
+            Some(_) | None => Culprit::cluster(),
+        };
         return Err(Failure::last(format!("not {target}: {}", others.join(", ")))
+            .blaming(culprit.lasting())
             .with_hint("`kup plan` shows what is left to do"));
     }
     let nodes = count(nodes.len(), "node");
