@@ -35,7 +35,7 @@ fn has(text: &str, pieces: &[&str]) {
     pieces.iter().for_each(|piece| assert!(text.contains(piece), "`{piece}` is not in\n{text}"));
 }
 
-fn last_run(kup: &Kup) -> String {
+pub(super) fn last_run(kup: &Kup) -> String {
     kup.enter("status --json").json()[0]["run"].as_str().unwrap().to_string()
 }
 

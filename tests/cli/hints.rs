@@ -29,7 +29,7 @@ fn a_proposed_command_has_the_parameters_that_its_playbook_needs() {
         .says("`kup run std/kubeadm-minor --set target=v1.34.2 --sim 1+1@v1.33.4`");
     let plan =
         kup.run("plan std/kubeadm-config --set from=c.yaml --sim 1+1@v1.33.4 --fault F62@cp1").exits(4);
-    let plan = plan.says("`kup run std/kubeadm-config --set from=FILE --sim 1+1@v1.33.4`");
+    let plan = plan.says("`kup run std/kubeadm-config --set from=FILE --set omitted=keep --sim 1+1@v1.33.4`");
     let next = plan.stderr.lines().find(|line| line.starts_with("next: ")).unwrap();
     assert!(next.contains("from=c.yaml") && !next.contains("from=FILE"), "{next}");
 }

@@ -1,5 +1,6 @@
 //! `std/kubeadm-config`: changes the configuration without an upgrade, on several shapes and with faults.
 
+use super::change_request::last_run;
 use super::{changes, nodes_of, position, undone};
 use crate::support::Kup;
 
@@ -56,6 +57,47 @@ fn a_file_without_a_kind_cannot_be_accepted() {
         .says("[check-manifests, which cannot be accepted: a later step would fail]")
         .says("[check-kubelet-configuration, which cannot be accepted: a later step would fail]");
     assert!(!ran.stderr.contains("--accept"), "{}", ran.stderr);
+}
+
+#[test]
+fn a_list_that_leaves_out_entries_needs_a_decision() {
+    let one =
+        "kind: ClusterConfiguration\napiServer: { extraArgs: [{ name: profiling, value: \"false\" }] }\n";
+    let kup = kup().with("one.yaml", one);
+    kup.run(&format!("{RUN} --sim 1+1@v1.33.4")).exits(0);
+
+    let second = format!("std/kubeadm-config --set from=one.yaml --sim run:{}", last_run(&kup));
+    kup.run(&format!("plan {second}"))
+        .exits(4)
+        .says("leaves out entries that the ClusterConfiguration has: apiServer.extraArgs[audit-log-maxage]")
+        .says("--set omitted=keep");
+    kup.run(&format!("plan {second} --set omitted=remove"))
+        .exits(0)
+        .prints("remove apiServer.extraArgs[audit-log-maxage]=\"30\"")
+        .prints("add apiServer.extraArgs[profiling]=\"false\"");
+    kup.run(&format!("run {second} --set omitted=keep --yes")).exits(0);
+
+    // The cluster now has both flags.
+    let third = format!("plan std/kubeadm-config --set from=c.yaml --sim run:{}", last_run(&kup));
+    kup.run(&third).exits(4).says("has: apiServer.extraArgs[profiling]");
+    kup.run(&format!("{third} --set omitted=keep")).exits(0).prints("\n0 changes, ");
+}
+
+#[test]
+fn a_mistake_in_the_file_stops_the_plan() {
+    for (kind, rest, why) in [
+        ("Cluster", "apiServer: { extraArgs: { v: x } }", "must be a list of names and values"),
+        ("Cluster", "apiServer: { extraArgs: [--v=2] }", "must be a list of names and values"),
+        ("Cluster", "scheduler: { extraArgs: [{ name: --v, value: x }] }", "`--v`, which is not the name"),
+        ("Cluster", "scheduler: { extraArgs: [{ name: v, value: “2” }] }", "typographic quotes"),
+        ("Cluster", "apiServer: { extraargs: [] }", "unknown field \"apiServer.extraargs\""),
+        ("Kubelet", "maxpods: 200", "unknown field \"maxpods\""),
+        ("Kubelet", "---\nkind: KubeProxyConfiguration", "does not apply: KubeProxyConfiguration"),
+        ("Kubelet", "---\nkind: KubeletConfiguration", "more than one KubeletConfiguration"),
+    ] {
+        let kup = Kup::new().with("c.yaml", format!("kind: {kind}Configuration\n{rest}\n"));
+        kup.run("plan std/kubeadm-config --sim 1+1@v1.33.4 --set from=c.yaml").exits(4).says(why);
+    }
 }
 
 #[test]

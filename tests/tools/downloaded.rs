@@ -103,6 +103,7 @@ impl Machine {
             .current_dir(self.path(""))
             .stdin(fs::File::open(self.path("/input")).unwrap());
         program.env("HOME", self.path("")).env("APT_CONFIG", self.path("/apt.conf")).env("LC_ALL", "C");
+        program.env("PATH", format!("{}:{}", self.path("/kubeadm/usr/bin"), std::env::var("PATH").unwrap()));
         let output = program.env_remove("GNUPGHOME").output().unwrap();
         let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).replace(&self.path(""), "");
         Output {
@@ -154,6 +155,19 @@ impl Shells for Machine {
 
     fn here(&self) -> Arc<dyn Shell> {
         Arc::new(self.clone())
+    }
+}
+
+/// The simulated node of a machine. Only the local files are real.
+struct Simulated(Machine);
+
+impl Shells for Simulated {
+    fn on(&self, ssh: &str) -> Arc<dyn Shell> {
+        self.0.cluster.ports().shells.on(ssh)
+    }
+
+    fn here(&self) -> Arc<dyn Shell> {
+        Arc::new(self.0.clone())
     }
 }
 
@@ -238,6 +252,44 @@ fn the_downloaded_kubeadm_lists_its_images_and_validates_the_configuration() {
             // An earlier hop will first convert the configuration.
             machine.configure(&format!("kubernetesVersion: v1.32.4\n{field}"));
             machine.perform("download images").await.unwrap();
+        }
+    });
+}
+
+#[test]
+fn the_real_and_the_simulated_kubeadm_refuse_the_same_changes() {
+    sim::runtime().block_on(async {
+        let Some(machine) = Machine::new(PackageManager::Apt, &[]) else { return };
+        for (kind, change, cause) in [
+            ("Cluster", "apiServer: { extraArgs: [{ name: in-no-table, value: x }] }", ""),
+            ("Cluster", "etcd: { local: { extraEnvs: [{ name: A, value: b }] } }", ""),
+            ("Cluster", "apiServer: { extraargs: [] }", "unknown field \"apiServer.extraargs\""),
+            ("Cluster", "scheduler: { extraArgs: [{ name: v, value: 2 }] }", "cannot unmarshal number"),
+            ("Cluster", "scheduler: { extraVolumes: [{ name: a, path: /a }] }", "unknown field"),
+            ("Cluster", "featureGates: { InNoTable: true }", "InNoTable is not a valid feature name"),
+            ("Kubelet", "maxPods: -1", ""),
+            ("Kubelet", "failCgroupv1: false", "unknown field \"failCgroupv1\""),
+            ("Kubelet", "maxPods: \"200\"", "cannot unmarshal string"),
+        ] {
+            let text = format!("kind: {kind}Configuration\n{change}\n");
+            let verb = format!("upload {} configuration", kind.to_lowercase());
+            machine.put("/c.yaml", &text);
+
+            let simulated = Ports { shells: Arc::new(Simulated(machine.clone())), ..machine.cluster.ports() };
+            let real = Ports { shells: Arc::new(machine.clone()), ..machine.cluster.ports() };
+            for ports in [simulated, real] {
+                let mut cx = context(ports, Path::new("/"), &verb, &[("from", Value::Path("c.yaml".into()))]);
+                let inventory = stdlib::inventory::read(&machine.cluster.ports(), None, &[]).await.unwrap();
+                cx.inventory = Arc::new(inventory);
+
+                let actions = operations::library::actions();
+                match actions.get(&verb).unwrap().check(&cx).await {
+                    Ok(_) => assert_eq!(cause, "", "{change} is accepted"),
+                    Err(failure) => {
+                        assert!(!cause.is_empty() && failure.message.contains(cause), "{change}: {failure:?}")
+                    }
+                }
+            }
         }
     });
 }

@@ -1,8 +1,8 @@
-//! The script with which kup asks a kubeadm or a kubelet that is not installed yet.
+//! The script with which kup asks a kubeadm or a kubelet that need not be installed yet.
 
 use runtime::port::Output;
 
-use super::kubeadm::images;
+use super::kubeadm::{first_on_path, images, validate};
 use super::not_found;
 use crate::cli::{failure, success, unsupported};
 use crate::node::{kubelet, self_built};
@@ -17,6 +17,9 @@ pub(super) fn ask(node: &Node, file: &str, name: &str, args: &[&str], input: &[u
         ("kubeadm", ["config", "images", "list", "--config", "/dev/stdin"]) => {
             images::list(release, &lossy(input))
         }
+        ("kubeadm", ["config", "validate", "--config", "/dev/stdin"]) => {
+            validate::validate(release, &lossy(input))
+        }
         ("kubelet", [flags @ .., "--help"]) => match removed::kubelet_flag(flags.iter().copied(), release) {
             Some(flag) => failure(1, kubelet::unknown_flag(flag) + "\n"),
             None => success("Usage:\n  kubelet [flags]\n"),
@@ -26,6 +29,9 @@ pub(super) fn ask(node: &Node, file: &str, name: &str, args: &[&str], input: &[u
 }
 
 fn release_in(node: &Node, file: &str, name: &str) -> Option<Release> {
+    if file == "kubeadm" {
+        return first_on_path(node);
+    }
     if let Some((_, version)) = self_built::version_of(node, file) {
         return Release::parse(&version);
     }

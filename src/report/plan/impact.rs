@@ -5,7 +5,7 @@ use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
 use engine::law::{Law, all_workers_leave};
-use engine::plan::{Plan, Step};
+use engine::plan::{Plan, Step, Work};
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::estimate::{about, rounded};
@@ -127,6 +127,29 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
     if !cluster.is_empty() {
         let verbs: Vec<&str> = cluster.into_iter().collect();
         found.push(format!("steps for the whole cluster: {}", verbs.join(", ")));
+    }
+    found.extend(changed_settings(plan));
+    found
+}
+
+/// Returns a sentence for each configuration of kubeadm that changes, with all its changes.
+fn changed_settings(plan: &Plan) -> Vec<String> {
+    let mut found = Vec::new();
+    for step in &plan.steps {
+        let ensures = |fact: &str| step.ensures.iter().any(|claim| claim.parts() == (fact, "cluster"));
+        let kind = if ensures("configured") {
+            "ClusterConfiguration"
+        } else if ensures("kubelets_configured") {
+            "KubeletConfiguration"
+        } else {
+            continue;
+        };
+
+        if let Work::Change { desired, .. } = &step.work
+            && !desired.is_empty()
+        {
+            found.push(format!("in the {kind}: {desired}"));
+        }
     }
     found
 }

@@ -1,11 +1,12 @@
-//! Lets a downloaded kubeadm validate the ClusterConfiguration, and list its images for it.
+//! Lets kubeadm validate a configuration.
 //!
-//! `kubeadm config images list` does both. `kubeadm config validate` would also refuse an unknown field, of which an upgrade
-//! only warns.
+//! Before an upgrade, the downloaded kubeadm does this with `kubeadm config images list`, because an upgrade only warns of an
+//! unknown field. A changed configuration must pass `kubeadm config validate`, which refuses such a field.
 
-use crate::components::configuration::StoredConfiguration;
+use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfiguration};
 use crate::components::yaml::yaml;
 use crate::finding::KUBEADM_CONFIGURATION;
+use crate::host::facts;
 use crate::packages::downloaded::{Answer, Downloaded};
 use crate::verb::*;
 
@@ -29,13 +30,70 @@ pub(crate) async fn images(
             Ok(Some(images).filter(|images| !images.is_empty()))
         }
         Answer::Refused(said) if is_next => {
-            let cause =
-                said.lines().rfind(|line| !line.starts_with("To see the stack trace")).unwrap_or_default();
-            let text = format!("kubeadm {to} refuses the ClusterConfiguration: {cause}");
+            let text = format!("kubeadm {to} refuses the ClusterConfiguration: {}", cause(&said));
             let hint = "correct it: `kubectl -n kube-system edit configmap kubeadm-config`";
             Err(KUBEADM_CONFIGURATION.failure(text, hint).with_output(failure::tail(&said)))
         }
         // `download packages` has warned if the node cannot run a downloaded program.
         Answer::Refused(_) | Answer::Unasked(_) => Ok(None),
     }
+}
+
+/// Lets the installed kubeadm of a control plane node validate a configuration with the changes of the file in `path`.
+pub(super) async fn validate(
+    cx: &Context,
+    kind: &ConfigurationKind,
+    wanted: &Json,
+    path: &str,
+) -> Result<()> {
+    let cluster = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
+    let mut documents = vec![yaml(wanted)];
+    if kind.name != CLUSTER.name {
+        // kubeadm accepts any KubeletConfiguration that comes without a document of its own.
+        documents.push(yaml(&json!({
+            "apiVersion": cluster["apiVersion"], "kind": CLUSTER.name, "kubernetesVersion": cluster["kubernetesVersion"],
+        })));
+    }
+
+    // Without these values, kubeadm would take them from the host, and could fail there.
+    documents.push(yaml(&json!({
+        "apiVersion": cluster["apiVersion"], "kind": "InitConfiguration",
+        "nodeRegistration": { "name": "node", "criSocket": "unix:///run/unused.sock" },
+    })));
+    let input = documents.join("---\n");
+    let args = ["config", "validate", "--config", "/dev/stdin"].map(String::from);
+
+    let hint = "kubeadm must validate the change, so kup needs such a node with ssh and kubeadm";
+    let mut unasked = Failure::last("kup knows no control plane node").with_hint(hint);
+    let nodes: Vec<&Node> = facts::control_planes(cx).collect();
+    for node in nodes {
+        let host = Host::named(cx, node);
+        match Downloaded::installed(&host, "kubeadm").ask(&host, &args, &input).await {
+            Ok(Answer::Accepted(_)) => return Ok(()),
+            Ok(Answer::Refused(said)) => {
+                let text =
+                    format!("kubeadm on {} refuses the new {}: {}", node.name, kind.name, cause(&said));
+                let hint = format!(
+                    "correct {path}. If the mistake is not in this file: `kubectl -n kube-system edit configmap {}`",
+                    kind.map
+                );
+                return Err(Failure::last(text)
+                    .with_hint(hint)
+                    .with_output(failure::tail(&said))
+                    .for_certain());
+            }
+            Ok(Answer::Unasked(_)) => {
+                let text =
+                    format!("{} cannot run kubeadm, which must validate the new {}", node.name, kind.name);
+                unasked = Failure::last(text).with_hint("check that `sudo kubeadm version` works there");
+            }
+            Err(failure) => unasked = failure,
+        }
+    }
+    Err(unasked)
+}
+
+/// Returns the line with the error, which follows kubeadm's warnings.
+fn cause(said: &str) -> &str {
+    said.lines().rfind(|line| !line.starts_with("To see the stack trace")).unwrap_or_default()
 }

@@ -12,6 +12,7 @@ mod ask_kubeadm;
 mod ask_kubelet;
 pub(crate) mod certificates;
 mod certs_renew;
+mod change_file;
 mod check_rollback;
 mod check_way_back;
 mod download_images;

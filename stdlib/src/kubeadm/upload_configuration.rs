@@ -1,11 +1,9 @@
 //! `upload cluster configuration` and `upload kubelet configuration`: change the configuration in
 //! kubeadm's ConfigMap. This has no immediate effect on the nodes. Separate steps apply it to each node.
 
-use crate::components::configuration::{
-    CLUSTER, ConfigurationKind, KUBELET, StoredConfiguration, differences,
-};
+use crate::components::configuration::{CLUSTER, ConfigurationKind, StoredConfiguration, differences};
 use crate::components::yaml::yaml;
-use crate::document::merge;
+use crate::kubeadm::{ask_kubeadm, change_file};
 use crate::release::removed_flags;
 use crate::verb::*;
 
@@ -46,9 +44,15 @@ impl Action for Upload {
         if paths.is_empty() {
             return Ok(done(format!("the {} already has these values", kind.name)));
         }
+
+        let mut changes = change_file::describe(&kept.value, &wanted);
+        if changes.is_empty() {
+            changes.push(format!("write {} in another order or form", paths.join(", ")));
+        }
+
         let reflected = kept.annotation.map(|annotation| ("reflected", annotation));
         let before = text_fields([("text", kept.text)].into_iter().chain(reflected));
-        Ok(needs_with("", paths.join(", "), before))
+        Ok(needs_with("", changes.join(", "), before))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -83,30 +87,54 @@ pub(crate) async fn next(
     }
 }
 
-/// Returns the new configuration, or `None` if the file does not contain this kind.
+/// Returns the new configuration, which kubeadm has validated, or `None` if the file does not contain this kind.
 async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfiguration) -> Result<Option<Json>> {
     let path = args::path(cx, "from")?.display().to_string();
-    let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
-    let documents = document::of_file(cx, &path).await?.ok_or_else(|| document::missing(&path, hint))?;
-    let known = [CLUSTER.name, KUBELET.name];
-    if !documents.iter().any(|d| d["kind"].as_str().is_some_and(|kind| known.contains(&kind))) {
-        let text = format!("{path} has neither a ClusterConfiguration nor a KubeletConfiguration");
-        let hint = "begin the document with `kind: ClusterConfiguration` or `kind: KubeletConfiguration`";
-        return Err(Failure::last(text).with_hint(hint).for_certain());
-    }
-    let Some(patch) = documents.into_iter().find(|d| d["kind"] == kind.name) else { return Ok(None) };
-    let mut wanted = kept.value.clone();
-    merge(&mut wanted, &patch);
+    let Some(changes) = change_file::read(cx, &path, kind).await? else { return Ok(None) };
+
+    let keep = args::is(cx, "omitted", "keep");
+    let change_file::Merged { value: wanted, omitted } = change_file::merged(&kept.value, &changes, keep);
     if let Some(text) = kept.version().and_then(|now| removed_flags::of_kubeadm(&wanted, now.minor()).pop()) {
         let hint =
             format!("set it to `null` under `featureGates` in {path}: kubeadm writes no static pod with it");
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
+
     let paths = differences(&kept.value, &wanted);
+    if paths.is_empty() {
+        return Ok(Some(kept.value.clone()));
+    }
+
+    refuse_fields(kind, &paths)?;
+    change_file::check_flags(&path, &kept.value, &changes)?;
+    if !omitted.is_empty() && !keep && !args::is(cx, "omitted", "remove") {
+        return Err(undecided(cx, kind, &path, &omitted));
+    }
+
+    ask_kubeadm::validate(cx, kind, &wanted, &path).await?;
+    Ok(Some(wanted))
+}
+
+/// Returns the failure for entries that the file leaves out, if no setting says what happens to them.
+fn undecided(cx: &Context, kind: &ConfigurationKind, path: &str, omitted: &[String]) -> Failure {
+    let text = format!("{path} leaves out entries that the {} has: {}", kind.name, omitted.join(", "));
+
+    // A plan of kup 0.4.0 or older has no such argument. It has not shown these entries, so nobody has agreed to their loss.
+    let hint = match cx.args.get("omitted") {
+        Some(_) => "keep them with `--set omitted=keep`, or remove them with `--set omitted=remove`",
+        None => {
+            "add them to the file. An older kup has planned this run; a new run can also keep or remove them"
+        }
+    };
+    Failure::last(text).with_hint(hint).for_certain()
+}
+
+/// Refuses changes of fields that need more than new manifests, or than a restart of the kubelets.
+fn refuse_fields(kind: &ConfigurationKind, paths: &[String]) -> Result<()> {
     let refused: Vec<(&String, &str)> =
         paths.iter().filter_map(|path| Some((path, refusal(kind, path)?))).collect();
     if refused.is_empty() {
-        return Ok(Some(wanted));
+        return Ok(());
     }
     let names: Vec<String> = refused.iter().map(|(path, _)| format!("`{path}`")).collect();
     let mut hints: Vec<String> = Vec::new();
@@ -164,15 +192,38 @@ mod tests {
         ("from", Value::Path("c.yaml".into()))
     }
 
+    /// Returns a step in a cluster with a control plane node, whose kubeadm accepts everything.
+    fn with_kubeadm(fixture: Fixture) -> (Fixture, Context) {
+        let script = include_str!("../packages/ask.sh");
+        let command = format!("sh -c {script} kup-ask kubeadm kubeadm config validate --config /dev/stdin");
+        let fixture = fixture.says(&command, "ok\n");
+        let mut cx = fixture.step(&[from()]);
+        std::sync::Arc::make_mut(&mut cx.inventory).nodes[0].control_plane = true;
+        (fixture, cx)
+    }
+
+    #[tokio::test]
+    async fn a_plan_of_an_older_version_removes_no_entry() {
+        let fixture = cluster("kind: ClusterConfiguration\nscheduler: { extraArgs: [] }\n");
+        let text = format!("{NOW}scheduler: {{ extraArgs: [{{ name: v, value: x }}] }}\n");
+        let map =
+            json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": text } });
+        fixture.cluster.put(MAP, map);
+
+        let failure = UPLOAD.check(&fixture.step(&[from()])).await.unwrap_err();
+        assert!(failure.message.ends_with("has: scheduler.extraArgs[v]"), "{failure:?}");
+        assert!(failure.hint.starts_with("add them to the file"), "{failure:?}");
+    }
+
     #[tokio::test]
     async fn adds_a_flag_and_records_the_old_configuration() {
         let fixture =
             cluster("kind: ClusterConfiguration\napiServer:\n  extraArgs:\n  - name: v\n    value: \"2\"\n");
-        let cx = fixture.step(&[from()]);
+        let (fixture, cx) = with_kubeadm(fixture);
         let Ok(Check::Needs { desired: then, undo_state: before, .. }) = UPLOAD.check(&cx).await else {
             panic!()
         };
-        assert_eq!(then, "apiServer.extraArgs");
+        assert_eq!(then, "add apiServer.extraArgs[v]=\"2\"");
         perform(&UPLOAD, &cx).await.unwrap();
         let map = fixture.cluster.get(MAP);
         let text = map["data"]["ClusterConfiguration"].as_str().unwrap();

@@ -55,6 +55,12 @@ pub(crate) enum Answer {
 }
 
 impl Downloaded {
+    /// Returns the program that other steps run on the node, in any version.
+    pub(crate) fn installed(host: &Host, name: &'static str) -> Downloaded {
+        let file = host.program(name).map_or_else(|| name.to_string(), |program| program.path.clone());
+        Downloaded { name, file }
+    }
+
     /// Returns `None` if the node does not have the program in this version.
     pub(crate) async fn find(
         host: &Host,

@@ -50,7 +50,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let summary = format!(
         "no component of {count} nodes has a flag that {to} does not know, as far as kup's table goes"
     );
-    findings.conclude(summary, "remove them first: from the ClusterConfiguration with `kup run std/kubeadm-config --set from=FILE`, from all other places there")
+    findings.conclude(summary, "remove them first: from the ClusterConfiguration with `kup run std/kubeadm-config --set from=FILE --set omitted=keep` and `value: null` for a flag, from all other places there")
 }
 
 /// Reads the settings of the kubelet and of the static pods of a node.

@@ -64,7 +64,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.notes.extend(TABLE.dated.note("registries", to));
     findings.conclude(
         format!("images come from {main}"),
-        "name a registry that has the images in the ClusterConfiguration, as imageRepository: `kup run std/kubeadm-config --set from=FILE`",
+        "name a registry that has the images in the ClusterConfiguration, as imageRepository: `kup run std/kubeadm-config --set from=FILE --set omitted=keep`",
     )
 }
 

@@ -15,9 +15,9 @@ use crate::verb::*;
 const OF_THE_NODE: [&str; 2] = ["containerRuntimeEndpoint", "resolvConf"];
 
 const HINT: &str = "keep such settings: in the configuration of the cluster what all kubelets have (`kup run \
-    std/kubeadm-config --set from=FILE`), in a folder of kubeadm's patches on the node what differs; or accept the loss";
+    std/kubeadm-config --set from=FILE --set omitted=keep`), in a folder of kubeadm's patches on the node what differs; or accept the loss";
 
-const KEEP: &str = "keep this setting: in the configuration of the cluster (`kup run std/kubeadm-config --set from=FILE`), or \
+const KEEP: &str = "keep this setting: in the configuration of the cluster (`kup run std/kubeadm-config --set from=FILE --set omitted=keep`), or \
     in a patch `kubeletconfiguration.yaml` on the node (`--set patches=FOLDER`)";
 
 /// Implements `check kubelet configuration`.

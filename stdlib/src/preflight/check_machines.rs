@@ -297,7 +297,7 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
             "control groups v1, with which a kubelet of {since} and later does not start (failCgroupV1)"
         );
         let hint = "move these nodes to cgroups v2. Or set `failCgroupV1: false` for the kubelets with `kup run \
-                    std/kubeadm-config --set from=FILE`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
+                    std/kubeadm-config --set from=FILE --set omitted=keep`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
         findings.refuse(CGROUPS.on(&node.name, text).with_hint(hint));
     }
     if to >= TABLE.kernel.from && older(&node.kernel, &TABLE.kernel.least) {

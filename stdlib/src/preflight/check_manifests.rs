@@ -21,9 +21,10 @@ const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
 const APISERVER: &str = "kube-apiserver";
 
 const HINT: &str = "keep such settings: in the ClusterConfiguration what all nodes have (`kup run std/kubeadm-config \
-    --set from=FILE`), in a folder of kubeadm's patches on each control plane node what differs; or accept the loss";
+    --set from=FILE --set omitted=keep`), in a folder of kubeadm's patches on each control plane node what differs; or \
+    accept the loss";
 
-const KEEP: &str = "keep this setting: in the ClusterConfiguration (`kup run std/kubeadm-config --set from=FILE`), or in a \
+const KEEP: &str = "keep this setting: in the ClusterConfiguration (`kup run std/kubeadm-config --set from=FILE --set omitted=keep`), or in a \
     folder of kubeadm's patches (`--set patches=FOLDER`). If the cluster does not need it, first remove it from the manifest";
 
 /// The folder of patches in kubeadm's documentation.

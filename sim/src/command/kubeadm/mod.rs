@@ -14,6 +14,7 @@ mod patches;
 mod plan;
 mod policy;
 mod upgrade;
+pub(super) mod validate;
 
 use std::fmt::Display;
 use std::time::Duration;
@@ -62,7 +63,7 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
 }
 
 /// Returns the version of the kubeadm that is first on the PATH.
-fn first_on_path(node: &Node) -> Option<Release> {
+pub(super) fn first_on_path(node: &Node) -> Option<Release> {
     let other =
         node.files.text(OTHER_KUBEADM).and_then(|text| Release::parse(text.split_whitespace().last()?));
     other.or_else(|| node.packages.version("kubeadm"))
