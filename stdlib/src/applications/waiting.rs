@@ -198,6 +198,14 @@ impl Watch {
         if reason.is_lasting() && self.can_recover_anyway(node, &obstacle).await {
             reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
         }
+
+        // A pod that finds no other node needs the one that is drained.
+        let is_homeless = obstacle.pod.as_ref().is_some_and(|(_, its_node)| its_node.is_empty());
+        let is_drained = self.state().notes.nodes.get(node).is_some_and(|note| !note.is_back);
+        if let Some(culprit) = reason.culprit.as_mut().filter(|_| is_homeless && is_drained) {
+            culprit.blocks = node.to_string();
+        }
+
         let lasting = self.state().waits.get_mut(node).map(|wait| wait.lasting.note(&reason, now));
         if let Some(Err(failure)) = lasting {
             return Err(not_recovered(&obstacle, failure));
