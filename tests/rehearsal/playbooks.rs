@@ -120,7 +120,7 @@ pub(super) const REHEARSALS: [Rehearsal; 32] = [
         again: [0; 3],
         rollback: [Rollback::Nothing, Rollback::Nothing],
         faults: &[
-            ("F40@cp2", 1, FaultResult::Succeeds),
+            ("F40@cp4", 1, FaultResult::Succeeds),
             ("F40@cp3", 1, FaultResult::Succeeds),
             ("F56@cp1", 2, FaultResult::Pauses("cannot reach cp1")),
         ],
