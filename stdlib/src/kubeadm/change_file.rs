@@ -126,7 +126,31 @@ fn complete_lists(path: &str, stored: &Json, changes: &mut Json, keep: bool, omi
             }
             omitted.extend(missing);
         }
+        // YAML reads a key without entries as null, for example if a person has turned the only entry into a comment.
+        Json::Null => {
+            let missing = named_entries(path, stored);
+            if keep && !missing.is_empty() {
+                changes.clone_from(stored);
+            }
+            omitted.extend(missing);
+        }
         _ => {}
+    }
+}
+
+/// Returns the entries of all lists with names in a value. Before v1beta4, `extraArgs` is a map.
+fn named_entries(path: &str, value: &Json) -> Vec<String> {
+    match value {
+        Json::Array(list) if has_names(list) => {
+            list.iter().map(|entry| format!("{path}[{}]", name_of(entry))).collect()
+        }
+        Json::Object(flags) if path.ends_with("extraArgs") => {
+            flags.keys().map(|name| format!("{path}[{name}]")).collect()
+        }
+        Json::Object(fields) => {
+            fields.iter().flat_map(|(key, field)| named_entries(&below(path, key), field)).collect()
+        }
+        _ => Vec::new(),
     }
 }
 
@@ -269,6 +293,19 @@ mod tests {
 
         let replaced = merged(&stored, &changes, false).value;
         assert_eq!(replaced, flags(&[("issuer", Some("c")), ("issuer", Some("a"))]));
+    }
+
+    #[test]
+    fn a_key_without_entries_leaves_out_all_of_them() {
+        let stored = json!({ "server": flags(&[("encryption", Some("a"))]), "port": 1 });
+        for changes in
+            [json!({ "server": { "args": null }, "port": null }), json!({ "server": null, "port": null })]
+        {
+            let kept = merged(&stored, &changes, true);
+            assert_eq!(kept.omitted, ["server.args[encryption]"]);
+            assert_eq!(kept.value, json!({ "server": stored["server"] }));
+            assert!(merged(&stored, &changes, false).value["server"]["args"].is_null());
+        }
     }
 
     #[test]
