@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Effect;
 use dsl::value::Value;
+use engine::component::versioned;
 use engine::event::Outcome;
 use engine::law;
 use engine::plan::{AttachedBlock, Step};
@@ -53,6 +54,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let mut lines = culprits::lines(saved);
     lines.extend([
         ("left the cluster", names(&summary.gone)),
+        ("restored", restored_servers(saved)),
         ("cordoned by this run", names(&summary.cordoned)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("taken out of service by this run", out_of_rotation(scheduler)),
@@ -140,6 +142,28 @@ fn rolled_back(scheduler: &Scheduler) -> String {
     let mut nodes = scheduler.rolled_back_nodes();
     nodes.retain(|node| state.can_go_forward() && state.exceptions.of(node).is_none());
     nodes.join(", ")
+}
+
+/// Describes the control plane nodes on which kup has undone an installation by itself. The failure still says that they are down.
+fn restored_servers(saved: &RunRecord) -> String {
+    let state = saved.state();
+    let mut texts = Vec::new();
+    for (id, summary) in saved.summary().steps.iter().filter(|_| !state.goes_back()) {
+        let step = saved.plan().step(*id);
+        let Some(node) = step.node.as_ref().and_then(|name| saved.stored.inventory.nodes.get(name)) else {
+            continue;
+        };
+        let is_restored = state.step(*id).state == StepState::Undone && !summary.failed;
+        let was_asked = saved.scheduler().rolled_back_nodes().contains(&node.name.as_str());
+        if is_restored && !was_asked && node.control_plane && versioned(step).next().is_some() {
+            texts.push(format!(
+                "kup has undone `{}` on {}, so its servers run again",
+                step.short_text(),
+                node.name
+            ));
+        }
+    }
+    texts.join("; ")
 }
 
 /// Describes the changes that were running when kup ended: `package repository on w1, w2`.

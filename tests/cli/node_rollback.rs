@@ -97,3 +97,11 @@ fn a_kubelet_that_does_not_start_costs_two_members_of_etcd_no_request() {
     kup.run("resume --yes").exits(3);
     assert_eq!(failed(), before);
 }
+
+#[test]
+fn the_last_screen_says_that_kup_has_restored_a_control_plane_node() {
+    let restored = "restored: kup has undone `install kubelet, kubectl` on cp2, so its servers run again";
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 3+1@v1.36.8 --fault F23@cp2 --yes").exits(3).says(restored);
+    kup.run("status").prints(restored);
+}
