@@ -175,13 +175,13 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "each x in nodes where ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, kubelet, apiserver, package_manager, windows, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops"
         ],
     );
     completes(
         "each x in nodes order by ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, kubelet, apiserver, package_manager, windows"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows"
         ],
     );
     completes("each x in nodes ¦", expect!["where, order by, batch=, canary=, soak="]);
@@ -265,7 +265,7 @@ fn hover_describes_a_word() {
               node: node = here,
               base: string? = mirror,
               key: keep | fetch = key,
-              down: allow | only = allow
+              down: any | only = any
             )
               changes  node
               ensures  repository(node)
