@@ -37,7 +37,7 @@ impl Action for Upload {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
-        let Some(wanted) = wanted(cx, kind, &kept).await? else {
+        let Some(wanted) = validated(cx, kind, &kept).await? else {
             return Ok(done(format!("the file has no {}", kind.name)));
         };
         let paths = differences(&kept.value, &wanted);
@@ -59,7 +59,7 @@ impl Action for Upload {
         let kind = self.0;
         let kube = api::client(&cx.ports)?;
         let kept = kind.read(&kube).await?;
-        if let Some(wanted) = wanted(cx, kind, &kept).await? {
+        if let Some(wanted) = validated(cx, kind, &kept).await? {
             // Nodes without a mark use the configuration from before the first change.
             let reflected = kept.reflected_by(None).to_string();
             kind.write(&kube, &yaml(&wanted), Some(&reflected)).await?;
@@ -87,7 +87,7 @@ pub(crate) async fn next(
     }
 }
 
-/// Returns the new configuration, which kubeadm has validated, or `None` if the file does not contain this kind.
+/// Returns the new configuration, or `None` if the file does not contain this kind.
 async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfiguration) -> Result<Option<Json>> {
     let path = args::path(cx, "from")?.display().to_string();
     let Some(changes) = change_file::read(cx, &path, kind).await? else { return Ok(None) };
@@ -111,8 +111,21 @@ async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfigurati
         return Err(undecided(cx, kind, &path, &omitted));
     }
 
-    ask_kubeadm::validate(cx, kind, &wanted, &path).await?;
     Ok(Some(wanted))
+}
+
+/// Does the same as [`wanted`], and lets kubeadm validate a configuration that differs.
+async fn validated(
+    cx: &Context,
+    kind: &ConfigurationKind,
+    kept: &StoredConfiguration,
+) -> Result<Option<Json>> {
+    let wanted = wanted(cx, kind, kept).await?;
+    if let Some(wanted) = wanted.as_ref().filter(|wanted| **wanted != kept.value) {
+        let path = args::path(cx, "from")?.display().to_string();
+        ask_kubeadm::validate(cx, kind, wanted, &path).await?;
+    }
+    Ok(wanted)
 }
 
 /// Returns the failure for entries that the file leaves out, if no setting says what happens to them.
