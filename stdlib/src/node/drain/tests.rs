@@ -547,7 +547,7 @@ async fn waits_five_minutes_for_a_silent_node() {
 
 #[tokio::test]
 async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
-    let answers = Fixture::default().on("w1").says("systemctl is-active kubelet", "inactive\n");
+    let answers = Fixture::default().on("w1").ends("systemctl is-active kubelet", 3, "inactive\n", "");
     let repair =
         "on w1, `journalctl -u kubelet` shows the cause, and `systemctl restart kubelet` often repairs it";
     for (fixture, is_lasting, cause, hint) in [
