@@ -6,6 +6,8 @@ import shutil
 import subprocess
 import threading
 import time
+from itertools import pairwise
+from typing import Self
 
 from cluster import HERE
 from control_plane import KILLED, PAUSED, expect_in_service
@@ -76,7 +78,7 @@ class Sampler:
         while not self.stop.wait(0.5):
             self.values.append((time.monotonic(), self.sample()))
 
-    def __enter__(self) -> "Sampler":
+    def __enter__(self) -> Self:
         self.thread.start()
         return self
 
@@ -100,7 +102,7 @@ def bad_server(trial) -> None:
         expect_pause_at(trial, start_upgrade(trial), node)
 
     answered = [at for at, answer in api.values if answer]
-    gap = max(later - earlier for earlier, later in zip(answered, answered[1:]))
+    gap = max(later - earlier for earlier, later in pairwise(answered))
     trial.figures["pause"] = {"healthy_members": healthy_members(cluster), "longest_api_gap": round(gap, 1)}
     assert trial.figures["pause"]["healthy_members"] == len(cluster.planes), "a member of etcd is not healthy at the pause"
     assert gap < 15, f"the API did not answer for {gap:.0f} s"
