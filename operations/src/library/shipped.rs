@@ -163,7 +163,7 @@ mod tests {
         let experimental =
             all().filter(|playbook| status(playbook.text).is_some_and(|s| s.starts_with("experimental. ")));
         let names: Vec<&str> = experimental.map(|playbook| playbook.name).collect();
-        let expected = ["aks", "cilium", "eks", "gke", "k3s", "release", "rke2", "windows-workers"];
+        let expected = ["aks", "cilium", "eks", "gke", "k3s", "rke2", "windows-workers"];
         assert_eq!(names, expected);
     }
 
