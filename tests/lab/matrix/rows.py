@@ -131,6 +131,42 @@ def patch(trial: Trial) -> None:
     assert not boots & trial.boots(), "a node did not reboot"
 
 
+def downgrade(trial: Trial) -> None:
+    """the next minor version, and back with the playbooks for going back"""
+    trial.upgrade("std/kubeadm-minor")
+    trial.run("std/rollback-worker", to=trial.old)
+    trial.run("std/rollback-control-plane", to=trial.old, approve=[lambda: None])
+    trial.expect(trial.old)
+    images = trial.cluster.kubectl("get", "pods", "-A", "-l", "k8s-app=kube-proxy", "-o", "jsonpath={..spec.containers[*].image}")
+    assert {image.split(":")[-1] for image in images.split()} == {trial.old}, f"kube-proxy has {images}"
+
+
+def config(trial: Trial) -> None:
+    """changes of the configuration of kubeadm: two that kup must refuse, and two that must keep each other's flags"""
+    cluster = trial.cluster
+    file = cluster.folder / "kubeadm.yaml"
+
+    def write(**scheduler: object) -> dict[str, str]:
+        file.write_text(json.dumps({"apiVersion": "kubeadm.k8s.io/v1beta4", "kind": "ClusterConfiguration", "scheduler": scheduler}))
+        return {"from": str(file)}
+
+    def stored() -> str:
+        return cluster.kubectl("get", "configmap", "-n", "kube-system", "kubeadm-config", "-o", "jsonpath={.data}")
+
+    verbose, profiling = [{"name": "v", "value": "3"}], [{"name": "profiling", "value": "false"}]
+    trial.run("std/kubeadm-config", **write(extraArgs=verbose))
+
+    before = stored()
+    assert trial.start("std/kubeadm-config", **write(extraArgz=verbose)) != 0, "kup accepts a field that kubeadm does not know"
+    assert trial.start("std/kubeadm-config", **write(extraArgs=profiling)) != 0, "kup removes a flag without a question"
+    assert stored() == before, "a refused run has changed the ConfigMap"
+
+    trial.run("std/kubeadm-config", omitted="keep", **write(extraArgs=profiling))
+    for node in cluster.planes:
+        manifest = cluster.on(node, "cat /etc/kubernetes/manifests/kube-scheduler.yaml")
+        assert "--v=3" in manifest and "--profiling=false" in manifest, f"the scheduler of {node} lacks a flag"
+
+
 def etcd(trial: Trial) -> None:
     """with LAYOUT=external-etcd: an upgrade, a backup, and the updates of the operating system"""
     trial.upgrade("std/kubeadm-minor")
@@ -199,5 +235,5 @@ def rotate_key(trial: Trial) -> None:
 ROWS = {
     row.__name__.replace("_", "-"): row
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
-    + [bad_server, bad_worker, killed_drain, power_loss, lost_journal]
+    + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
 }
