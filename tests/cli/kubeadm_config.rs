@@ -70,7 +70,7 @@ fn a_list_that_leaves_out_entries_needs_a_decision() {
     kup.run(&format!("plan {second}"))
         .exits(4)
         .says("leaves out entries that the ClusterConfiguration has: apiServer.extraArgs[audit-log-maxage]")
-        .says("--set omitted=keep");
+        .says("next: kup plan std/kubeadm-config --set from=one.yaml --set omitted=keep");
     kup.run(&format!("plan {second} --set omitted=remove"))
         .exits(0)
         .prints("remove apiServer.extraArgs[audit-log-maxage]=\"30\"")

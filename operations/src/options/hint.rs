@@ -75,7 +75,7 @@ pub struct Hint<'h> {
     /// The whole hint, in its order.
     pub(crate) parts: Vec<Part<'h>>,
     /// The names and values that it suggests, such as `emptydir=delete`. Placeholders such as `FILE` and `[GROUP]` are left
-    /// out.
+    /// out. Of several values for one name, only the first counts: a hint begins with the safest choice.
     pub values: Vec<(&'h str, &'h str)>,
     /// The name and the text, if it describes a broken law: `schedule: w1: drain`. All other hints are suggestions.
     pub about_law: Option<(&'h str, &'h str)>,
@@ -99,7 +99,12 @@ impl Hint<'_> {
         let pairs = words.filter_map(|word| word.trim_end_matches(['.', ':']).split_once('='));
         let is_placeholder =
             |value: &str| value.trim_matches(['[', ']']).chars().all(|c| c.is_ascii_uppercase());
-        let values = pairs.filter(|(_, value)| !is_placeholder(value)).collect();
+        let mut values = Vec::new();
+        for (name, value) in pairs {
+            if !is_placeholder(value) && values.iter().all(|(earlier, _)| *earlier != name) {
+                values.push((name, value));
+            }
+        }
         let about_law =
             text.split_once(": ").filter(|(name, _)| matches!(*name, "law" | "schedule" | "example"));
         Hint { parts, values, about_law }
@@ -137,6 +142,12 @@ mod tests {
         let hint =
             Hint::parse("add `--set emptydir=delete` (or batch=2), from=FILE, groups=[GROUP] or wait=5m.");
         assert_eq!(hint.values, [("emptydir", "delete"), ("batch", "2"), ("wait", "5m")]);
+    }
+
+    #[test]
+    fn the_first_of_several_values_is_the_suggested_one() {
+        let hint = Hint::parse("keep them with `--set omitted=keep`, or use `--set omitted=remove`");
+        assert_eq!(hint.values, [("omitted", "keep")]);
     }
 
     #[test]
