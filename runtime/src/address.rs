@@ -3,6 +3,7 @@
 
 use std::borrow::Cow;
 use std::fmt;
+use std::net::IpAddr;
 use std::ops::Range;
 
 use crate::secret::MASK;
@@ -31,6 +32,22 @@ impl<'t> Address<'t> {
     /// Returns the host and the port.
     pub fn server(self) -> &'t str {
         authority(&self.0[self.user().map_or(self.start(), |user| user.end + 1)..])
+    }
+
+    /// Returns the host, without the brackets of an IPv6 address.
+    pub fn host(self) -> &'t str {
+        let server = self.server();
+        match server.strip_prefix('[') {
+            Some(ipv6) => ipv6.split(']').next().unwrap_or_default(),
+            // ssh takes an IPv6 address without brackets, and then without a port.
+            None if server.parse::<IpAddr>().is_ok() => server,
+            None => server.split(':').next().unwrap_or_default(),
+        }
+    }
+
+    /// Returns whether it leads to the machine that uses it.
+    pub fn is_loopback(self) -> bool {
+        self.host() == "localhost" || self.host().parse().is_ok_and(|address: IpAddr| address.is_loopback())
     }
 
     /// Returns the position after the scheme, which can be missing.
@@ -130,6 +147,19 @@ fn is_placeholder(login: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn finds_the_host_in_both_families() {
+        for (text, host, is_loopback) in [
+            ("https://10.0.0.1:2379/x", "10.0.0.1", false),
+            ("https://[::1]:2379", "::1", true),
+            ("https://localhost", "localhost", true),
+            ("ssh://ops@[fd00::1]:22", "fd00::1", false),
+            ("ops@fd00::1", "fd00::1", false),
+        ] {
+            assert_eq!((Address(text).host(), Address(text).is_loopback()), (host, is_loopback), "{text}");
+        }
+    }
 
     #[test]
     fn a_login_is_found_with_any_password() {

@@ -2,6 +2,7 @@
 //! keys go into a configuration of ssh.
 
 use indexmap::{IndexMap, IndexSet};
+use runtime::address::Address;
 use runtime::hinted::Hinted;
 
 use super::pattern::split_user;
@@ -65,8 +66,7 @@ impl Login {
         };
         let value = value.trim_start_matches(['=', ' ']).to_string();
         // The variables of the group `all` also reach the bastion, which cannot be its own bastion.
-        let is_itself =
-            value.rsplit(['@', '/']).next().and_then(|host| host.split(':').next()) == Some(&self.address);
+        let is_itself = Address(&value).host() == self.address;
         let (field, value) = match (name, name.to_lowercase().as_str()) {
             ("-J", _) | (_, "proxyjump") if is_itself => return Ok(()),
             ("-J", _) | (_, "proxyjump") => (&mut self.proxy, format!("ProxyJump {value}")),

@@ -1,6 +1,7 @@
 //! Writes the text of a hosts file: for the nodes of a cluster, or for hosts without Kubernetes.
 
 use operations::{Error, Exit, Result};
+use runtime::address::Address;
 use stdlib::hosts::{self, Role};
 use stdlib::inventory::{ClusterListing, ListedNode};
 
@@ -18,17 +19,28 @@ pub(super) fn of_cluster(cluster: &ClusterListing, pattern: &str) -> Result<Stri
             return Err(Error::usage(format!("`{pattern}` does not say how ssh reaches node {}", node.name))
                 .hint(format!("use one of {}, for example `ops@{NAME}`", known.join(", "))));
         };
-        text.push_str(&entry(&node.name, &pattern.replace(kind, value), &node.roles));
+        text.push_str(&entry(&node.name, &destination(pattern, kind, value), &node.roles));
     }
     checked(text)
+}
+
+/// Puts the address of a node into a pattern. ssh needs brackets around an IPv6 address in a URL, and refuses them elsewhere.
+fn destination(pattern: &str, kind: &str, value: &str) -> String {
+    let pattern = pattern.replace(&format!("[{kind}]"), kind);
+    if pattern.starts_with("ssh://") && value.contains(':') {
+        return pattern.replace(kind, &format!("[{value}]"));
+    }
+    pattern.replace(kind, value)
 }
 
 /// Returns a hosts file for these ssh destinations. The name of a host is that of its machine: `web1` for `ops@web1`.
 pub(super) fn of_hosts(destinations: &[String]) -> Result<String> {
     let mut text = String::from("# Hosts without Kubernetes. `kup doc hosts` explains this file.\n");
     for destination in destinations {
-        let host = destination.trim_start_matches("ssh://").rsplit('@').next().unwrap_or_default();
-        text.push_str(&entry(host.split(':').next().unwrap_or_default(), destination, &[]));
+        // A name cannot have the colons of an IPv6 address.
+        let parts: Vec<&str> =
+            Address(destination).host().split(':').filter(|part| !part.is_empty()).collect();
+        text.push_str(&entry(&parts.join("-"), destination, &[]));
     }
     checked(text)
 }
@@ -120,6 +132,20 @@ mod tests {
         let error = of_cluster(&cluster(), "ops@ExternalIP").unwrap_err();
         assert!(error.message.contains("does not say how ssh reaches node cp1"), "{error:?}");
         assert!(error.hints[0].contains("InternalIP (10.0.0.1)"), "{error:?}");
+    }
+
+    #[test]
+    fn an_ipv6_address_has_brackets_only_in_a_url() {
+        for (pattern, address, expected) in [
+            ("ssh://ops@InternalIP:2222", "fd00::1", "ssh://ops@[fd00::1]:2222"),
+            ("ssh://ops@[InternalIP]:2222", "fd00::1", "ssh://ops@[fd00::1]:2222"),
+            ("ssh://ops@[InternalIP]:2222", "10.0.0.1", "ssh://ops@10.0.0.1:2222"),
+            ("ops@InternalIP", "fd00::1", "ops@fd00::1"),
+        ] {
+            assert_eq!(destination(pattern, "InternalIP", address), expected);
+        }
+        let text = of_hosts(&["ops@fd00::1".to_string(), "ssh://[fd00::2]:22".to_string()]).unwrap();
+        assert!(text.contains("name = \"fd00-1\"") && text.contains("name = \"fd00-2\""), "{text}");
     }
 
     #[test]

@@ -105,12 +105,7 @@ impl ProviderCluster<'_> {
 
 /// Returns the host of a URL.
 fn host(address: &str) -> &str {
-    let rest = address.split_once("://").map_or(address, |(_, rest)| rest);
-    let rest = rest.split('/').next().unwrap_or_default();
-    match rest.strip_prefix('[') {
-        Some(ipv6) => ipv6.split(']').next().unwrap_or_default(),
-        None => rest.split(':').next().unwrap_or_default(),
-    }
+    runtime::address::Address(address).host()
 }
 
 /// Returns the certificates in a PEM text, each on one line.

@@ -2,6 +2,7 @@
 //! its add-ons are unchanged, and the user changes its variable. `components/installers.toml` has the facts.
 
 use k8s_openapi::api::core::v1::ConfigMap;
+use runtime::address::Address;
 
 use crate::components::installers::Installer;
 use crate::components::settings;
@@ -65,9 +66,7 @@ pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result
     }
     let map = api::find_in::<ConfigMap>("read ConfigMap kube-proxy", kube, api::SYSTEM, "kube-proxy").await?;
     let kubeconfig = map.and_then(|map| map.data?.remove("kubeconfig.conf")).unwrap_or_default();
-    let is_local =
-        |server: &str| ["//127.0.0.1:", "//localhost:", "//[::1]:"].iter().any(|own| server.contains(own));
-    Ok(settings::values(&kubeconfig, "server").any(is_local))
+    Ok(settings::values(&kubeconfig, "server").any(|server| Address(server).is_loopback()))
 }
 
 #[cfg(test)]

@@ -2,6 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
+use runtime::address::Address;
+
 use crate::components::settings::{self, Holds};
 use crate::dated_table::{DatedTable, table};
 use crate::host::facts::Facts;
@@ -97,10 +99,8 @@ impl<'a> Change<'a> {
 
     /// Returns whether two lists of servers have a member in common.
     fn is_same_etcd(&self, now: &str, then: &str) -> bool {
-        let is_own = |url: &str| {
-            flags::listed(&self.own_etcd).any(|own| own == url)
-                || ["//127.0.0.1:", "//localhost:", "//[::1]:"].iter().any(|host| url.contains(host))
-        };
+        let is_own =
+            |url: &str| flags::listed(&self.own_etcd).any(|own| own == url) || Address(url).is_loopback();
         flags::listed(now)
             .any(|old| flags::listed(then).any(|new| old == new || (is_own(old) && is_own(new))))
     }
