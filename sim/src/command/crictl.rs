@@ -4,10 +4,11 @@ use runtime::port::Output;
 use serde_json::json;
 
 use super::etcd;
-use crate::cli::{ToolResult, exit, failure, lines, option, success, unsupported};
+use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::static_pods;
 use crate::node::symptoms::image_pull;
+use crate::object::{self, pod};
 use crate::shape::VirtualAddress;
 use crate::world::World;
 use crate::world::node::COMPONENTS;
@@ -15,20 +16,7 @@ use crate::world::node::COMPONENTS;
 pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
     process.busy(20, 60).await?;
     match args {
-        ["ps", rest @ ..] => {
-            let name = option(rest, "--name").unwrap_or("").trim_start_matches('^').trim_end_matches('$');
-            // All listed containers are in this namespace.
-            if option(rest, "--label").is_some_and(|label| label != "io.kubernetes.pod.namespace=kube-system")
-            {
-                return Ok(success(""));
-            }
-            if name == "kube-vip" && process.on(|n| VirtualAddress::KubeVip.runs_on(n)) {
-                return Ok(success(format!("{}\n", static_pods::hash(name))));
-            }
-            let running =
-                running(process).into_iter().filter(|(component, _)| name.is_empty() || *component == name);
-            Ok(success(lines(running.map(|(_, id)| id))))
-        }
+        ["ps", rest @ ..] => Ok(success(lines(listed(process, rest)))),
         ["images", "-o", "json"] => Ok(process.on(|n| {
             let image =
                 |tag: &String| json!({"id": format!("sha256:{}", static_pods::hash(tag)), "repoTags": [tag]});
@@ -47,6 +35,41 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
         }
         _ => Ok(unsupported("crictl", args)),
     }
+}
+
+/// Returns the IDs of the running containers of kube-system that match the options of `crictl ps`.
+fn listed(process: &Process, args: &[&str]) -> Vec<String> {
+    let args = Args::parse(args, &["--name", "--label"]);
+    let name = args.value(&["--name"]).map(|name| name.trim_start_matches('^').trim_end_matches('$'));
+    let of_pod = args.setting(&["--label"], "io.kubernetes.pod.name");
+    if args.setting(&["--label"], "io.kubernetes.pod.namespace").is_some_and(|other| other != "kube-system") {
+        return Vec::new();
+    }
+
+    // Each container has the name of its pod, its own name, and its ID. The newest ones are first.
+    let node = &process.node;
+    let mut all: Vec<(String, String, String)> = Vec::new();
+    process.world(|w| {
+        for one in w.store.pods_on_in(node, "kube-system") {
+            let is_mirror = one["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string();
+            if !is_mirror && pod::phase(one) == "Running" {
+                let container = object::text(&one["spec"]["containers"][0], "name").to_string();
+                all.push((object::name(one).to_string(), container, static_pods::hash(object::uid(one))));
+            }
+        }
+    });
+    if process.on(|n| VirtualAddress::KubeVip.runs_on(n)) {
+        all.push((format!("kube-vip-{node}"), "kube-vip".to_string(), static_pods::hash("kube-vip")));
+    }
+    for (component, id) in running(process) {
+        all.push((format!("{component}-{node}"), component.to_string(), id));
+    }
+
+    all.retain(|(pod, container, _)| {
+        of_pod.is_none_or(|wanted| wanted == pod.as_str())
+            && name.is_none_or(|wanted| wanted == container.as_str())
+    });
+    all.into_iter().map(|(.., id)| id).collect()
 }
 
 /// Pulls images as `for image; do crictl pull "$image" || exit; done` does.

@@ -267,7 +267,7 @@ pub(crate) fn flags_of(component: &str, pod: &Json) -> Flags {
 }
 
 /// Returns the container of a component in its pod.
-fn container<'a>(component: &str, pod: &'a Json) -> &'a Json {
+pub(crate) fn container<'a>(component: &str, pod: &'a Json) -> &'a Json {
     let mut all = pod["spec"]["containers"].as_array().into_iter().flatten();
     all.find(|container| container["name"] == component).unwrap_or(&pod["spec"]["containers"][0])
 }

@@ -198,7 +198,7 @@ impl Peer {
             Some(text) => Peer::read(&text),
             None => {
                 let unit = member::unit(&*host.shell).await.map_err(|error| failure::shell(&error))?;
-                unit.and_then(|(_, given)| Peer::of_unit(&given))
+                unit.and_then(|(_, given)| Peer::of_flags(&given))
             }
         };
         peer.ok_or_else(|| {
@@ -207,8 +207,8 @@ impl Peer {
         })
     }
 
-    /// Reads the settings from a systemd service.
-    fn of_unit(given: &EtcdFlags) -> Option<Peer> {
+    /// Reads the settings of a process.
+    fn of_flags(given: &EtcdFlags) -> Option<Peer> {
         Some(Peer {
             name: given.get("name")?.to_string(),
             url: given.get("initial-advertise-peer-urls")?.to_string(),
@@ -217,22 +217,17 @@ impl Peer {
         })
     }
 
-    /// Reads the settings from kubeadm's manifest, which has one flag per line.
+    /// Reads the settings from the manifest of a static pod.
     fn read(text: &str) -> Option<Peer> {
-        let flag = |name: &str| {
-            let lines = text.lines().map(|line| line.trim().trim_start_matches("- ").trim_matches('"'));
-            lines.filter_map(|line| line.strip_prefix("--")?.strip_prefix(name)?.strip_prefix('=')).next()
-        };
-        let image =
-            text.lines().find_map(|line| line.trim().trim_start_matches("- ").strip_prefix("image: "))?;
+        let peer = Peer::of_flags(&EtcdFlags::of_manifest(text))?;
+        let pod = document::object(text)?;
+        let image = settings::container("etcd", &pod)["image"].as_str()?;
         // After an earlier restore, the folder on the node often has another path than in the container.
         let data = settings::etcd_data(text);
-        flag("data-dir").filter(|inside| inside.trim_end_matches('/') == data.inside)?;
-        Some(Peer {
-            name: flag("name")?.to_string(),
-            url: flag("initial-advertise-peer-urls")?.to_string(),
+        (peer.data == data.inside).then(|| Peer {
             data: data.on_node,
-            image: Some(image.trim().to_string()),
+            image: Some(image.to_string()),
+            ..peer
         })
     }
 

@@ -120,7 +120,8 @@ async fn stopped(host: &Host, node: &Node, starts: &mut PodStarts) -> Result<Pro
     let mut has_any = false;
     let on = &node.name;
     for name in control_plane::components(node) {
-        let search = containers::find(&*host.shell, name).await.map_err(|error| failure::shell(&error))?;
+        let search =
+            containers::find(&*host.shell, Some(node), name).await.map_err(|error| failure::shell(&error))?;
         let problem = match search {
             ContainerSearch::Running(container) => {
                 has_any = true;

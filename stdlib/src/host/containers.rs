@@ -41,18 +41,45 @@ pub(crate) enum ContainerSearch {
     Failed(Output),
 }
 
-/// Finds the running container of a component.
-pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<ContainerSearch, ShellError> {
-    let label = format!("io.kubernetes.pod.namespace={NAMESPACE}");
-    let list = ["crictl", "ps", "--name", &format!("^{component}$"), "--label", &label, "-q"];
+/// Finds the running container of a component's static pod.
+pub(crate) async fn find(
+    shell: &dyn Shell,
+    node: Option<&Node>,
+    component: &str,
+) -> Result<ContainerSearch, ShellError> {
+    search(shell, mirror_name(node, component), component).await
+}
+
+/// Returns the name that the kubelet gives to a static pod. Only the API knows the name under which a kubelet runs.
+fn mirror_name(node: Option<&Node>, pod: &str) -> Option<String> {
+    let node = node.filter(|node| node.kubelet.is_some() && !node.outside_cluster)?;
+    Some(format!("{pod}-{}", node.name))
+}
+
+/// Finds a running container. Other pods of kube-system use the same names, such as `etcd` in Cilium's Cluster Mesh.
+async fn search(
+    shell: &dyn Shell,
+    pod: Option<String>,
+    container: &str,
+) -> Result<ContainerSearch, ShellError> {
+    let name = format!("^{container}$");
+    let namespace = format!("io.kubernetes.pod.namespace={NAMESPACE}");
+    let mut list = ["crictl", "ps", "--name", &name, "--label", &namespace, "-q"].map(String::from).to_vec();
+    if let Some(pod) = &pod {
+        list.extend(["--label".to_string(), format!("io.kubernetes.pod.name={pod}")]);
+    }
     let found = shell.run(&Command::read(list).as_root()).await?;
     if !is_missing(&found) {
         return Ok(read(found, Client::Crictl, |_| Some(String::new())));
     }
+
     // https://github.com/containerd/containerd/blob/main/filters/filter.go
-    let filter = format!(
-        "labels.\"io.kubernetes.container.name\"=={component},labels.\"io.kubernetes.pod.namespace\"=={NAMESPACE}"
+    let mut filter = format!(
+        "labels.\"io.kubernetes.container.name\"=={container},labels.\"io.kubernetes.pod.namespace\"=={NAMESPACE}"
     );
+    if let Some(pod) = &pod {
+        filter.push_str(&format!(",labels.\"io.kubernetes.pod.name\"=={pod}"));
+    }
     let list = ["ctr", "-n", "k8s.io", "containers", "ls", "-q", &filter];
     let found = shell.run(&Command::read(list).as_root()).await?;
     if is_missing(&found) {
@@ -61,6 +88,7 @@ pub(crate) async fn find(shell: &dyn Shell, component: &str) -> Result<Container
     if !found.ok() || found.stdout.trim().is_empty() {
         return Ok(read(found, Client::Ctr, |_| None));
     }
+
     // `ctr containers ls` also lists containers that have ended. A running container has a task.
     let tasks = shell.run(&Command::read(["ctr", "-n", "k8s.io", "tasks", "ls"]).as_root()).await?;
     if !tasks.ok() {
@@ -134,7 +162,13 @@ impl Container {
 
 /// Returns the running container of a static pod, if there is one.
 pub(crate) async fn container(host: &Host, pod: &str) -> Result<Option<Container>> {
-    match find(&*host.shell, pod).await.map_err(|error| failure::shell(&error))? {
+    of_pod(host, pod, pod).await
+}
+
+/// Does the same for a static pod whose container has another name. `pod` is the name in the manifest.
+pub(crate) async fn of_pod(host: &Host, pod: &str, container: &str) -> Result<Option<Container>> {
+    let pod = mirror_name(host.node.as_deref(), pod);
+    match search(&*host.shell, pod, container).await.map_err(|error| failure::shell(&error))? {
         ContainerSearch::Running(container) => Ok(Some(container)),
         ContainerSearch::Nothing => Ok(None),
         ContainerSearch::NoClient => Err(no_client(host)),
@@ -162,7 +196,7 @@ mod tests {
     const TASKS: &str = "ctr -n k8s.io tasks ls";
 
     async fn look(machine: Fixture) -> ContainerSearch {
-        find(&*machine.ports(None).shells.on("cp1"), "etcd").await.unwrap()
+        find(&*machine.ports(None).shells.on("cp1"), None, "etcd").await.unwrap()
     }
 
     /// Returns the errors of a shell and of sudo about a missing program.
@@ -171,6 +205,16 @@ mod tests {
             (127, format!("sh: 1: {program}: not found\n")),
             (1, format!("sudo: {program}: command not found\n")),
         ]
+    }
+
+    #[tokio::test]
+    async fn asks_only_for_the_container_of_the_static_pod() {
+        let node = Node { name: "cp1".into(), kubelet: "v1.33.4".parse().ok(), ..Node::default() };
+        let fixture = Fixture::default().on("cp1");
+        find(&*fixture.ports(None).shells.on("cp1"), Some(&node), "etcd").await.unwrap();
+        let of_pod = "--label io.kubernetes.pod.name=etcd-cp1";
+        let filter = "labels.\"io.kubernetes.pod.name\"==etcd-cp1";
+        assert_eq!(fixture.sent(), format!("cp1: {PS} {of_pod}\ncp1: {LS},{filter}\n"));
     }
 
     #[tokio::test]

@@ -308,7 +308,9 @@ impl Shell for Machine {
             by_hand: format!("ssh {}", self.ssh),
             obstacle: runtime::port::Obstacle::NoAnswer,
         })?;
-        if let Some(queue) = host.answers.get_mut(&line) {
+        // A fixture has only the containers of static pods, so its responses need not name the pod.
+        let asked = line.split(" --label io.kubernetes.pod.name=").next().unwrap_or_default();
+        if let Some(queue) = host.answers.get_mut(asked) {
             let answer = if queue.len() > 1 { queue.pop_front() } else { queue.front().cloned() };
             return answer.expect("a script has at least one answer");
         }

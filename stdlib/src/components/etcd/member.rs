@@ -1,10 +1,11 @@
-//! Finds the etcd member of a node and builds the commands of its tools. An etcd that kubeadm set up is a container
-//! that uses kubeadm's certificates. On dedicated etcd hosts, and on the control planes of Kubespray, etcd is usually
+//! Finds the etcd member of a node and builds the commands of its tools. An etcd that kubeadm set up is a container, whose
+//! address and certificates are in its manifest. On dedicated etcd hosts, and on the control planes of Kubespray, etcd is usually
 //! a systemd service. kup reads the settings of the service from its process.
 
 use std::collections::{BTreeSet, HashMap};
 
 use futures::future::join_all;
+use runtime::address::Address;
 use runtime::port::{Ports, Shell, ShellError};
 
 use crate::components::settings;
@@ -23,8 +24,8 @@ pub(crate) const MANIFESTS: &str = "/etc/kubernetes/manifests";
 /// The folder for manifests of stopped static pods. It is on the same file system, so that moving a manifest is atomic.
 pub(crate) const STOPPED: &str = "/etc/kubernetes/kup-stopped";
 
-/// The options with which `etcdctl` reaches a member that kubeadm set up.
-const STACKED: [&str; 4] = [
+/// The defaults of kubeadm, for a container whose manifest does not say where it listens.
+const DEFAULT_OPTIONS: [&str; 4] = [
     "--endpoints=https://127.0.0.1:2379",
     "--cacert=/etc/kubernetes/pki/etcd/ca.crt",
     "--cert=/etc/kubernetes/pki/etcd/server.crt",
@@ -34,8 +35,8 @@ const STACKED: [&str; 4] = [
 /// A running etcd member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Member {
-    /// The member runs in this container.
-    Pod(Container),
+    /// The member runs in this container, and `etcdctl` reaches it there with these options.
+    Pod(Container, Vec<String>),
     /// The member runs as the systemd service `etcd`, and `etcdctl` reaches it with these options.
     Service(Vec<String>),
 }
@@ -59,12 +60,13 @@ pub(crate) async fn find(shell: &dyn Shell, node: Option<&Node>) -> Result<Membe
     if is_external && let Some(service) = service(shell).await? {
         return Ok(MemberSearch::Member(service));
     }
-    let container = containers::find(shell, "etcd").await?;
+    let container = containers::find(shell, node, "etcd").await?;
     if let ContainerSearch::Running(container) = container {
-        return Ok(MemberSearch::Member(Member::Pod(container)));
+        let options = pod_options(&manifest(shell).await?.unwrap_or_default());
+        return Ok(MemberSearch::Member(Member::Pod(container, options)));
     }
     // While the container of a static pod restarts, no container is found. A service on the same node then belongs to something else.
-    let is_static = !is_external && is_static(shell).await?;
+    let is_static = !is_external && manifest(shell).await?.is_some();
     let may_be_service = !is_external && !is_static;
     if may_be_service && let Some(service) = service(shell).await? {
         return Ok(MemberSearch::Member(service));
@@ -92,7 +94,7 @@ pub(crate) async fn find_services(ports: &Ports, inventory: &mut Inventory, stac
 
 /// Returns whether the service runs, and its settings, from its systemd unit. This also works for a stopped service.
 pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>, ShellError> {
-    if is_static(shell).await? {
+    if manifest(shell).await?.is_some() {
         return Ok(None);
     }
     let shown = shell.run(&systemd::show(SERVICE, PROPERTIES)).await?.stdout;
@@ -118,14 +120,25 @@ pub(crate) async fn unit(shell: &dyn Shell) -> Result<Option<(bool, EtcdFlags)>,
     Ok(Some((runs, EtcdFlags::read(shell, command, environment).await?)))
 }
 
-/// Returns whether a node has an etcd manifest, in use or stopped.
-async fn is_static(shell: &dyn Shell) -> Result<bool, ShellError> {
+/// Returns the etcd manifest of a node, in use or stopped.
+async fn manifest(shell: &dyn Shell) -> Result<Option<String>, ShellError> {
     for folder in [MANIFESTS, STOPPED] {
-        if shell.read(&format!("{folder}/etcd.yaml")).await?.is_some() {
-            return Ok(true);
+        if let Some(text) = shell.read(&format!("{folder}/etcd.yaml")).await? {
+            return Ok(Some(String::from_utf8_lossy(&text).into_owned()));
         }
     }
-    Ok(false)
+    Ok(None)
+}
+
+/// Returns the options with which `etcdctl` reaches the member of a manifest from inside its container.
+fn pod_options(manifest: &str) -> Vec<String> {
+    let given = EtcdFlags::of_manifest(manifest);
+    // The loopback address does not depend on the network. With IPv6, kubeadm lets etcd listen on `[::1]`, and not on 127.0.0.1.
+    let mut listened = flags::listed(given.get("listen-client-urls").unwrap_or_default());
+    match listened.find(|url| Address(url).is_loopback()).or(given.advertised()) {
+        Some(endpoint) => given.client_options(endpoint),
+        None => DEFAULT_OPTIONS.map(String::from).into(),
+    }
 }
 
 /// Finds the service and reads the settings of its process. Flags override the environment. A
@@ -141,7 +154,8 @@ async fn service(shell: &dyn Shell) -> Result<Option<Member>, ShellError> {
         text.split('\0').filter(|word| !word.is_empty()).map(String::from).collect()
     };
     let given = EtcdFlags::read(shell, words(&command), words(&environment)).await?;
-    Ok(Some(Member::Service(given.client_options())))
+    let endpoint = given.advertised().unwrap_or("http://localhost:2379");
+    Ok(Some(Member::Service(given.client_options(endpoint))))
 }
 
 /// The settings of an etcd process by the names of their flags.
@@ -158,6 +172,22 @@ impl EtcdFlags {
         let Some(path) = given.get("config-file") else { return Ok(given) };
         let file = shell.read(path).await?;
         Ok(file.map_or(given, |text| EtcdFlags::of_file(&String::from_utf8_lossy(&text))))
+    }
+
+    /// Reads the settings from the manifest of a static pod.
+    pub(crate) fn of_manifest(text: &str) -> EtcdFlags {
+        let pod = document::object(text).unwrap_or_default();
+        let container = settings::container("etcd", &pod);
+        let mut environment = Vec::new();
+        for variable in container["env"].as_array().into_iter().flatten() {
+            if let (Some(name), Some(value)) = (variable["name"].as_str(), variable["value"].as_str()) {
+                environment.push(format!("{name}={value}"));
+            }
+        }
+
+        let mut given = EtcdFlags::of_process(Vec::new(), environment);
+        given.0.extend(flags::of_container(container));
+        given
     }
 
     fn of_process(command: Vec<String>, environment: Vec<String>) -> EtcdFlags {
@@ -189,11 +219,14 @@ impl EtcdFlags {
         self.0.get(name).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    /// Returns the options with which `etcdctl` reaches this process.
-    fn client_options(&self) -> Vec<String> {
-        // The certificate of the member is valid for the URL that it advertises.
-        let advertised = self.get("advertise-client-urls").and_then(|urls| flags::listed(urls).next());
-        let mut options = vec![format!("--endpoints={}", advertised.unwrap_or("http://localhost:2379"))];
+    /// Returns the first URL that the member advertises. Its certificate is valid for this URL.
+    fn advertised(&self) -> Option<&str> {
+        flags::listed(self.get("advertise-client-urls")?).next()
+    }
+
+    /// Returns the options with which `etcdctl` reaches this process at one of its URLs.
+    fn client_options(&self, endpoint: &str) -> Vec<String> {
+        let mut options = vec![format!("--endpoints={endpoint}")];
         if let (Some(cert), Some(key)) = (self.get("cert-file"), self.get("key-file")) {
             options.extend(self.get("trusted-ca-file").map(|file| format!("--cacert={file}")));
             options.extend([format!("--cert={cert}"), format!("--key={key}")]);
@@ -207,13 +240,12 @@ impl Member {
     pub(crate) fn tool(&self, tool: &str, args: &[&str]) -> Vec<String> {
         let client = match self {
             _ if tool != "etcdctl" => Vec::new(),
-            Member::Pod(_) => STACKED.map(String::from).into(),
-            Member::Service(options) => options.clone(),
+            Member::Pod(_, options) | Member::Service(options) => options.clone(),
         };
         let client: Vec<&str> = client.iter().map(String::as_str).collect();
         let words = [&[tool], &client[..], args].concat();
         match self {
-            Member::Pod(container) => container.exec(&words),
+            Member::Pod(container, _) => container.exec(&words),
             Member::Service(_) => words.into_iter().map(String::from).collect(),
         }
     }
@@ -222,9 +254,8 @@ impl Member {
     pub(crate) async fn folder(&self, shell: &dyn Shell) -> Result<(String, String), ShellError> {
         match self {
             // The container only sees its data folder.
-            Member::Pod(_) => {
-                let manifest = shell.read(&format!("{MANIFESTS}/etcd.yaml")).await?.unwrap_or_default();
-                let data = settings::etcd_data(&String::from_utf8_lossy(&manifest));
+            Member::Pod(..) => {
+                let data = settings::etcd_data(&manifest(shell).await?.unwrap_or_default());
                 Ok((data.inside, data.on_node))
             }
             Member::Service(_) => Ok((FOLDER.to_string(), FOLDER.to_string())),
@@ -277,6 +308,18 @@ mod tests {
                     cert-file: /pki/e1.crt\n  key-file: /pki/e1.key\n  trusted-ca-file: /pki/ca.crt\n  client-cert-auth: true\n";
         let by_file = host("etcd --config-file=/etc/etcd.yml", "").file("/etc/etcd.yml", file);
         assert_eq!(command(&by_file, &beside()).await, wanted);
+    }
+
+    #[test]
+    fn uses_the_settings_of_the_manifest() {
+        let options =
+            |container: &str| pod_options(&format!("spec: {{ containers: [{container}] }}")).join(" ");
+        let ipv6 = r#"{ command: [etcd, "--listen-client-urls=https://[fd00::1]:2479,https://[::1]:2479",
+            "--cert-file=/ssl/s.crt", "--key-file=/ssl/s.key", "--trusted-ca-file=/ssl/ca.crt"] }"#;
+        let wanted = "--endpoints=https://[::1]:2479 --cacert=/ssl/ca.crt --cert=/ssl/s.crt --key=/ssl/s.key";
+        assert_eq!(options(&ipv6.replace('\n', "")), wanted);
+        let all = r#"{ args: ["--listen-client-urls=http://0.0.0.0:2379"], env: [{ name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://e1:2379" }] }"#;
+        assert_eq!(options(all), "--endpoints=http://e1:2379");
     }
 
     #[tokio::test]
