@@ -6,7 +6,7 @@
 
 use std::net::IpAddr;
 
-use crate::components::component::{SERVER, State};
+use crate::components::component::{SERVER, State, server_port};
 use crate::verb::*;
 
 const UNIT: &str = "kup-closed-port";
@@ -51,18 +51,19 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
     if !needs_closing(cx, component, state) {
         return Ok(());
     }
-    let port = state.flags.get("secure-port").and_then(|port| port.parse().ok()).unwrap_or(6443_u16);
+    let port = server_port(&state.flags);
+    let address = |flag: &str| state.flags.get(flag).and_then(|address| address.parse::<IpAddr>().ok());
     // A server that listens on one address can share its port with a load balancer on this host, which must keep its clients.
-    let only_to = match state.flags.get("bind-address").and_then(|address| address.parse::<IpAddr>().ok()) {
-        Some(IpAddr::V4(address)) if !address.is_unspecified() => format!("-d {address} "),
-        // iptables sees no packet for this server.
-        Some(IpAddr::V6(address)) if !address.is_unspecified() => return Ok(()),
-        Some(_) | None => String::new(),
-    };
+    let bound = address("bind-address").filter(|address| !address.is_unspecified());
+    let only_to = bound.map(|address| format!("-d {address} ")).unwrap_or_default();
+    // Each family has its own program. Without an address, a server advertises one in the family of its `--bind-address`.
+    let reached_at = bound.or(address("advertise-address")).or(address("bind-address"));
+    let program = if reached_at.is_some_and(|address| address.is_ipv6()) { "ip6tables" } else { "iptables" };
+
     let rule =
         format!("INPUT ! -i lo {only_to}-p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
-    let add = format!("ExecStartPre=/usr/bin/env iptables -w -I {rule}");
-    let delete = format!("ExecStopPost=/usr/bin/env iptables -w -D {rule}");
+    let add = format!("ExecStartPre=/usr/bin/env {program} -w -I {rule}");
+    let delete = format!("ExecStopPost=/usr/bin/env {program} -w -D {rule}");
     let unit = format!("--unit={UNIT}");
     let argv = ["systemd-run", &unit, "--collect", "-p", &add, "-p", &delete, "-q", "--", "sleep", LONGEST];
     if host.run(Command::change(argv)).await?.ok() {
@@ -124,6 +125,9 @@ mod tests {
         let (sent, _) = restart(3, "--bind-address=192.0.2.11").await;
         assert!(sent.contains("-I INPUT ! -i lo -d 192.0.2.11 -p tcp"), "{sent}");
         assert!(!restart(3, "--bind-address=0.0.0.0").await.0.contains(" -d "));
-        assert_eq!(restart(3, "--bind-address=2001:db8::11").await.0, "");
+        let (sent, _) = restart(3, "--bind-address=2001:db8::11").await;
+        assert!(sent.contains("ip6tables -w -I INPUT ! -i lo -d 2001:db8::11 -p tcp"), "{sent}");
+        let (sent, _) = restart(3, "--advertise-address=2001:db8::11").await;
+        assert!(sent.contains("ip6tables -w -D INPUT ! -i lo -p tcp"), "{sent}");
     }
 }

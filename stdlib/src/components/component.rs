@@ -1,6 +1,9 @@
 //! The components of a cluster that was built without kubeadm. Each is a binary that runs as a systemd unit and has
 //! a health endpoint. kup compares the process with the installed file to see whether the new binary is running.
 
+use std::net::SocketAddr;
+
+use runtime::address::Address;
 use runtime::port::ShellError;
 
 use crate::host::binary::{self, Binary, exec_path, of_unit};
@@ -20,12 +23,27 @@ pub(crate) struct Component {
 }
 
 impl Component {
+    /// Returns the port of a component with these flags.
+    fn port(&self, flags: &Flags) -> u16 {
+        let (flag, usual) = self.port;
+        flags.get(flag).and_then(|port| port.parse().ok()).unwrap_or(usual)
+    }
+
     /// Returns where a component with these flags answers on its own host.
     fn address(&self, flags: &Flags) -> String {
-        let (flag, port) = self.port;
-        let port = flags.get(flag).cloned().unwrap_or_else(|| port.to_string());
-        let host = match flags.get("bind-address").map(String::as_str) {
-            None | Some("0.0.0.0" | "::") => "127.0.0.1".to_string(),
+        let mut port = self.port(flags);
+        let mut bound = flags.get("bind-address").cloned();
+        // kube-proxy does not listen on its `--bind-address`.
+        if self.name == PROXY {
+            let given = flags.get("healthz-bind-address");
+            bound = given.map(|given| Address(given).host().to_string());
+            port =
+                given.and_then(|given| given.parse::<SocketAddr>().ok()).map_or(port, |given| given.port());
+        }
+
+        let host = match bound.as_deref() {
+            // A Go program that listens on all addresses does so in both families.
+            None | Some("" | "0.0.0.0" | "::") => "127.0.0.1".to_string(),
             Some(v6) if v6.contains(':') => format!("[{v6}]"),
             Some(own) => own.to_string(),
         };
@@ -44,11 +62,13 @@ const COMPONENTS: [Component; 4] = [
         path: "/healthz",
     },
     Component { name: "kube-scheduler", scheme: "https", port: ("secure-port", 10259), path: "/healthz" },
-    Component { name: "kube-proxy", scheme: "http", port: ("healthz-port", 10256), path: "/healthz" },
+    Component { name: PROXY, scheme: "http", port: ("healthz-port", 10256), path: "/healthz" },
 ];
 
 const API_SERVER: Component =
     Component { name: SERVER, scheme: "https", port: ("secure-port", 6443), path: "/readyz" };
+
+const PROXY: &str = "kube-proxy";
 
 /// The API server.
 pub(crate) const SERVER: &str = "kube-apiserver";
@@ -158,6 +178,11 @@ pub(crate) fn server_address(flags: &Flags) -> String {
     API_SERVER.address(flags)
 }
 
+/// Returns the port of an API server with these flags.
+pub(crate) fn server_port(flags: &Flags) -> u16 {
+    API_SERVER.port(flags)
+}
+
 /// Requests a URL on a host. The output is the status code, or `000` without an answer. The certificate may not be valid for
 /// this address. It is not verified, because the connection stays on the host.
 pub(crate) async fn http_status(host: &Host, url: &str) -> Result<Output, ShellError> {
@@ -201,6 +226,18 @@ pub(crate) async fn others(host: Host, wanted: Version) -> Result<Vec<String>> {
 mod tests {
     use super::*;
     use crate::testing::fixture::Fixture;
+
+    #[test]
+    fn each_component_is_asked_where_it_listens() {
+        for (name, line, address) in [
+            (SERVER, "--bind-address=fd00::1 --secure-port=8443", "https://[fd00::1]:8443"),
+            (PROXY, "--bind-address=10.0.0.1", "http://127.0.0.1:10256"),
+            (PROXY, "--healthz-bind-address=[::1]:10356", "http://[::1]:10356"),
+            (PROXY, "--healthz-bind-address=10.0.0.1 --healthz-port=10356", "http://10.0.0.1:10356"),
+        ] {
+            assert_eq!(named(name).unwrap().address(&crate::host::flags::of_line(line)), address);
+        }
+    }
 
     #[tokio::test]
     async fn a_server_whose_file_is_newer_is_asked_at_the_port_of_its_process() {

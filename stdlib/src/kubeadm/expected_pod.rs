@@ -187,8 +187,11 @@ fn command(component: &str, container: &Json, cluster: &Json, part: &Json) -> Js
         if given.is_empty()
             && let Some(template) = own.get(&name)
         {
-            let new =
-                if name == "etcd-servers" { etcd_servers(&value, cluster) } else { fill(template, cluster) };
+            let new = if name == "etcd-servers" {
+                etcd_servers(&value, container, cluster)
+            } else {
+                fill(template, cluster)
+            };
             command.push(format!("--{name}={}", new.unwrap_or_else(|| value.clone())));
         }
         command.extend(given.into_iter().map(|flag| {
@@ -203,12 +206,14 @@ fn command(component: &str, container: &Json, cluster: &Json, part: &Json) -> Js
 }
 
 /// Returns the servers of etcd that kubeadm names to the API server, or `None` if they are the current ones.
-fn etcd_servers(now: &str, cluster: &Json) -> Option<String> {
+fn etcd_servers(now: &str, container: &Json, cluster: &Json) -> Option<String> {
+    let advertised = flags::of_container(container).remove("advertise-address");
+    let is_ipv6 = advertised.map_or(now.contains('['), |address| address.contains(':'));
     let external: Vec<String> = items(&cluster["etcd"]["external"]["endpoints"]).map(plain).collect();
     let new = match given("etcd", cluster).remove("advertise-client-urls") {
         _ if !external.is_empty() => external.join(","),
         Some(urls) => urls,
-        None if now == "https://[::1]:2379" => return None,
+        None if is_ipv6 => "https://[::1]:2379".to_string(),
         None => "https://127.0.0.1:2379".to_string(),
     };
     let differs = flags::listed(now).collect::<BTreeSet<_>>() != flags::listed(&new).collect();

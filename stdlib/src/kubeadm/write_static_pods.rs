@@ -3,9 +3,13 @@
 //!
 //! A pod runs with its new manifest when the API shows a new hash (`kubernetes.io/config.hash`) and the pod is Ready.
 
+use std::net::SocketAddr;
+
 use indexmap::IndexMap;
 
+use crate::components::component::{self, SERVER};
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
+use crate::components::settings;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::options;
 use crate::kubeadm::upgrade::{self, Component};
@@ -146,31 +150,32 @@ pub(super) async fn write_configuration(
 /// Returns the configuration for kubeadm: the ClusterConfiguration, and the settings of this node. Otherwise
 /// kubeadm would guess the node's address from the default route, and its name from the host name.
 async fn configuration(cx: &Context, host: &Host, kept: &StoredConfiguration) -> Result<String> {
-    let manifest = manifest::read(host, "kube-apiserver").await?;
-    let flag = |name: &str| {
-        let line = manifest.lines().find_map(|line| line.trim().strip_prefix("- ")?.strip_prefix(name));
-        line.map(|value| value.trim_matches('"').to_string())
-    };
-    let port = flag("--secure-port=");
-    let Some(address) = flag("--advertise-address=") else {
-        let text = format!("the apiserver's manifest on {} has no --advertise-address", host.name);
-        let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
-        return Err(Failure::last(text).with_hint(hint));
-    };
+    let endpoint = api_endpoint(host).await?;
     let node = api::node(&api::client(&cx.ports)?, &host.name).await?;
     let mut registration = json!({ "name": host.name });
     if let Some(socket) = api::annotation(&node.metadata, "kubeadm.alpha.kubernetes.io/cri-socket") {
         registration["criSocket"] = socket.into();
     }
-    let port: u16 = port.and_then(|port| port.parse().ok()).unwrap_or(6443);
     let mut own = json!({
         "apiVersion": kept.value["apiVersion"], "kind": "InitConfiguration",
-        "localAPIEndpoint": { "advertiseAddress": address, "bindPort": port }, "nodeRegistration": registration,
+        "localAPIEndpoint": { "advertiseAddress": endpoint.ip().to_string(), "bindPort": endpoint.port() }, "nodeRegistration": registration,
     });
     if let Some(folder) = options::patches(cx)? {
         own["patches"] = json!({ "directory": folder });
     }
     Ok(format!("{}---\n{}", crate::components::yaml::yaml(&own), kept.text))
+}
+
+/// Returns the address and the port that the API server of a node advertises.
+pub(super) async fn api_endpoint(host: &Host) -> Result<SocketAddr> {
+    let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
+    let flags = settings::flags_of(SERVER, &pod);
+    let Some(address) = flags.get("advertise-address").and_then(|address| address.parse().ok()) else {
+        let text = format!("the apiserver's manifest on {} has no --advertise-address", host.name);
+        let hint = "kubeadm did not write it; add the node's address, as kubeadm does";
+        return Err(Failure::last(text).with_hint(hint));
+    };
+    Ok(SocketAddr::new(address, component::server_port(&flags)))
 }
 
 fn now(cx: &Context) -> u64 {
