@@ -11,6 +11,7 @@ use indexmap::{IndexMap, IndexSet};
 use crate::check::batch_size;
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
+use crate::node_command::for_node;
 use crate::program::{Expr, ExprKind, Func, Op, Set};
 use crate::value::{Batch, Secret, Type, Value, Version};
 
@@ -178,7 +179,19 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
             groups(names(eval(set, env)?), |node| eval(key, &Env { it: Some(node), ..*env }))
         }
         (Func::Nodes, _) => named_nodes(args, env),
-        (Func::Groups, _) | (_, [] | [_, _, ..]) => {
+        (Func::Contains, [whole, part]) => {
+            let (whole, part) = (eval_ref(whole, env)?, eval_ref(part, env)?);
+            Ok(Value::Bool(
+                whole.as_text().zip(part.as_text()).is_some_and(|(whole, part)| whole.contains(part)),
+            ))
+        }
+        (Func::ForNode, [line, node]) => {
+            let (text, node) = (eval_ref(line, env)?.to_string(), eval_ref(node, env)?.to_string());
+            let wrong = |why: String| Problem::OutOfRange(&format!("this command {why}")).at(line.span);
+            let filled = for_node(&text, &node, env.facts);
+            filled.map(Value::Text).map_err(|why| wrong(why).label("the command"))
+        }
+        (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
             let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
             Err(problem.at(expr.span))
         }
@@ -225,7 +238,7 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
             _ => Value::None,
         },
         // They can have several arguments, and are evaluated above.
-        Func::Groups | Func::Nodes => Value::None,
+        Func::Groups | Func::Nodes | Func::Contains | Func::ForNode => Value::None,
         Func::Hops => match &*value {
             Value::Version(to) => {
                 let hops = env.facts.hops(to).map_err(|why| Problem::NoUpgradePath(&why).at(expr.span))?;

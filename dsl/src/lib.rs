@@ -15,6 +15,7 @@ pub mod law;
 mod lexer;
 mod lint;
 mod messages;
+pub mod node_command;
 mod parse;
 pub mod partial_eval;
 pub mod playbook_test;

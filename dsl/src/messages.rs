@@ -6,7 +6,7 @@ mod texts;
 use std::borrow::Borrow;
 
 use crate::code;
-use crate::diagnostic::Diagnostic;
+use crate::diagnostic::{Diagnostic, Severity};
 use crate::span::Span;
 
 /// Describes the found token if a line ends too early.
@@ -37,6 +37,7 @@ pub(crate) enum Problem<'t> {
     OddQuotes,
     OddDash,
     TemplateInString(&'t str),
+    NotReplaced { written: &'t str, name: &'t str, is_raw: bool },
     Binary,
     TooLarge { bytes: u64, limit: u64 },
     Empty,
@@ -170,6 +171,8 @@ pub(crate) enum Problem<'t> {
     UnattendedApproval(&'t str),
     DeadDrain { name: &'t str, end: &'t str },
     MissingResult(&'t str),
+    HiddenSetting { name: &'t str, file: &'t str },
+    InvalidCommandLine(&'t str),
 }
 
 /// The code of the error that a file is a module. Such a file is then checked as a module.
@@ -195,6 +198,22 @@ impl Problem<'_> {
     pub(crate) fn at(self, span: Span) -> Diagnostic {
         Diagnostic { span: Some(span), ..self.of_file() }
     }
+}
+
+fn error(code: &'static str, message: impl Into<String>) -> Diagnostic {
+    Diagnostic {
+        code,
+        severity: Severity::Error,
+        message: message.into(),
+        span: None,
+        label: String::new(),
+        hints: Vec::new(),
+        patch: None,
+    }
+}
+
+fn warning(code: &'static str, message: impl Into<String>) -> Diagnostic {
+    Diagnostic { severity: Severity::Warning, ..error(code, message) }
 }
 
 /// The number of names that a list contains. The others are only counted.

@@ -39,6 +39,11 @@ pub trait Loader {
     fn script(&self, _text: &str, _names: &[&str]) -> Result<(), BadScript> {
         Ok(())
     }
+
+    /// Checks the syntax of a command line for a shell. The default implementation accepts every line.
+    fn command_line(&self, _line: &str) -> Result<(), String> {
+        Ok(())
+    }
 }
 
 /// An error in a script.

@@ -13,7 +13,7 @@ use serde::de::DeserializeOwned;
 use serde::de::value::{Error, StrDeserializer};
 
 pub use self::facts::fact_names;
-pub(crate) use self::facts::{FACTS, Fact, fact, fact_example};
+pub(crate) use self::facts::{FACTS, Fact, LATER_FACTS, fact, fact_example};
 pub(crate) use self::functions::{Function, function_names};
 pub(crate) use self::keywords::{
     CLAIMS, CLAUSES, CONSTANTS, ITEMS, KEYWORDS, OUTER_ITEMS, POLICIES, RESERVED, TEST_LINES,

@@ -104,6 +104,12 @@ pub struct Node {
     /// The tool that has set up the node and keeps its own record of the version, such as `Kubespray`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub installer: Option<String>,
+    /// The first address of the type `InternalIP` in `status.addresses`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub internal_ip: Option<String>,
+    /// The first address of the type `ExternalIP`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub external_ip: Option<String>,
 }
 
 /// A program of Kubernetes that is a plain file on its host.
@@ -239,6 +245,16 @@ impl Inventory {
     }
 }
 
+/// Returns the version in a release of Linux, such as `6.8.0-60-generic`, `6.1.21+` or `5.15.167.4-microsoft`.
+fn kernel_version(release: &str) -> Option<Version> {
+    let numbers = release.split(|c: char| !c.is_ascii_digit() && c != '.').next()?;
+    let mut numbers = numbers.split('.').map(|number| number.parse::<u32>().ok());
+    let major = numbers.next()??;
+    let minor = numbers.next()??;
+    let patch = numbers.next().flatten().unwrap_or(0);
+    Some(Version { major, minor, patch, pre: String::new(), vendor: String::new() })
+}
+
 /// Stores the nodes as a list, because each of them contains its name.
 fn write_nodes<S: Serializer>(nodes: &IndexMap<String, Node>, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_seq(nodes.values())
@@ -281,6 +297,9 @@ impl Facts for Inventory {
             "windows" => Value::Bool(n.windows),
             "arch" => text(&n.arch),
             "kernel" => text(&n.kernel),
+            "kernel_version" => Value::Version(kernel_version(&n.kernel)?),
+            "internal_ip" => text(n.internal_ip.as_ref()?),
+            "external_ip" => text(n.external_ip.as_ref()?),
             "cgroup" if n.cgroup.is_empty() => return None,
             "cgroup" => Value::Word(n.cgroup.clone()),
             "runtime" => text(&n.runtime),
@@ -347,6 +366,20 @@ mod tests {
         assert_eq!(both("cgroup"), ["v2", "unknown"]);
     }
 
+    #[test]
+    fn the_version_of_a_kernel_has_no_suffix() {
+        for (release, version) in [
+            ("6.8.0-60-generic", "v6.8.0"),
+            ("4.18.0-553.el8_10.x86_64", "v4.18.0"),
+            ("5.15.167.4-microsoft-standard", "v5.15.167"),
+            ("6.1.21+", "v6.1.21"),
+            ("6.12-amd64", "v6.12.0"),
+            ("", "unknown"),
+        ] {
+            assert_eq!(kernel_version(release), version.parse().ok(), "{release}");
+        }
+    }
+
     /// Stored plans name the facts, so the compiler cannot compare the two lists.
     #[test]
     fn each_fact_of_the_language_has_a_value() {
@@ -357,6 +390,9 @@ mod tests {
             runtime: "containerd://1.7.27".to_string(),
             cgroup: "v2".to_string(),
             packages: Some(PackageManager::Apt),
+            kernel: "6.8.0-60-generic".to_string(),
+            internal_ip: Some("10.0.0.11".to_string()),
+            external_ip: Some("203.0.113.11".to_string()),
             ..Node::default()
         };
         let inventory =

@@ -1,16 +1,70 @@
-//! Warns about characters in a command line that look like a space, a quote or a `-`. For a shell, they are a part of a
-//! word. Web pages and word processors insert them.
+//! Warns about mistakes in a command line: characters that web pages and word processors insert, a name of kup that is written as a
+//! variable of the shell, and whatever the shell itself cannot parse.
 
 use crate::messages::Problem;
-use crate::program::Expr;
+use crate::node_command::{declares, shell_variables};
+use crate::program::{Expr, ExprKind, Kind};
+use crate::span::Span;
+use crate::value::{Type, Value};
 
 use super::Checker;
+use super::expr::Frame;
+use super::settings::{Author, file_of};
 
-impl Checker<'_> {
-    /// Reports the first such character in the command line of a step.
-    pub(super) fn command_line(&mut self, verb: u32, args: &[Expr]) {
-        let is_command = self.tasks[verb as usize].has_command_line();
-        let Some(line) = args.first().map(|line| line.span).filter(|_| is_command) else { return };
+impl<'a> Checker<'a> {
+    /// Checks the command lines that are written in a step.
+    pub(super) fn command_lines(&mut self, frame: &Frame<'a>, verb: u32, args: &[Expr]) {
+        let task = &self.tasks[verb as usize];
+        if !matches!(task.header.kind, Kind::Command | Kind::Query) {
+            return;
+        }
+
+        for slot in [task.slot_of("line"), task.slot_of("unless")].into_iter().flatten() {
+            let Some(line) = args.get(slot) else { continue };
+            let Some(text) = for_the_shell(line) else { continue };
+            self.odd_character(line.span);
+            self.names_for_the_shell(frame, line.span);
+            if let Err(why) = self.loader.command_line(&text) {
+                self.report(Problem::InvalidCommandLine(&why), line.span);
+            }
+        }
+    }
+
+    /// Reports `$node` and `{node}`. The shell would replace the first by nothing, and keep the second.
+    fn names_for_the_shell(&mut self, frame: &Frame<'a>, line: Span) {
+        let text = self.text(line);
+        let is_raw = text.starts_with("\"\"\"");
+        for (at, name) in shell_variables(text) {
+            let written = &text[at.clone()];
+            let is_replaced = written.starts_with("${") && !is_raw;
+            let Some(variable) = self.variable(frame, name, line).filter(|_| !is_replaced) else { continue };
+            // The names of kup's settings, such as `url`, are also usual for variables of the environment.
+            let is_own = match variable.kind {
+                ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != Author::Library,
+                _ => true,
+            };
+            if is_own && !variable.ty.is_secret() && !declares(text, name) {
+                self.report(Problem::NotReplaced { written, name, is_raw }, line.range(at));
+            }
+        }
+
+        for (at, _) in text.match_indices('{') {
+            let rest = &text[at + 1..];
+            let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());
+            let name = &rest[..length];
+            let is_alone = rest[length..].starts_with('}') && !text[..at].ends_with(['$', '{', '%']);
+            if is_alone && frame.locals.get(name).is_some_and(|(ty, _)| *ty == Type::Node) {
+                let at = at..at + length + 2;
+                self.report(
+                    Problem::NotReplaced { written: &text[at.clone()], name, is_raw },
+                    line.range(at),
+                );
+            }
+        }
+    }
+
+    /// Reports the first character that looks like a space, a quote or a `-`. For a shell, it is a part of a word.
+    fn odd_character(&mut self, line: Span) {
         let text = self.text(line);
         let body = text.trim_start_matches('"');
         // Quoted text and comments can contain typographic characters.
@@ -30,6 +84,24 @@ impl Checker<'_> {
         });
         self.found.extend(found);
     }
+}
+
+/// Returns the text of a string, with a plain word for each `${ }`.
+fn for_the_shell(line: &Expr) -> Option<String> {
+    let parts = match &line.kind {
+        ExprKind::Literal(Value::Text(_)) => std::slice::from_ref(line),
+        ExprKind::Text(parts) => parts.as_slice(),
+        _ => return None,
+    };
+
+    let mut text = String::new();
+    for part in parts {
+        match &part.kind {
+            ExprKind::Literal(Value::Text(written)) => text.push_str(written),
+            _ => text.push('x'),
+        }
+    }
+    Some(text)
 }
 
 /// Returns whether a character looks like a space or is invisible, but does not separate words for a shell.

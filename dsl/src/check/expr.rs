@@ -9,7 +9,7 @@ use crate::quantity::quantity;
 use crate::scope::Scope;
 use crate::span::Span;
 use crate::value::{Batch, BatchSize, LOCAL, Type, Value};
-use crate::vocabulary::{CONSTANTS, Function, fact, fact_names, function_names, is_taken};
+use crate::vocabulary::{CONSTANTS, Function, LATER_FACTS, fact, fact_names, function_names, is_taken};
 use crate::written::Release;
 
 use super::settings::setting_of_slot;
@@ -197,6 +197,7 @@ impl<'a> Checker<'a> {
         }
         if frame.it
             && bare_want != Some(&Type::Nodes)
+            && !(variable.is_some() && LATER_FACTS.contains(&name))
             && let Some(ty) = fact(name)
         {
             self.references.add(span, Meaning::Fact);
@@ -350,7 +351,14 @@ impl<'a> Checker<'a> {
         let arg = match (func, args) {
             (Func::Groups, [set, key]) => return self.groups(frame, set, key, span),
             (Func::Nodes, [_, ..]) => return self.named_nodes(frame, args, span),
-            (Func::Groups, _) | (_, [] | [_, _, ..]) => {
+            (Func::Contains, [whole, part]) => return self.with_two(frame, func, [whole, part], span),
+            (Func::ForNode, [line, node]) => {
+                let call = self.with_two(frame, func, [line, node], span)?;
+                // A result must stay one word of a command line.
+                self.in_time(frame, &call, "the command of `for_node`")?;
+                return Ok(call);
+            }
+            (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
                 return Err(Problem::WrongArguments { func: text, takes }.at(span));
             }
             (_, [arg]) => arg,
@@ -369,6 +377,15 @@ impl<'a> Checker<'a> {
             None => self.set_or_list(frame, arg)?,
         };
         Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(of).collect()), ty, span })
+    }
+
+    /// Checks a call with a text and a second argument.
+    fn with_two(&mut self, frame: &Frame<'a>, func: Func, args: [&ast::Expr; 2], span: Span) -> Checked {
+        let wanted = if func == Func::ForNode { Type::Node } else { Type::Text };
+        let first = self.expr(frame, args[0], Some(&Type::Text));
+        let second = self.expr(frame, args[1], Some(&wanted));
+        let (first, second) = self.both(first, second)?;
+        Ok(Expr { kind: ExprKind::Call(func, vec![first, second]), ty: func.entry().result, span })
     }
 
     /// Checks `nodes("a", "b")`. Only the plan knows whether these nodes exist.
@@ -452,15 +469,32 @@ impl<'a> Checker<'a> {
             self.hidden_by_fact(frame, left, right).map_or_else(|| self.sides(frame, left, right), Err)?
         };
         let Some(ty) = op.result(left.ty.bare(), right.ty.bare()) else {
+            let is_kernel = matches!(&left.kind, ExprKind::Fact(_, fact) if fact == "kernel");
             let (left, right) = (&left.ty.describe(), &right.ty.describe());
-            return Err(Problem::WrongOperands { op: op.sign(), left, right }.at(span));
+            let problem = Problem::WrongOperands { op: op.sign(), left, right }.at(span);
+            if is_kernel {
+                return Err(
+                    problem.only_hint("`kernel` is a text; compare `kernel_version`, such as with `v5.13`")
+                );
+            }
+            return Err(problem);
         };
         Ok(Expr { kind: ExprKind::Binary(op, Box::new(left), Box::new(right)), ty, span })
     }
 
     /// Checks both sides of `in`.
     fn element_and_set(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
-        let right = self.set_or_list(frame, right)?;
+        let whole = self.text(right.span);
+        let is_text = fact(whole.rsplit('.').next().unwrap_or(whole)) == Some(Type::Text)
+            || self.variable(frame, whole, right.span).is_some_and(|variable| variable.ty == Type::Text);
+        let right = match self.set_or_list(frame, right) {
+            Err(_) if is_text => {
+                let hint =
+                    format!("for a part of a text, write `contains({whole}, {})`", self.text(left.span));
+                return Err(Problem::NotASet(&Type::Text.describe()).at(right.span).hint(hint));
+            }
+            right => right?,
+        };
         let of = if let Type::List(of) = &right.ty { of } else { &Type::Node };
         // In a `where`, a node can also be given by its name.
         let want = Some(of).filter(|of| !(frame.it && **of == Type::Node));

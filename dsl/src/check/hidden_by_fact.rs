@@ -4,7 +4,7 @@ use crate::ast::{Expr, ExprKind};
 use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::span::Span;
-use crate::vocabulary::fact;
+use crate::vocabulary::{LATER_FACTS, fact};
 
 use super::Checker;
 use super::expr::Frame;
@@ -27,6 +27,7 @@ impl<'a> Checker<'a> {
             mentioned(side).into_iter().find(|span| {
                 let name = self.text(*span);
                 fact(name).is_some()
+                    && !LATER_FACTS.contains(&name)
                     && self.variable(frame, name, *span).is_some()
                     && wants_value(other, name)
             })

@@ -45,7 +45,7 @@ use cycle::{Progress, cycles};
 use load::{Loaded, Module};
 use playbook_test::{Incomplete, Tested};
 use references::References;
-use settings::ParamIds;
+use settings::{Author, ParamIds};
 
 pub(crate) use expr::batch_size;
 pub(crate) use references::{Meaning, Reference};
@@ -147,7 +147,10 @@ struct Checker<'a> {
     params: Vec<Param>,
     /// Those that are in scope in each module.
     param_scopes: Vec<ParamIds<'a>>,
+    /// Those that the root reads or declares, if they are read.
     used_params: FxHashSet<u32>,
+    /// Those that any file reads.
+    read_params: FxHashSet<u32>,
     used_tasks: Vec<bool>,
     /// The progress of checking the body of each task.
     progress: Vec<Progress>,
@@ -189,6 +192,7 @@ impl<'a> Checker<'a> {
             params: Vec::new(),
             param_scopes: Vec::new(),
             used_params: FxHashSet::default(),
+            read_params: FxHashSet::default(),
             used_tasks: Vec::new(),
             progress: Vec::new(),
             calls: Vec::new(),
@@ -327,8 +331,26 @@ impl<'a> Checker<'a> {
     fn lint(&mut self, program: &Program) {
         let Loaded { sources, modules, prelude, .. } = self.loaded;
         let always: Vec<&str> = prelude.iter().map(|module| modules[*module].path.as_str()).collect();
-        let subject = Subject { sources, tree: &self.root().ast, always: &always, program };
-        self.found.extend(lint(&subject));
+        for (index, module) in modules.iter().enumerate() {
+            if self.is_linted(index) {
+                let file = FileId(index as u32);
+                self.found.extend(lint(&Subject {
+                    sources,
+                    file,
+                    tree: &module.ast,
+                    always: &always,
+                    program,
+                }));
+            }
+        }
+    }
+
+    /// Returns whether a file gets all its warnings: the root, and the playbooks and extensions of the user. A module that only has
+    /// tasks can serve many playbooks, and has its own check.
+    fn is_linted(&self, module: usize) -> bool {
+        let is_part =
+            self.loaded.chain.contains(&module) || self.loaded.modules[module].ast.changes_its_user();
+        module == 0 || (is_part && self.author(module) == Author::User)
     }
 
     /// Returns the text of a string literal without interpolation.

@@ -24,7 +24,35 @@ pub(super) type ParamIds<'a> = FxHashMap<&'a str, u32>;
 /// The IDs of some parameters and settings.
 pub(super) type Ids = BTreeSet<u32>;
 
+/// Who has written a file. A name in an earlier kind of file hides the same name in a later one, so that a new setting of kup
+/// breaks no file of a user.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Author {
+    User,
+    /// A playbook or an extension that kup ships.
+    Shipped,
+    /// A module of the standard library.
+    Library,
+}
+
 impl<'a> Checker<'a> {
+    pub(super) fn author(&self, module: usize) -> Author {
+        if !self.loaded.modules[module].path.starts_with("std/") {
+            Author::User
+        } else if self.loaded.is_shipped(module) {
+            Author::Library
+        } else {
+            Author::Shipped
+        }
+    }
+
+    /// Returns whether a parameter takes the name of another one, which then keeps its default.
+    fn hides(&self, param: &Param, other: &Param) -> bool {
+        param.name == other.name
+            && other.default.is_some()
+            && self.author(file_of(param)) < self.author(file_of(other))
+    }
+
     /// Declares the parameters and settings of all files. A file sees its own, and those of the modules that it uses.
     pub(super) fn declare_settings(&mut self) {
         let loaded = self.loaded;
@@ -33,7 +61,11 @@ impl<'a> Checker<'a> {
             let used = loaded.modules[module].used().map(|(used, _)| used);
             let visible: Vec<usize> = loaded.prelude.iter().copied().chain(used).collect();
             for param in self.params.iter().filter(|param| visible.contains(&file_of(param))) {
-                self.param_scopes[module].insert(loaded.sources.slice(param.span), param.id);
+                let name = loaded.sources.slice(param.span);
+                let known = self.param_scopes[module].get(name).map(|id| &self.params[*id as usize]);
+                if !known.is_some_and(|known| self.hides(known, param)) {
+                    self.param_scopes[module].insert(name, param.id);
+                }
             }
             for item in &loaded.modules[module].ast.items {
                 if let ast::Item::Param(param) = item {
@@ -89,14 +121,22 @@ impl<'a> Checker<'a> {
 
     /// Returns the parameter or setting that a name means in a frame.
     pub(super) fn param_id(&self, frame: &Frame<'a>, name: &str) -> Option<u32> {
-        let of_playbook = || self.param_scopes[self.loaded.playbook].get(name);
-        let sees_playbook = frame.sees_playbook || frame.module == 0;
-        self.param_scopes[frame.module].get(name).or_else(|| of_playbook().filter(|_| sees_playbook)).copied()
+        let own = self.param_scopes[frame.module].get(name).copied();
+        if frame.module == self.loaded.playbook || !(frame.sees_playbook || frame.module == 0) {
+            return own;
+        }
+
+        let of_playbook = self.param_scopes[self.loaded.playbook].get(name).copied();
+        let (Some(own), Some(of_playbook)) = (own, of_playbook) else { return own.or(of_playbook) };
+        let is_hidden = self.author(frame.module) == Author::User
+            && self.hides(&self.params[of_playbook as usize], &self.params[own as usize]);
+        Some(if is_hidden { of_playbook } else { own })
     }
 
     /// Records that an expression reads a parameter or a setting. It does not count as a use if one
     /// module reads a setting of another.
     pub(super) fn note_use(&mut self, id: u32, place: Span) {
+        self.read_params.insert(id);
         if place.file.0 == 0 || file_of(&self.params[id as usize]) == 0 {
             self.used_params.insert(id);
         }
@@ -105,7 +145,7 @@ impl<'a> Checker<'a> {
     /// Returns the parameter or setting to which `set` gives a value. As in `--set`, it can belong to any file.
     fn assigned_id(&self, name: &str) -> Option<u32> {
         let named = self.params.iter().filter(|param| param.name == name);
-        named.min_by_key(|param| self.loaded.is_shipped(file_of(param))).map(|param| param.id)
+        named.min_by_key(|param| self.author(file_of(param))).map(|param| param.id)
     }
 
     /// Checks one `NAME=VALUE` of a `set`.
@@ -170,7 +210,7 @@ impl<'a> Checker<'a> {
     }
 
     /// Puts the parameters and settings into a program that has its tasks. A shipped setting accepts no value if no step can read
-    /// it, or if the playbook has its own parameter with this name.
+    /// it. No setting accepts one if another parameter hides it.
     pub(super) fn add_params(&self, program: &mut Program) -> Vec<Diagnostic> {
         let is_shipped = |param: &Param| self.loaded.is_shipped(file_of(param));
         let is_own = |param: &Param| file_of(param) == self.loaded.playbook;
@@ -178,12 +218,28 @@ impl<'a> Checker<'a> {
             true => self.read_by(program),
             false => Ids::new(),
         };
-        let is_hidden = |param: &Param| self.params.iter().any(|own| is_own(own) && own.name == param.name);
-        let accepts_value =
-            |param: &Param| !is_shipped(param) || (read.contains(&param.id) && !is_hidden(param));
-        (program.params, program.fixed) = self.params.iter().cloned().partition(accepts_value);
+
+        let mut found = Vec::new();
+        for param in &self.params {
+            let is_read = !is_shipped(param) || read.contains(&param.id);
+            let may_be_hidden = is_read && self.author(file_of(param)) != Author::User;
+            let hider =
+                if may_be_hidden { self.params.iter().find(|own| self.hides(own, param)) } else { None };
+            if is_read && hider.is_none() {
+                program.params.push(param.clone());
+                continue;
+            }
+
+            program.fixed.push(param.clone());
+            if let Some(own) = hider.filter(|own| self.author(file_of(own)) == Author::User) {
+                let file = self.loaded.sources.path(param.span.file).trim_end_matches(".kup");
+                found.push(Problem::HiddenSetting { name: &param.name, file }.at(own.span));
+            }
+        }
+
         program.params.sort_by_key(|param| (!is_own(param), is_shipped(param)));
-        self.name_conflicts(&program.params)
+        found.extend(self.name_conflicts(&program.params));
+        found
     }
 
     /// Returns the parameters and settings that the steps of a program can read, also through a default.
@@ -230,7 +286,7 @@ impl<'a> Checker<'a> {
 }
 
 /// Returns the index of the module that declares a parameter or a setting.
-fn file_of(param: &Param) -> usize {
+pub(super) fn file_of(param: &Param) -> usize {
     param.span.file.0 as usize
 }
 

@@ -15,6 +15,7 @@ use crate::value::Type;
 use crate::vocabulary::{LineOption, POLICIES, options_of};
 
 use super::expr::{Frame, HEADER, here};
+use super::settings::Author;
 use super::unknown_verb::IGNORE_ERRORS;
 use super::{Checker, Fallible, Meaning};
 
@@ -32,9 +33,9 @@ impl<'a> Checker<'a> {
     /// Resolves a step without the block after it.
     pub(super) fn step(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<Step> {
         let (id, args) = self.resolve_verb(frame, step)?;
-        if frame.module == 0 {
+        if frame.module == 0 || self.author(frame.module) == Author::User {
             self.templates(frame, step.span, &args);
-            self.command_line(id, &args);
+            self.command_lines(frame, id, &args);
         }
         if self.tasks[id as usize].header.effect == Effect::Decides && !frame.handler {
             return Err(Problem::OnlyInHandlers(&self.tasks[id as usize].name).at(step.span));

@@ -1,15 +1,17 @@
 //! Warns about parameters, tasks and modules that a playbook never uses.
 
 use super::Checker;
-use crate::lint::{Subject, deletion};
+use super::settings::file_of;
+use crate::lint::deletion;
 use crate::messages::Problem;
 
 impl Checker<'_> {
     /// Warns about declarations that are never used. It runs only if there are no errors, because the use
     /// could be in a part that was not parsed.
     pub(super) fn unused(&mut self) {
-        for param in self.params.iter().filter(|param| param.span.file == Subject::ROOT) {
-            if !self.used_params.contains(&param.id) {
+        for param in &self.params {
+            let used = if file_of(param) == 0 { &self.used_params } else { &self.read_params };
+            if !used.contains(&param.id) && self.is_linted(file_of(param)) {
                 self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }

@@ -52,10 +52,12 @@ const LINTS: &[Lint] = &[
 ];
 
 /// The playbook or module to check, as a syntax tree and as a checked program. Lints report only problems in
-/// this file. The modules that it uses have their own checks.
+/// this file.
 pub(crate) struct Subject<'a> {
     /// The source texts.
     pub(crate) sources: &'a Sources,
+    /// The file.
+    pub(crate) file: FileId,
     /// The syntax tree of the file.
     pub(crate) tree: &'a ast::File,
     /// The modules that are in scope without a `use`.
@@ -73,14 +75,11 @@ pub(crate) fn lint(subject: &Subject<'_>) -> Vec<Diagnostic> {
     for lint in LINTS {
         lint(subject, &mut found);
     }
-    found.retain(|warning| warning.span.is_none_or(|span| span.file == Subject::ROOT));
+    found.retain(|warning| warning.span.is_none_or(|span| span.file == subject.file));
     found
 }
 
 impl Subject<'_> {
-    /// The file that is checked.
-    pub(crate) const ROOT: FileId = FileId(0);
-
     fn text(&self, span: Span) -> &str {
         self.sources.slice(span)
     }

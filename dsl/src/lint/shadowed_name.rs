@@ -14,7 +14,7 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
         scope.push(set.name(), "the set");
     }
     let sets = scope.clone();
-    let own = subject.program.params.iter().filter(|param| param.span.file == Subject::ROOT);
+    let own = subject.program.params.iter().filter(|param| param.span.file == subject.file);
     own.for_each(|param| scope.push(&param.name, "the parameter"));
     for item in &subject.tree.items {
         if let Item::Stage { block, .. } = item {

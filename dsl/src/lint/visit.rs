@@ -119,7 +119,7 @@ pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &
             through(block, &mut Around { policies: Vec::new(), in_task: true }, visit);
         }
     }
-    for task in subject.program.tasks.iter().filter(|t| t.span.file == Subject::ROOT) {
+    for task in subject.program.tasks.iter().filter(|t| t.span.file == subject.file) {
         if let TaskBody::Steps { policy, body, .. } = &task.body {
             through(body, &mut Around { policies: vec![policy], in_task: true }, visit);
         }
@@ -129,7 +129,8 @@ pub(super) fn stmts<'p>(subject: &Subject<'p>, visit: &mut dyn FnMut(&'p Stmt, &
 /// Returns the blocks of the stages and tasks of the file, each with the result of its task. A slot belongs to the same variable
 /// in the whole block.
 pub(super) fn bodies<'p>(subject: &Subject<'p>) -> impl Iterator<Item = (&'p Block, Option<&'p Expr>)> {
-    let tasks = subject.program.tasks.iter().filter(|task| task.span.file == Subject::ROOT);
+    let file = subject.file;
+    let tasks = subject.program.tasks.iter().filter(move |task| task.span.file == file);
     let tasks = tasks.filter_map(|task| match &task.body {
         TaskBody::Steps { body, gives, .. } => Some((body, gives.as_ref())),
         TaskBody::Native | TaskBody::Script(_) => None,

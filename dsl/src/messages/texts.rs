@@ -1,9 +1,9 @@
 //! The code, the message, the label and the hint of each [`Problem`]. A message is a lowercase fragment without
 //! a final period. The label is printed next to the underlined text.
 
-use super::{END_OF_LINE, Problem};
+use super::{END_OF_LINE, Problem, error, warning};
 use crate::code;
-use crate::diagnostic::{Diagnostic, Severity};
+use crate::diagnostic::Diagnostic;
 use crate::value::joined;
 use crate::vocabulary::{LAWS, fact, fact_names, function_names, type_names};
 
@@ -93,6 +93,12 @@ impl Problem<'_> {
                 warning(code::K0112, "kup does not replace `{{ }}` in a string")
                     .label("not the syntax of kup")
                     .hint(format!("write `${{{name}}}`"))
+            }
+            Problem::NotReplaced { written, name, is_raw } => {
+                let place = if is_raw { " in a string with `\"`, and not with `\"\"\"`" } else { "" };
+                warning(code::K0112, format!("kup does not replace `{written}` in this command"))
+                    .label("the shell does not know this value")
+                    .hint(format!("write `${{{name}}}`{place}"))
             }
             Problem::Binary => {
                 error(code::K0113, "this is not a text file").hint("give the path of a `.kup` file")
@@ -735,24 +741,16 @@ impl Problem<'_> {
                 "get the value with `read command`, and let a `when` decide about the steps that \
                      use it",
             ),
+            Problem::HiddenSetting { name, file } => {
+                warning(code::K1024, format!("`{name}` hides the setting `{name}` of {file}"))
+                    .label(format!("`--set {name}=...` reaches only this one; the setting keeps its default"))
+                    .hint("rename yours; to use the setting, remove this line")
+            }
+            Problem::InvalidCommandLine(why) => warning(code::K1025, "the shell cannot parse this command")
+                .label("it would fail during the run")
+                .hint(format!("`sh -n` says: {why}")),
         }
     }
-}
-
-fn error(code: &'static str, message: impl Into<String>) -> Diagnostic {
-    Diagnostic {
-        code,
-        severity: Severity::Error,
-        message: message.into(),
-        span: None,
-        label: String::new(),
-        hints: Vec::new(),
-        patch: None,
-    }
-}
-
-fn warning(code: &'static str, message: impl Into<String>) -> Diagnostic {
-    Diagnostic { severity: Severity::Warning, ..error(code, message) }
 }
 
 /// Returns whether only one of two compared types is a string. The output of a command is a string, even if it looks

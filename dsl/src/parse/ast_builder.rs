@@ -584,6 +584,12 @@ impl<'t> Builder<'t> {
             self.found.push(Problem::TooDeep.at(place));
             return None;
         }
+        // The grammar would read the rest as a comment.
+        if closed.is_some() && inner.contains('#') {
+            let instead = "write `${bare(target)}` for a version without its `v`, or `\\${` for a variable of the shell";
+            self.found.push(Problem::foreign("kup has no `#` in `${ }`", instead).at(place));
+            return None;
+        }
         let start = place.start as usize + 2;
         let parsed = Grammar::parse(Rule::single_expr, inner);
         let error = parsed.as_ref().err();

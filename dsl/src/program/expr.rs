@@ -154,4 +154,8 @@ pub enum Func {
     File,
     /// `command("LINE") -> secret`
     Command,
+    /// `contains(text, "part") -> bool`
+    Contains,
+    /// `for_node(line, node) -> string`
+    ForNode,
 }

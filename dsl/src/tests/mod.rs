@@ -50,6 +50,12 @@ impl Loader for Files<'_> {
         STD.iter().map(|(name, _)| *name).collect()
     }
 
+    /// Checks only that an `if` has its `fi`.
+    fn command_line(&self, line: &str) -> Result<(), String> {
+        let is_open = line.starts_with("if ") && !line.ends_with("fi");
+        if is_open { Err("`fi` is missing".to_string()) } else { Ok(()) }
+    }
+
     /// Checks only that all parentheses are closed.
     fn script(&self, text: &str, _: &[&str]) -> Result<(), BadScript> {
         let open = text.matches('(').count().checked_sub(text.matches(')').count());

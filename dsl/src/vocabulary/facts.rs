@@ -41,8 +41,14 @@ pub(crate) static FACTS: LazyLock<Vec<Fact>> = LazyLock::new(|| {
         Fact { name: "apiserver", ty: Type::Version, example: None },
         Fact { name: "package_manager", ty: Type::Text, example: Some("apt") },
         Fact { name: "windows", ty: Type::Bool, example: None },
+        Fact { name: "kernel_version", ty: Type::Version, example: Some("v6.8.0") },
+        Fact { name: "internal_ip", ty: Type::Text, example: Some("10.0.0.11") },
+        Fact { name: "external_ip", ty: Type::Text, example: Some("203.0.113.11") },
     ]
 });
+
+/// The facts that are newer than the first release. In a `where`, a variable with such a name keeps its meaning.
+pub(crate) const LATER_FACTS: [&str; 3] = ["kernel_version", "internal_ip", "external_ip"];
 
 /// Returns the names of the facts.
 pub fn fact_names() -> impl Iterator<Item = &'static str> + Clone {

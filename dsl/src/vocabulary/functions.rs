@@ -16,7 +16,7 @@ pub(crate) struct Function {
 
 impl Func {
     /// All functions, in the order of the reference.
-    pub(crate) const ALL: [Func; 14] = [
+    pub(crate) const ALL: [Func; 16] = [
         Func::First,
         Func::Rest,
         Func::Count,
@@ -31,6 +31,8 @@ impl Func {
         Func::Env,
         Func::File,
         Func::Command,
+        Func::Contains,
+        Func::ForNode,
     ];
 
     /// Returns the function with this name.
@@ -147,6 +149,21 @@ impl Func {
                 argument: Some(Type::Text),
                 result: Type::Secret,
                 doc: "`command(\"LINE\")`: a secret that a command prints on the machine where kup runs",
+            },
+            Func::Contains => Function {
+                name: "contains",
+                takes: "a text and a part of it",
+                argument: Some(Type::Text),
+                result: Type::Bool,
+                doc: "`contains(os, \"24.04\")`: whether a text has this part",
+            },
+            Func::ForNode => Function {
+                name: "for_node",
+                takes: "a command line and a node",
+                argument: Some(Type::Text),
+                result: Type::Text,
+                doc: "`for_node(line, node)`: the command of a parameter, with the node in the place of \
+                      `${node}` or as its last word",
             },
         }
     }

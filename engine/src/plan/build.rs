@@ -518,8 +518,9 @@ impl Facts for Cluster<'_> {
     }
 
     fn fact(&self, node: &str, fact: &str) -> Option<Value> {
-        if self.changing.contains(fact) {
-            self.read.borrow_mut().insert((node.to_string(), fact.to_string()));
+        let source = if fact == "kernel_version" { "kernel" } else { fact };
+        if self.changing.contains(source) {
+            self.read.borrow_mut().insert((node.to_string(), source.to_string()));
         }
         self.inventory.fact(node, fact)
     }

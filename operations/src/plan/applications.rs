@@ -37,13 +37,15 @@ pub(crate) fn check(plan: &Plan) -> Result<(), ParamError> {
 pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Result<(), ParamError> {
     check(plan)?;
     let Some(settings) = &mut plan.applications else { return Ok(()) };
-    // The playbook can have its own parameter with this name.
-    let is_setting = program.params.iter().any(|param| param.name == "gates" && param.is_setting);
+    // A file of the user can have its own parameter with this name.
+    let is_setting =
+        program.params.iter().any(|param| param.name == "gates" && program.run_settings.contains(&param.id));
     let Some(Value::Path(written)) = plan.params.get("gates").filter(|_| is_setting) else { return Ok(()) };
     let path = engine::local_path(folder, written).map_err(|why| error(why, GATES))?;
     let text = runtime::file::read_text(&path);
     let text = text.map_err(|why| error(format!("cannot read the gates in `{written}`: {why}"), GATES))?;
     stdlib::applications::gates::rows(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
-    settings.gates = text;
+    // A checkout on Windows must not change the hash.
+    settings.gates = text.replace("\r\n", "\n");
     Ok(())
 }

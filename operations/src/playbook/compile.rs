@@ -93,6 +93,10 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
     fn script(&self, text: &str, names: &[&str]) -> Result<(), BadScript> {
         script::check(text, names)
     }
+
+    fn command_line(&self, line: &str) -> Result<(), String> {
+        super::shell::check(line)
+    }
 }
 
 /// Verifies the packages of a playbook, and lets this process use their tables.

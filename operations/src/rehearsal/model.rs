@@ -203,9 +203,14 @@ impl<'p> Model<'p> {
         }
         let ports = cluster.ports();
         let read = stdlib::inventory::read_with_lost(&ports, Some(&hosts), &[]).await;
+        let mut inventory = read.map_err(|e| e.to_string())?.0;
+        // A command can name this address, which simulated nodes do not have.
+        for node in inventory.nodes.values_mut() {
+            node.external_ip = self.inventory.nodes.get(&node.name).and_then(|real| real.external_ip.clone());
+        }
         let session = Session {
             ports,
-            inventory: Arc::new(read.map_err(|e| e.to_string())?.0),
+            inventory: Arc::new(inventory),
             secrets: Arc::new(Secrets::new(Arc::new(Placeholders))),
             ..self.real.clone()
         };

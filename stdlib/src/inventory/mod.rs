@@ -272,6 +272,8 @@ fn from_api(node: core::Node) -> Node {
     let taints =
         taints.map(|taint| format!("{}={}:{}", taint.key, taint.value.unwrap_or_default(), taint.effect));
     let conditions = status.conditions.unwrap_or_default();
+    let addresses = status.addresses.unwrap_or_default();
+    let address = |kind: &str| addresses.iter().find(|one| one.type_ == kind).map(|one| one.address.clone());
     // The caller sets the role and the facts from ssh, because the Node object alone does not show them reliably.
     Node {
         ssh: name.clone(),
@@ -293,6 +295,8 @@ fn from_api(node: core::Node) -> Node {
         runtime: info.container_runtime_version,
         cri_socket,
         machine_id: info.machine_id,
+        internal_ip: address("InternalIP"),
+        external_ip: address("ExternalIP"),
         ..Node::default()
     }
 }

@@ -451,6 +451,8 @@ fn node(name: String, kubelet: Option<&Version>) -> Node {
         runtime: "containerd://1.7.27".to_string(),
         cgroup: "v2".to_string(),
         packages: Some(PackageManager::Apt),
+        internal_ip: Some("10.0.0.1".to_string()),
+        external_ip: Some("203.0.113.1".to_string()),
         ..Node::default()
     }
 }
