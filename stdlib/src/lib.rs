@@ -36,6 +36,7 @@ mod components;
 pub mod packages;
 pub mod release;
 mod scheduling;
+pub mod workload;
 
 // Access to the API, to hosts and to the arguments of a step.
 pub mod api;

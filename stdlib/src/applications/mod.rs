@@ -35,7 +35,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::controller::{Controller, title};
 use self::pods::Pods;
-pub(crate) use self::pods::{IGNORED, REPLACED, SETTLE, workload_of};
+pub(crate) use self::pods::{IGNORED, SETTLE};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
 pub(crate) use self::workloads::allowance;

@@ -16,21 +16,13 @@ use serde_json::value::RawValue;
 use super::HEAD_START;
 use super::controller::Controller;
 use crate::verb::*;
+use crate::workload::{self, PodIdentity};
 
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
 /// The annotation of a controller or its pods, and its value, with which kup does not wait for a workload.
 pub(crate) const IGNORED: (&str, &str) = ("kup.dev/health", "ignore");
-
-/// The annotation of a pod that kup has taken out of its ReplicaSet, with the name of the ReplicaSet.
-pub(crate) const REPLACED: &str = "kup.dev/replaced";
-
-/// The labels with the hash in the name of a ReplicaSet, each with the API version and the kind of the owner of such sets.
-const OWNERS_OF_SETS: [(&str, &str, &str); 2] = [
-    ("pod-template-hash", "apps/v1", "Deployment"),
-    ("rollouts-pod-template-hash", "argoproj.io/v1alpha1", "Rollout"),
-];
 
 /// The pods of a cluster.
 #[derive(Default)]
@@ -360,20 +352,27 @@ impl Pods {
         let index = owner.and_then(|owner| self.owners.get(&owner.uid).copied()).unwrap_or_else(|| {
             let labels = metadata.labels.and_then(|labels| serde_json::from_str(labels.get()).ok());
             let labels: BTreeMap<String, String> = labels.unwrap_or_default();
-            let (api_version, kind, name) = identity(metadata, owner, &labels);
-            let role = match kind {
-                "DaemonSet" if api_version.starts_with("apps/") => Role::Stays,
+            let found = workload::Workload::new(PodIdentity {
+                namespace: &metadata.namespace,
+                name: &metadata.name,
+                generate_name: None,
+                controller: owner,
+                labels: Some(&labels),
+                replaced: metadata.annotations.replaced.as_deref(),
+            });
+            let role = match found.kind {
+                "DaemonSet" if found.api_version.starts_with("apps/") => Role::Stays,
                 "Pod" if metadata.annotations.mirror.is_some() => Role::Stays,
                 "Pod" | "Job" => Role::Ends,
                 _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Role::Ends,
                 _ => Role::Moves,
             };
-            let entry = self.workloads.entry(format!("{}/{kind}/{name}", metadata.namespace));
+            let entry = self.workloads.entry(found.to_string());
             let index = entry.index();
             let workload = entry.or_default();
             if workload.api_version.is_empty() {
                 workload.role = role;
-                workload.api_version = api_version.to_string();
+                workload.api_version = found.api_version.to_string();
                 workload.labels = labels;
             }
             self.owners.extend(owner.map(|owner| (owner.uid.clone(), index)));
@@ -382,34 +381,6 @@ impl Pods {
         self.workloads[index].has_ignored_pods |= metadata.annotations.health.as_deref() == Some(IGNORED.1);
         index
     }
-}
-
-/// Returns the API version, the kind and the name of a pod's workload.
-fn identity<'p>(
-    metadata: &'p Metadata<'_>,
-    owner: Option<&'p OwnerReference>,
-    labels: &BTreeMap<String, String>,
-) -> (&'p str, &'p str, &'p str) {
-    if let Some((deployment, _)) =
-        metadata.annotations.replaced.as_deref().and_then(|set| set.rsplit_once('-'))
-    {
-        return ("apps/v1", "Deployment", deployment);
-    }
-    owner.map_or(("v1", "Pod", &metadata.name), |owner| workload_of(owner, labels))
-}
-
-/// Returns the same for a pod with this controller and these labels. A ReplicaSet counts as its Deployment.
-pub(crate) fn workload_of<'p>(
-    owner: &'p OwnerReference,
-    labels: &BTreeMap<String, String>,
-) -> (&'p str, &'p str, &'p str) {
-    let of_set = OWNERS_OF_SETS.iter().filter(|_| owner.kind == "ReplicaSet").find_map(
-        |(label, api_version, kind)| {
-            let name = owner.name.strip_suffix(labels.get(*label)?)?.strip_suffix('-')?;
-            Some((*api_version, *kind, name))
-        },
-    );
-    of_set.unwrap_or((&owner.api_version, &owner.kind, &owner.name))
 }
 
 /// The parts of a Pod object that kup reads. A large cluster sends millions of them, so the texts stay in the answer.

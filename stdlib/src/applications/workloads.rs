@@ -102,8 +102,7 @@ impl State {
     /// Returns how many ready pods a workload must keep during drains.
     pub(super) fn floor(&self, index: usize) -> u32 {
         let (_, kind, _) = parts(self.pods.name(index));
-        let has_equal_pods =
-            matches!(kind, "Deployment" | "ReplicaSet" | "ReplicationController" | "Rollout");
+        let has_equal_pods = crate::workload::has_equal_pods(kind);
         let need = self.need(index);
         match self.pods.workloads[index].has_budget {
             // The API enforces the budget.

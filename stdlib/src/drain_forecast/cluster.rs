@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
 use crate::api;
-use crate::applications::{IGNORED, startup_allowance, workload_of};
+use crate::applications::{IGNORED, startup_allowance};
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
@@ -274,10 +274,7 @@ impl Cluster {
         });
         let kind = owner.map(|owner| owner.kind.as_str());
         let is_stateful = !matches!(kind, None | Some("ReplicaSet" | "ReplicationController"));
-        let workload = owner.map_or(String::new(), |owner| {
-            let (_, kind, name) = workload_of(owner, metadata.labels.as_ref().unwrap_or(&BTreeMap::new()));
-            format!("{}/{kind}/{name}", api::namespace(metadata))
-        });
+        let workload = crate::workload::Workload::of(metadata).to_string();
         let app = App { name, workload, is_job: kind == Some("Job"), is_stateful, ..App::default() };
         self.apps.insert_full(known.to_string(), app).0
     }

@@ -12,6 +12,7 @@ use super::{cluster, node};
 use crate::api::Source;
 use crate::host::{cause, pod_log};
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// Most pods have their containers within this number of seconds, and need no explanation.
 const USUAL_START: i64 = 15;
@@ -24,10 +25,6 @@ const REFUSED_PULL: [&str; 4] = ["forbidden", "unauthorized", "denied", "x509"];
 
 /// The exit codes of a container that has not failed by itself. The kubelet stops one that is too slow for its probes.
 const STOPPED: [i32; 3] = [0, 137, 143];
-
-/// The labels whose value ends the name of a ReplicaSet, each with the kind of the owner of such sets.
-const OWNERS_OF_SETS: [(&str, &str); 2] =
-    [("pod-template-hash", "Deployment"), ("rollouts-pod-template-hash", "Rollout")];
 
 /// Returns why a pod is not Ready, with its causes and its culprit. This sends a few requests.
 pub(crate) async fn unready(session: &Session, pod: &Pod) -> Problem {
@@ -106,19 +103,7 @@ pub(crate) fn owner(pod: &Pod) -> Culprit {
         return Culprit::node(node);
     }
 
-    let namespace = api::namespace(&pod.metadata);
-    let Some(controller) = api::controller(&pod.metadata) else {
-        return Culprit::workload(format!("{namespace}/Pod/{}", api::name(&pod.metadata)));
-    };
-    for (label, kind) in OWNERS_OF_SETS {
-        if controller.kind == "ReplicaSet"
-            && let Some(hash) = api::label(&pod.metadata, label)
-            && let Some(name) = controller.name.strip_suffix(&format!("-{hash}"))
-        {
-            return Culprit::workload(format!("{namespace}/{kind}/{name}"));
-        }
-    }
-    Culprit::workload(format!("{namespace}/{}/{}", controller.kind, controller.name))
+    Culprit::workload(Workload::of(&pod.metadata).to_string())
 }
 
 /// Judges a pod whose containers are not created. Without a network its node is at fault, and that lasts unless an agent of the

@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{Pod, ResourceRequirements};
 use crate::checks::MOST_NAMED;
 use crate::preflight::check_disruption_budgets::evictable;
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// Implements `check requests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -18,7 +19,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         total += usize::from(evictable(&pod));
         if evictable(&pod) && !has_requests(&pod) {
             lacking += 1;
-            workloads.insert(workload(&pod));
+            workloads.insert(Workload::of(&pod.metadata).application());
         }
     })
     .await?;
@@ -43,15 +44,6 @@ fn has_requests(pod: &Pod) -> bool {
         };
         asks(&spec.resources) || spec.containers.iter().all(|container| asks(&container.resources))
     })
-}
-
-/// Returns the namespace and the name of a pod's workload. A Deployment adds a hash to the names of its ReplicaSets.
-fn workload(pod: &Pod) -> String {
-    let meta = &pod.metadata;
-    let name = api::controller(meta).map_or(api::name(meta), |owner| owner.name.as_str());
-    let hash = api::label(meta, "pod-template-hash");
-    let name = hash.and_then(|hash| name.strip_suffix(hash)?.strip_suffix('-')).unwrap_or(name);
-    format!("{}/{name}", api::namespace(meta))
 }
 
 #[cfg(test)]

@@ -154,27 +154,23 @@ fn full_name((namespace, name, _): &Key) -> String {
 
 /// Returns the workload that a pod belongs to, or `None` if the copy does not have it.
 fn owner(pod: &Pod, differences: &mut Differences) -> Option<Key> {
-    let namespace = pod.metadata.namespace.clone().unwrap_or_default();
-    let Some(owner) = pod.owner_references().iter().find(|owner| owner.controller == Some(true)) else {
-        return Some((namespace, pod.name_any(), WorkloadKind::Pod));
-    };
-    let kind = match owner.kind.as_str() {
-        "ReplicaSet" => WorkloadKind::Deployment,
+    let owner = stdlib::workload::Workload::of(&pod.metadata);
+    let kind = match owner.kind {
+        "Pod" => WorkloadKind::Pod,
+        "Deployment" | "Rollout" | "ReplicaSet" => WorkloadKind::Deployment,
         "StatefulSet" => WorkloadKind::StatefulSet,
         "DaemonSet" => WorkloadKind::DaemonSet,
         "Job" => {
-            differences.add("the copy has no Jobs", format!("{namespace}/{}", owner.name));
+            differences.add("the copy has no Jobs", owner.application());
             return None;
         }
         _ => {
-            let name = format!("{namespace}/{} ({})", owner.name, owner.kind);
+            let name = format!("{} ({})", owner.application(), owner.kind);
             differences.add("these pods belong to an operator, and to a StatefulSet in the copy", name);
             WorkloadKind::StatefulSet
         }
     };
-    let hash = pod.labels().get("pod-template-hash").filter(|_| owner.kind == "ReplicaSet");
-    let name = hash.and_then(|hash| owner.name.strip_suffix(hash.as_str())?.strip_suffix('-'));
-    Some((namespace, name.unwrap_or(&owner.name).to_string(), kind))
+    Some((owner.namespace.to_string(), owner.name.to_string(), kind))
 }
 
 /// Returns the names of the pools that can run the pods of a workload.

@@ -10,10 +10,10 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
 
 use super::eviction::Target;
-use crate::applications::REPLACED;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
 use crate::verb::*;
+use crate::workload::REPLACED;
 
 thread_local! {
     static PODS: api::Last<DrainedPod> = RefCell::default();

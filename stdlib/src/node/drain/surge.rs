@@ -8,8 +8,8 @@ use kube::api::{Api, ListParams, Patch, PatchParams};
 
 use super::pods::{DrainedPod, pods_on};
 use crate::api::Source;
-use crate::applications::REPLACED;
 use crate::verb::*;
+use crate::workload::REPLACED;
 
 /// The label by which a ReplicaSet selects the pods of one revision. Its value is the end of the set's name.
 pub(crate) const REVISION: &str = "pod-template-hash";
