@@ -4,6 +4,7 @@
 pub mod action;
 pub mod address;
 pub mod applications;
+pub mod certificate;
 pub mod driver;
 pub mod file;
 pub mod hinted;

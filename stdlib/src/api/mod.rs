@@ -106,6 +106,10 @@ fn classify(what: &str, error: &kube::Error) -> Failure {
             Failure { class: known.class, busy: known.busy, ..failure }.with_hint(&known.hint)
         }
         kube::Error::HyperError(_) | kube::Error::Service(_) | kube::Error::ReadEvents(_) => {
+            if let Some(why) = runtime::certificate::wrong_dates(&text) {
+                let text = format!("the API cannot be used: {}", why.message);
+                return Failure::last(cannot(&text)).with_hint(why.hints.concat());
+            }
             if text.contains("certificate") {
                 let hint = "check the certificate authority and the dates of your kubeconfig";
                 return Failure::last(cannot(&text)).with_hint(hint);

@@ -4,9 +4,7 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use jiff::Timestamp;
-use jiff::civil::DateTime;
-use jiff::tz::TimeZone;
+use runtime::certificate::read;
 
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::KUBELET_CERTIFICATE;
@@ -84,53 +82,6 @@ async fn fixed_certificates(cx: &Context, kubelet: &mut Kubelet, path: &str) -> 
     let copied = copied.filter_map(|data| String::from_utf8(STANDARD.decode(data).ok()?).ok());
     let texts = copied.chain(named.iter().map(|file| kubelet.facts.of(file).to_string()));
     Ok(texts.collect())
-}
-
-/// Returns the common name and the end of the first certificate in a PEM text (RFC 5280, 4.1).
-fn read(pem: &str) -> Option<(String, Timestamp)> {
-    const VERSION: u8 = 0xa0;
-    const UTC_TIME: u8 = 0x17;
-    const COMMON_NAME: &[u8] = &[0x55, 4, 3];
-    let (text, _) = pem.split_once("-----BEGIN CERTIFICATE-----")?.1.split_once('-')?;
-    let der = STANDARD.decode(text.split_whitespace().collect::<String>()).ok()?;
-    let (_, certificate) = elements(&der).next()?;
-    let (_, signed) = elements(certificate).next()?;
-    // The serial number, the algorithm and the issuer come first.
-    let mut fields = elements(signed).filter(|(tag, _)| *tag != VERSION).skip(3);
-    let validity = fields.next()?.1;
-    let subject = fields.next()?.1;
-    let (tag, end) = elements(validity).nth(1)?;
-    let end = str::from_utf8(end).ok()?;
-    let century = match tag {
-        UTC_TIME if end < "50" => "20",
-        UTC_TIME => "19",
-        _ => "",
-    };
-    let end = DateTime::strptime("%Y%m%d%H%M%SZ", format!("{century}{end}")).ok()?;
-    // The last days of the year 9999 mean "never", and are not a `Timestamp`.
-    let end = TimeZone::UTC.to_timestamp(end).unwrap_or(Timestamp::MAX);
-    let name = elements(subject).flat_map(|(_, set)| elements(set)).find_map(|(_, pair)| {
-        let mut pair = elements(pair);
-        pair.next().filter(|(_, id)| *id == COMMON_NAME).and(pair.next())
-    });
-    Some((name.map(|(_, name)| String::from_utf8_lossy(name).into_owned()).unwrap_or_default(), end))
-}
-
-/// Splits DER into its elements, each with its tag. Ends at the first incomplete one.
-fn elements(mut der: &[u8]) -> impl Iterator<Item = (u8, &[u8])> {
-    std::iter::from_fn(move || {
-        let [tag, first, rest @ ..] = der else { return None };
-        let (length, rest) = match first.checked_sub(0x80) {
-            None => (usize::from(*first), rest),
-            Some(count) => {
-                let (bytes, rest) = rest.split_at_checked(count.into())?;
-                (bytes.iter().fold(0, |length, byte| (length << 8) | usize::from(*byte)), rest)
-            }
-        };
-        let (content, rest) = rest.split_at_checked(length)?;
-        der = rest;
-        Some((*tag, content))
-    })
 }
 
 #[cfg(test)]

@@ -32,6 +32,7 @@ use self::renewal::RenewingClient;
 use super::http_client::connector::Connector;
 use super::http_client::proxy;
 use super::with_causes;
+use crate::certificate;
 use crate::hinted::Hinted;
 use crate::port::api_message;
 
@@ -85,8 +86,8 @@ pub enum ConnectError {
     Unreachable {
         /// The address of the API.
         server: String,
-        /// The cause.
-        reason: String,
+        /// The cause, with hints if kup knows what helps.
+        reason: Hinted,
     },
 }
 
@@ -100,10 +101,10 @@ impl ConnectError {
             ),
             Self::Invalid(problem) => problem.clone(),
             Self::NoContext { name, known } => no_context(name, known),
-            Self::Unreachable { server, reason } => Hinted::new(
-                format!("cannot reach the API at {server}: {reason}"),
-                "try `kubectl version` from here",
-            ),
+            Self::Unreachable { server, reason } => {
+                let hint = if reason.hints.is_empty() { "try `kubectl version` from here" } else { "" };
+                reason.clone().about(&format!("cannot reach the API at {server}")).hint(hint)
+            }
         }
     }
 }
@@ -175,7 +176,19 @@ impl Cluster {
             Ok(Err(e)) => causes(&e),
             Err(_) => "no answer within 15 s".to_string(),
         };
+        let known = certificate::wrong_dates(&reason).or_else(|| self.expired_login(&reason));
+        let reason = known.unwrap_or_else(|| reason.into());
         Err(ConnectError::Unreachable { server: self.server.clone(), reason })
+    }
+
+    /// Explains an error by the client certificate of the kubeconfig, if that has expired.
+    fn expired_login(&self, error: &str) -> Option<Hinted> {
+        // An API server answers 401. A proxy before it can refuse the handshake.
+        if !error.starts_with("it says 401") && !error.contains("CertificateExpired") {
+            return None;
+        }
+        let own = pem(&self.origin.1.selected.user, "client-certificate").ok()??;
+        certificate::expired_client(&String::from_utf8_lossy(&own), jiff::Timestamp::now())
     }
 
     /// Returns how other tools reach this cluster. For the cluster in which kup runs as a pod, this is `None`. Fails if the
