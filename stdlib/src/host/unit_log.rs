@@ -1,7 +1,7 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
 use crate::basics::*;
-use crate::host::{Host, cause, failure};
+use crate::host::{Host, cause, failure, systemd};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
@@ -18,12 +18,39 @@ const ENDS: [&str; 3] =
 /// Adds the last lines of the unit's failed process, its last error, and their meaning if it is known.
 pub(crate) async fn with_journal(host: &Host, failure: Failure, unit: &str) -> Failure {
     let Some(journal) = read(host, unit).await else { return failure };
-    explain(failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name)), unit, &journal)
+    let failure = failure.with_hint(format!("see `journalctl -u {unit}` on {}", host.name));
+    let failure = explain(failure, unit, &journal);
+    let cause = runtime_error(host, &failure.message).await;
+    failure.because(cause)
 }
 
 /// Returns the error with which the last process of a unit has failed; empty if there is none.
 pub(crate) async fn last_error(host: &Host, unit: &str) -> Reason {
-    read(host, unit).await.map(|journal| last_process(&journal).1).unwrap_or_default()
+    let error = read(host, unit).await.map(|journal| last_process(&journal).1).unwrap_or_default();
+    let cause = runtime_error(host, &error.to_string()).await;
+    error.because(cause)
+}
+
+/// Returns the error of the container runtime, if the error of a kubelet says that it cannot use it; otherwise it is empty.
+async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
+    let Some(node) = host.node.as_ref().filter(|_| kubelet_error.contains("CRI v1")) else {
+        return Reason::default();
+    };
+    let Some(unit) = systemd::runtime_units(node).first() else { return Reason::default() };
+    let journal = read(host, unit).await.unwrap_or_default();
+    let error = error_of_runtime(&journal).map(failure::printable);
+    error.map(|error| format!("{unit} says: {error}")).into_iter().collect()
+}
+
+/// Returns the error of the last start of a runtime. containerd continues without a plugin that fails, and only warns.
+fn error_of_runtime(journal: &str) -> Option<&str> {
+    let start = journal.rfind("msg=\"starting containerd\"").unwrap_or(0);
+    let is_cause = |line: &&str| {
+        let lacks_plugin = line.contains("failed to load plugin") && line.contains("cri");
+        lacks_plugin || line.starts_with("containerd: ") || line.contains("level=fatal")
+    };
+    let line = journal[start..].lines().rfind(is_cause)?;
+    Some(line.find("msg=").map_or(line, |at| &line[at + "msg=".len()..]))
 }
 
 async fn read(host: &Host, unit: &str) -> Option<String> {
@@ -106,6 +133,24 @@ mod tests {
             assert_eq!(failure.message, "no kubelet <- its last error: \"Failed to start ContainerManager\"");
             assert!(!failure.output.contains("mirror pod"), "{}", failure.output);
         }
+    }
+
+    #[tokio::test]
+    async fn a_kubelet_without_its_runtime_has_the_error_of_the_runtime() {
+        use crate::testing::fixture::{self, Fixture};
+        let journal = |unit: &str| format!("journalctl -u {unit} -n 1000 --no-pager -o cat");
+        let kubelet = "E1229 10:00:01.0 1 run.go:72] \"command failed\" err=\"validate CRI v1 runtime API: Unimplemented\"";
+        let containerd = "level=warning msg=\"failed to load plugin\" error=\"old\" id=io.containerd.grpc.v1.cri\n\
+                          level=info msg=\"starting containerd\"\n\
+                          level=warning msg=\"failed to load plugin\" error=\"`mirrors` cannot be set\" id=io.containerd.grpc.v1.cri\n\
+                          level=info msg=\"containerd successfully booted in 0.04s\"\n";
+        let fixture = Fixture::default()
+            .says(&journal("kubelet"), &format!("{kubelet}\n{EXIT}"))
+            .says(&journal("containerd"), containerd);
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).runtime = "containerd://2.2.0".into();
+        let error = last_error(&Host::of(&cx).unwrap(), "kubelet").await.to_string();
+        assert!(error.contains("<- containerd says: \"failed to load plugin\" error=\"`mirrors`"), "{error}");
     }
 
     #[test]

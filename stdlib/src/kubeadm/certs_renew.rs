@@ -29,7 +29,8 @@ impl Action for CertsRenew {
         let found = Certificates::of(&host).await.map_err(|failure| with_other_tool(cx, failure))?;
         let Some(first) = found.first_renewable() else {
             return Err(Failure::last(format!("kubeadm renews no certificate of {}", host.name))
-                .with_hint("another tool manages them: renew them there"));
+                .with_hint("another tool manages them: renew them there")
+                .for_certain());
         };
         let half_done = host.read(STARTED_MARK).await?.is_some();
         if first.lasts(left) && !half_done {

@@ -10,6 +10,7 @@ pub(crate) mod downloaded;
 pub(crate) mod files;
 pub(crate) mod holds;
 pub(crate) mod old_repository;
+mod other_repository;
 pub(crate) mod repository;
 pub(crate) mod signing_key;
 pub(crate) mod trusted_key;
@@ -219,8 +220,8 @@ impl<'a> Packages<'a> {
         if output.ok() {
             return Ok(output.stdout);
         }
-        let failure = failure::classify(&words(&command), &output);
         let said = failure::said(&output);
+        let failure = other_repository::explain(failure::classify(&words(&command), &output), &said);
         let Some((pid, "")) = failure::holder(&said).filter(|_| failure.busy) else { return Err(failure) };
         let named = self.host.run(Command::read(["cat", &format!("/proc/{pid}/comm")])).await;
         let name = named.ok().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
@@ -267,7 +268,7 @@ impl<'a> Packages<'a> {
         if failure::known(&failure::said(output)).is_some_and(|known| known.name == "dpkg-interrupted") {
             self.ask(Command::change(["dpkg", "--configure", "-a"])).await?;
         }
-        Ok(failure::classify_work(what, output))
+        Ok(other_repository::explain(failure::classify_work(what, output), &failure::said(output)))
     }
 
     /// Returns the held packages among `names`. For dnf, these are the packages in versionlock. Packages that the
@@ -402,10 +403,10 @@ fn id(repository: Option<&Repository>) -> &str {
     repository.and_then(Repository::id).unwrap_or("kubernetes")
 }
 
-/// Returns the option that disables the excludes of the repository file for one command. dnf 4 also has
+/// Returns the option that disables the excludes of dnf.conf and of the repository file for one command. dnf 4 also has
 /// `--disableexcludes=kubernetes`, but dnf5 does not (kubernetes.io: setup/production-environment/tools/kubeadm/install-kubeadm).
 pub(crate) fn lifted(repository: Option<&Repository>) -> String {
-    format!("--setopt=disable_excludes={}", id(repository))
+    format!("--setopt=disable_excludes=main,{}", id(repository))
 }
 
 /// Prevents dnf from reading any repository, because the list of locks is a local file.
@@ -588,7 +589,7 @@ mod tests {
         let fixture = Fixture::default()
             .says("cat /etc/machine-id /etc/os-release", "abc\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n")
             .says(
-                "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=kubernetes",
+                "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main,kubernetes",
                 "Installed Packages\nkubeadm.x86_64  1.33.4-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-150500.1.1 kubernetes\n",
             );
         let mut cx = fixture.step(&[]);
@@ -599,12 +600,12 @@ mod tests {
             packages.resolve(&["kubeadm".into()], &"v1.34.4".parse().unwrap()).await.unwrap().unwrap();
         assert_eq!(
             packages.install(&found, InstallMode::Upgrade).await.unwrap().argv.join(" "),
-            "dnf -y install kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=kubernetes"
+            "dnf -y install kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes"
         );
         assert_eq!(
             packages.install(&found, InstallMode::DownloadOnly).await.unwrap().argv.join(" "),
             "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock \
-             kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=kubernetes,*"
+             kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes,*"
         );
     }
 }

@@ -1,0 +1,44 @@
+//! Recognizes a failure of apt or dnf that comes from the repository of another vendor. The advice for the repository of Kubernetes,
+//! such as `key=fetch`, cannot help there.
+
+use crate::packages::repository;
+use crate::verb::*;
+
+/// The beginnings of the lines in which apt and dnf name the address of a repository that has failed.
+const ERRORS: [&str; 6] =
+    ["E: ", "W: ", "Err:", "- Status code", "- Curl error", "GPG Keys are configured as"];
+
+/// The known failures whose hints are about the repository of Kubernetes, each with the advice for another one.
+const ADVICE: [(&str, &str); 3] = [
+    ("key-expired", "get the new key from its vendor"),
+    ("key-missing", "get the key from its vendor"),
+    ("repository-gone", "correct its address"),
+];
+
+/// Names the repository in a failure, unless it can be that of Kubernetes. `said` is the output of the command.
+pub(super) fn explain(failure: Failure, said: &str) -> Failure {
+    let Some(known) = failure::known(said) else { return failure };
+    let Some((_, advice)) = ADVICE.iter().find(|(name, _)| *name == known.name) else { return failure };
+
+    let errors =
+        said.lines().map(str::trim).filter(|line| ERRORS.iter().any(|start| line.starts_with(start)));
+    // apt warns of many things that are no errors, such as the old place of a key.
+    let errors =
+        errors.filter(|line| !line.starts_with("W: ") || line.contains("error") || line.contains("failed"));
+    let addresses: Vec<&str> = errors.filter_map(address).collect();
+    let Some(first) = addresses.first() else { return failure };
+    if addresses.iter().any(|address| repository::core(address).is_some()) {
+        return failure;
+    }
+
+    let place = failure::printable(first);
+    let message = format!("{}: {place}, which is not the repository of Kubernetes", failure.message);
+    let hint =
+        format!("{advice}, or turn this repository off in /etc/apt/sources.list.d or /etc/yum.repos.d");
+    Failure { message, hint, ..failure }
+}
+
+/// Returns the address of a server in a line. The path of a key on the node does not show whose key it is.
+fn address(line: &str) -> Option<&str> {
+    line.split([' ', '\'', ',']).find(|word| word.starts_with("http://") || word.starts_with("https://"))
+}
