@@ -239,6 +239,9 @@ async fn control(
 ) -> CommandResult {
     let is_combined = process.on(|node| rancher::unit(node) == Some(unit));
     let is_component = unit != "etcd" && COMPONENTS.contains(&unit) && process.on(|node| node.self_built);
+    if (is_combined || unit == "kubelet") && ["enable", "disable", "mask"].contains(&verb) {
+        process.on(|node| node.kubelet_disabled = verb != "enable");
+    }
     let systemctl =
         async |args: &[&str]| execute(process, &[&["systemctl"], args, &[unit]].concat(), command).await;
     let verb = match verb {

@@ -16,6 +16,10 @@ use crate::world::node::COMPONENTS;
 /// containers, runs a program in one, and stops one.
 pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
     process.busy(30, 90).await?;
+    // Without deprecated settings, it prints nothing.
+    if let ["deprecations", "list", ..] = args {
+        return Ok(success(""));
+    }
     let ["-n", "k8s.io", words @ ..] = args else { return Ok(unsupported("ctr", args)) };
     let no_container =
         |id: &str| failure(1, format!("ctr: container \"{id}\" in namespace \"k8s.io\": not found\n"));

@@ -150,7 +150,9 @@ fn kubelet_state(node: &Node, now: Duration) -> String {
     let (time, micros) =
         started.map(|at| (systemd_time(at), clock::since_boot(at).as_micros())).unwrap_or_default();
     let (result, status) = if fails { ("exit-code", 1) } else { ("success", 0) };
+    let file_state = if node.kubelet_disabled { "disabled" } else { "enabled" };
     formatdoc! {"
+        UnitFileState={file_state}
         Restart=always
         NRestarts={restarts}
         Result={result}

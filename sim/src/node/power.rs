@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::install::Role;
 use super::process::{CommandResult, Killed, Process};
+use super::symptoms::swap;
 use super::{etcd_service, kubelet, rancher, self_built, static_pods};
 use crate::cli::success;
 use crate::shape::Distribution;
@@ -128,7 +129,8 @@ fn start_services(world: &mut World, name: &str) {
     if world.nodes[name].serves_etcd() {
         etcd_service::set_running(world, name, true);
     }
-    if !world.nodes[name].outside_cluster {
+    swap::boot(&mut world.nodes[name]);
+    if !world.nodes[name].outside_cluster && !world.nodes[name].kubelet_disabled {
         kubelet::start(world, name);
     }
     // The kubelet of a server of k3s or RKE2 reports to its own API server, so it is not Ready before this one.

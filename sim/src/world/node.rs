@@ -81,6 +81,8 @@ pub struct Node {
     pub kubelet_running: String,
     /// Whether the kubelet's unit is active.
     pub kubelet_active: bool,
+    /// Whether the kubelet's unit does not start at a boot.
+    pub(crate) kubelet_disabled: bool,
     /// When the kubelet process started, since the start of the cluster.
     pub kubelet_since: Duration,
     /// The error of a kubelet that does not start, as its journal shows it.

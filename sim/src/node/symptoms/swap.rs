@@ -5,7 +5,7 @@ use serde_json::Value;
 use crate::world::Node;
 use crate::world::node::{KUBELET_CONFIG, SWAPS};
 
-/// The file in which the kernel lists the active swap. The simulation does not know /etc/fstab, so a reboot changes nothing.
+/// The file in which the kernel lists the active swap. A reboot does not turn it off.
 const ACTIVE: &str = "/proc/swaps";
 
 /// The error of the kubelet, as its journal shows it (kubernetes:pkg/kubelet/cm/container_manager_linux.go).
@@ -20,6 +20,17 @@ const FLAGS: [&str; 3] =
 pub(crate) fn turn_on(node: &mut Node) {
     let partition = "/dev/sda2                               partition\t4194300\t\t0\t\t-2\n";
     node.files.write(ACTIVE, format!("{SWAPS}{partition}"), 0o444);
+}
+
+/// Turns on the swap of /etc/fstab, as a boot does.
+pub(crate) fn boot(node: &mut Node) {
+    let is_swap = |line: &str| {
+        let fields: Vec<&str> = line.split_whitespace().collect();
+        matches!(fields[..], [source, _, "swap", ..] if !source.starts_with('#')) && !line.contains("noauto")
+    };
+    if node.files.text("/etc/fstab").is_some_and(|text| text.lines().any(is_swap)) {
+        turn_on(node);
+    }
 }
 
 /// Turns swap off.
