@@ -90,8 +90,9 @@ const RARE: [&str; 13] = [
 ];
 
 /// Rights that are not used here. `check removed apis` lists these resources only for other minor versions
-/// than v1.34. The endpoints are only read if there is a webhook, and a ReplicaSet only if it has no Deployment.
-const OTHERS: [&str; 15] = [
+/// than v1.34. The endpoints and the namespaces are only read if there is a webhook, and a ReplicaSet only if it has no Deployment.
+const OTHERS: [&str; 16] = [
+    "list namespaces",
     "list replicasets.apps",
     "list clustertrustbundles.certificates.k8s.io",
     "list flowschemas.flowcontrol.apiserver.k8s.io",

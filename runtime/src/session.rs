@@ -44,7 +44,7 @@ impl Session {
 
     /// Returns the session in which the steps of a plan are probed. It cannot change anything, and probes do
     /// not need secrets.
-    pub(crate) fn for_probes(&self) -> Session {
+    pub fn for_probes(&self) -> Session {
         Session {
             run_id: PLAN.to_string(),
             ports: read_only(self.ports.clone()),

@@ -87,8 +87,16 @@ kinds! {
     DISK_INODES: "disk-inodes", Node;
     /// The disk has no space for the copy of etcd's data that kubeadm makes.
     ETCD_COPY: "etcd-copy", Node;
-    /// Swap is on, and the kubelet does not start with it.
+    /// Swap is on or returns with a reboot, and the kubelet does not start with it.
     SWAP: "swap", Node;
+    /// A service that a node needs runs now, but would not start again.
+    NOT_ENABLED: "not-enabled", Node;
+    /// The kubelet or the container runtime cannot start again with its configuration file.
+    BROKEN_CONFIGURATION: "broken-configuration", Node;
+    /// A disk or a setting of a node is different after a reboot.
+    LOST_AT_BOOT: "lost-at-boot", Node;
+    /// An upgrade of the operating system would also change packages of Kubernetes.
+    UNHELD_PACKAGES: "unheld-packages", Node;
     /// The container runtime is too old for the target.
     RUNTIME: "runtime", Node;
     /// The target does not run with cgroups v1.
@@ -169,6 +177,11 @@ pub(crate) fn whole(verb: &str) -> String {
 }
 
 impl FindingKind {
+    /// Returns whether a finding is of this kind.
+    pub(crate) fn is(self, finding: &Finding) -> bool {
+        finding.kind == self.name
+    }
+
     /// Creates a finding about a place. Messages put the place before the text.
     pub(crate) fn on(self, place: &str, text: impl Into<String>) -> Finding {
         Finding { leads: true, ..self.at(place, text) }

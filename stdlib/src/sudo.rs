@@ -76,7 +76,7 @@ fn nodes_of<'p>(steps: impl Iterator<Item = &'p Step>, inventory: &'p Inventory)
 }
 
 /// Returns the node on which a step runs, if it has one.
-fn node_of(step: &Step) -> Option<&str> {
+pub(crate) fn node_of(step: &Step) -> Option<&str> {
     let named = ["on", "node"].into_iter().find_map(|name| match step.args.get(name) {
         Some(Value::Node(node)) => Some(node.as_str()),
         _ => None,

@@ -10,6 +10,7 @@ pub mod forecast;
 pub mod laws;
 pub mod logins;
 pub mod names;
+mod needs;
 pub(crate) mod outages;
 pub(crate) mod own_commands;
 pub mod params;

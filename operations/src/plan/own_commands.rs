@@ -7,6 +7,7 @@ use dsl::value::Value;
 use engine::local_path;
 use engine::plan::Step;
 use sim::commands_in;
+use stdlib::preflight::of_plan::OwnWork;
 
 /// The programs that only read, or change files or the state of the shell.
 const HARMLESS: &[&str] = &[
@@ -164,6 +165,20 @@ impl OwnCommands {
             if stops { Answer::Yes } else { Answer::No }
         });
         answer == Answer::Yes
+    }
+
+    /// Returns what the known commands do with their node and its services.
+    pub(crate) fn work(&self) -> OwnWork {
+        let mut work = OwnWork { reboots: self.stop_their_node(), ..OwnWork::default() };
+        for words in self.0.iter().flatten() {
+            work.text += &format!(" {}", words.join(" "));
+            let starts = words.iter().any(|word| word == "start" || word.ends_with("restart"));
+            if starts && ["systemctl", "service"].contains(&words[0].as_str()) {
+                work.started_units
+                    .extend(words[1..].iter().map(|unit| unit.trim_end_matches(".service").to_string()));
+            }
+        }
+        work
     }
 
     /// Returns whether the commands upgrade the control plane of their node.

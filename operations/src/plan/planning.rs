@@ -29,7 +29,7 @@ use crate::environment::secrets;
 use crate::library::access::needs_root;
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::timetable::Timetable;
-use crate::plan::{accept, applications};
+use crate::plan::{accept, applications, needs};
 use crate::record::cluster_name::ClusterName;
 use crate::{Error, Exit, Result};
 
@@ -180,7 +180,8 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     };
     let (mut plan, mut probes) = driver::forecast(plan, &crate::library::actions(), &session).await;
     leave_out_budget_check(&mut plan, &mut probes);
-    let (blockers, fails_now, risks) = failed(&plan, &probes);
+    let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
+    needs::check(&mut plan, &session, &mut blockers, &mut risks).await;
     let violations = law::violations(&plan, &session.inventory);
     Ok(Planned {
         plan: Arc::new(plan),

@@ -175,8 +175,11 @@ impl TestRun {
         let default = Origin::Default.to_string();
         Arc::make_mut(&mut plan).origins.retain(|name, origin| *origin == default && is_setting(name));
         self.plan = Some((plan.clone(), session.inventory.clone()));
-        let mut failed: Vec<_> = blockers.into_iter().chain(risks).collect();
-        failed.retain(|(id, failure)| plan.step(*id).preflight && !failure.is_busy());
+        let is_check = |(id, failure): &(_, Failure)| plan.step(*id).preflight && !failure.is_busy();
+        let is_finding = |(_, failure): &(_, Failure)| test.is_playbook && !failure.findings.is_empty();
+        let mut failed: Vec<_> =
+            blockers.into_iter().filter(|one| is_check(one) || is_finding(one)).collect();
+        failed.extend(risks.into_iter().filter(is_check));
         failed.sort_by_key(|(id, _)| *id);
         let needs_run = |expected: &Expectation| {
             !matches!(

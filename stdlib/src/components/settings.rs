@@ -18,6 +18,17 @@ pub(crate) struct Table {
     proxy: ProxyMap,
     place: Vec<Place>,
     runtime: Vec<Runtime>,
+    #[serde(default)]
+    pub(crate) broken_setting: Vec<BrokenSetting>,
+}
+
+/// A table in the configuration of containerd with which some releases cannot run pods.
+#[derive(Deserialize)]
+pub(crate) struct BrokenSetting {
+    pub(crate) releases: Vec<String>,
+    pub(crate) key: Vec<String>,
+    pub(crate) what: String,
+    pub(crate) hint: String,
 }
 
 #[derive(Deserialize)]

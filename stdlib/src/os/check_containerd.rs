@@ -3,10 +3,16 @@
 
 use indexmap::IndexMap;
 
+use crate::components::settings::{Runtime, TABLE};
+use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
+use crate::host::facts::{self, Facts};
 use crate::host::{rancher, try_together};
 use crate::packages::{Package, Packages};
 use crate::release::numbers;
 use crate::verb::*;
+
+/// The command that lists the settings and images in use which newer releases do not support.
+const DEPRECATIONS: &str = "ctr deprecations list";
 
 /// Why a node cannot get the release.
 #[derive(PartialEq, Eq, Hash)]
@@ -45,7 +51,41 @@ pub(super) async fn check(cx: &Context) -> Result<Note> {
         let nodes = first_of(&nodes, 3);
         findings.refuse(finding_for(obstacle, &nodes, package, release)?);
     }
+    let settings: Vec<_> = old.iter().map(|node| old_settings(cx, node, release)).collect();
+    for (refuses, finding) in try_together(settings).await?.into_iter().flatten() {
+        findings.put(refuses, finding);
+    }
     findings.conclude(format!("{} can be upgraded", count(old.len(), "node")), "")
+}
+
+/// Returns the findings about settings that a release does not support, each with whether it prevents the upgrade.
+async fn old_settings(cx: &Context, node: &Node, release: &str) -> Result<Vec<(bool, Finding)>> {
+    let Some(Runtime { file, .. }) = Runtime::named("containerd") else { return Ok(Vec::new()) };
+    // An older ctr lacks this command, and then prints no list.
+    let list = (DEPRECATIONS.to_string(), format!("{DEPRECATIONS} --format json"));
+    let facts = Facts::read(cx, node, vec![facts::file(file), list]).await?;
+    let mut found = Vec::new();
+
+    let configuration: Json = toml::from_str(facts.of(file)).unwrap_or_default();
+    for rule in TABLE
+        .broken_setting
+        .iter()
+        .filter(|rule| rule.releases.iter().any(|one| numbers(one) == numbers(release)))
+    {
+        let value = rule.key.iter().fold(&configuration, |value, key| &value[key]);
+        if value.as_object().is_some_and(|entries| !entries.is_empty()) {
+            let text = format!("containerd {release} {} in {file}", rule.what);
+            found.push((true, BROKEN_CONFIGURATION.on(&node.name, text).with_hint(&rule.hint)));
+        }
+    }
+
+    let deprecations: Vec<Json> = serde_json::from_str(facts.of(DEPRECATIONS)).unwrap_or_default();
+    for message in deprecations.iter().filter_map(|one| one["message"].as_str()) {
+        let text = format!("containerd warns: {}", failure::printable(message));
+        let hint = format!("replace what `{DEPRECATIONS}` names, unless the new release still supports it");
+        found.push((false, RUNTIME.on(&node.name, text).with_hint(hint)));
+    }
+    Ok(found)
 }
 
 /// Returns the finding for an obstacle on some nodes. A missing package fails the check, because the user cannot accept it.

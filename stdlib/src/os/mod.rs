@@ -6,6 +6,7 @@ use crate::checks::check;
 
 mod available_updates;
 mod check_containerd;
+pub(crate) mod holds;
 mod os_updates;
 mod os_upgrade;
 

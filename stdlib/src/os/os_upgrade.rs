@@ -3,7 +3,8 @@
 use crate::commands::run_script;
 use crate::node::reboot;
 use crate::os::available_updates::{self, Updates};
-use crate::packages::{Packages, is_rancher};
+use crate::os::holds;
+use crate::packages::Packages;
 use crate::verb::*;
 
 const WHAT: &str = "the upgrade";
@@ -38,13 +39,10 @@ impl Action for OsUpgrade {
             return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
         }
         let script = args::optional_text(cx, "script");
-        // dnf can exclude packages for a single command. apt has no such option, and neither has a script.
-        let can_except = packages.manager == PackageManager::Dnf && script.is_none();
-        let kubernetes = Updates::of(&packages).await?.kubernetes;
-        let (except, loose): (Vec<String>, Vec<String>) =
-            kubernetes.into_iter().partition(|name| can_except && is_rancher(name));
+        let (except, loose) = holds::with_updates(cx, &packages).await?;
         if !loose.is_empty() {
-            return Err(unheld(&host, packages.manager, &loose));
+            let Finding { text, hint, .. } = holds::would_change(&host.name, packages.manager, &loose);
+            return Err(Failure::last(text).with_hint(hint));
         }
         let command = match script {
             Some(_) => Command::change(run_script::bring(cx, &host, "script").await?),
@@ -85,21 +83,6 @@ async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Resu
     let kernel = before.get("kernel") == Some(&Value::Bool(true));
     let reboot = kernel || reboot::is_wanted(packages.host).await?;
     Ok(Progress::Done(with_fields(before, [("reboot", Value::Bool(reboot))])))
-}
-
-/// Returns the failure for Kubernetes packages that are not held. An unplanned update of a kubelet
-/// may violate the version skew policy and break the node.
-fn unheld(host: &Host, manager: PackageManager, loose: &[String]) -> Failure {
-    let names = loose.join(" ");
-    let list = loose.join(", ");
-    let hint = match manager {
-        PackageManager::Apt => format!("hold them on {}: apt-mark hold {names}", host.name),
-        PackageManager::Dnf => {
-            format!("exclude them in the repository's file on {}: exclude={names}", host.name)
-        }
-    };
-    Failure::last(format!("it would bring {list} to another version, too, because nothing holds them"))
-        .with_hint(hint)
 }
 
 /// Adds the state before the upgrade to the handle of a unit.
@@ -170,7 +153,7 @@ mod tests {
             failure.message,
             "it would bring kubelet to another version, too, because nothing holds them"
         );
-        assert_eq!(failure.hint, "hold them on n1: apt-mark hold kubelet");
+        assert_eq!(failure.hint, "hold them there: apt-mark hold kubelet");
         assert!(!fixture.sent().contains(UPGRADE));
         let asks = "dnf -q repoquery --upgrades --qf %{name}\\n";
         let locks = "dnf -q versionlock list --disablerepo=*";
@@ -195,7 +178,7 @@ mod tests {
         assert_eq!(given.get("packages"), Some(&Value::Number(1)));
         let apt = Fixture::default().says(ASK, &format!("{OPENSSL}Inst k3s [1] (2 x [amd64])\n"));
         let failure = perform(&OsUpgrade, &apt.step(&[])).await.unwrap_err();
-        assert_eq!(failure.hint, "hold them on n1: apt-mark hold k3s");
+        assert_eq!(failure.hint, "hold them there: apt-mark hold k3s");
     }
 
     #[tokio::test]

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::dated_table::{DatedTable, table};
-use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME, SWAP};
+use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::try_together;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
+use crate::preflight::of_plan::start;
 use crate::preflight::tools;
 use crate::release::{Dated, Weight, numbers};
 use crate::verb::*;
@@ -125,7 +126,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for (kubelet, folders, certificate) in try_together(nodes.map(|node| read(cx, node)).collect()).await? {
         disks(&kubelet, &folders, &mut findings);
         unreadable_thresholds(&kubelet, &mut findings);
-        swap(&kubelet, &mut findings);
+        start::kubelet(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
         id_ranges(&kubelet.facts, to, &mut findings);
         tools::judge(&kubelet.facts, &mut findings);
@@ -154,7 +155,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 /// Reads the settings of a node, measures its folders, and checks the certificate of its kubelet.
 async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)> {
-    let mut queries = facts::queries(&[TIME, SWAPS]);
+    let mut queries = facts::queries(&[TIME]);
+    queries.extend(start::queries());
     queries
         .extend(facts::queries(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
     queries.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
@@ -263,14 +265,6 @@ fn amount(threshold: &Json, all: f64) -> Option<f64> {
     }
 }
 
-/// Reports active swap. By default, a kubelet does not start with swap, so it would not come back after a restart.
-fn swap(kubelet: &Kubelet, findings: &mut Findings) {
-    if has_swap(&kubelet.facts) && !kubelet.is_off("fail-swap-on", "failSwapOn") {
-        let text = "swap is on, and the kubelet does not start with it (failSwapOn)";
-        findings.refuse(SWAP.on(&kubelet.facts.node.name, text));
-    }
-}
-
 /// Returns whether the output of [`SWAPS`] shows active swap.
 pub(super) fn has_swap(facts: &Facts) -> bool {
     facts.of(SWAPS.0).lines().skip(1).any(|line| !line.trim().is_empty())
@@ -296,7 +290,7 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
         let text = format!(
             "control groups v1, with which a kubelet of {since} and later does not start (failCgroupV1)"
         );
-        let hint = "move these nodes to cgroups v2. Or set `failCgroupV1: false` for the kubelets with `kup run \
+        let hint = "move these nodes to cgroups v2, with `SystemdCgroup = true` for containerd. Or set `failCgroupV1: false` for the kubelets with `kup run \
                     std/kubeadm-config --set from=FILE --set omitted=keep`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
         findings.refuse(CGROUPS.on(&node.name, text).with_hint(hint));
     }

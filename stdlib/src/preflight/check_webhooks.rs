@@ -1,7 +1,7 @@
 //! `check webhooks`: checks that all required admission webhooks have ready endpoints. Without an
 //! endpoint, a required webhook rejects pods, nodes and leases in the middle of an upgrade.
 
-use crate::scheduling::webhooks::findings;
+use crate::scheduling::webhooks::{REPAIR, findings};
 use crate::verb::*;
 
 /// Implements `check webhooks`.
@@ -9,11 +9,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (findings, webhooks) = findings(&api::client(&cx.ports)?).await?;
     let summary = match webhooks {
         0 => "there are no admission webhooks".to_string(),
+        _ if findings.warnings.iter().any(|warning| warning.hint == REPAIR) => {
+            "no pod needs a webhook that is down".to_string()
+        }
         _ => "all required admission webhooks have ready endpoints".to_string(),
     };
-    let hint = "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
     // Its pods may be on their way.
-    findings.conclude(summary, hint).map_err(|failure| Failure { class: Class::Transient, ..failure })
+    findings.conclude(summary, REPAIR).map_err(|failure| Failure { class: Class::Transient, ..failure })
 }
 
 #[cfg(test)]

@@ -1,13 +1,14 @@
 //! Reads the admission webhooks, and finds those that can block pods, nodes or leases during a drain.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use k8s_openapi::api::admissionregistration::v1::{
     MutatingWebhookConfiguration, RuleWithOperations, ServiceReference, ValidatingWebhook,
     ValidatingWebhookConfiguration,
 };
+use k8s_openapi::api::core::v1::{Namespace, Pod};
 use k8s_openapi::api::discovery::v1::{Endpoint, EndpointSlice};
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement, ObjectMeta};
 use kube::api::{Api, ListParams};
 
 use crate::finding::WEBHOOK;
@@ -36,13 +37,17 @@ impl Webhook {
         let rule = |rule: RuleWithOperations| {
             (rule.api_groups.unwrap_or_default(), rule.resources.unwrap_or_default())
         };
+        let creates = |rule: &&RuleWithOperations| {
+            rule.operations.iter().flatten().any(|operation| operation == "CREATE" || operation == "*")
+        };
+        let creations: Vec<_> = webhook.rules.iter().flatten().filter(creates).cloned().map(rule).collect();
         let rules: Vec<_> = webhook.rules.into_iter().flatten().map(rule).collect();
         Webhook {
             name: webhook.name,
             service: webhook.client_config.service,
             // In v1 of the API, the default policy is `Fail`.
             must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
-            is_for_pods: matches(&rules, "", "pods") || matches(&rules, "", "pods/binding"),
+            is_for_pods: matches(&creations, "", "pods") || matches(&creations, "", "pods/binding"),
             rules,
             timeout: webhook.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT),
             namespaces: webhook.namespace_selector,
@@ -50,23 +55,40 @@ impl Webhook {
         }
     }
 
-    /// Returns whether the webhook covers pods of a namespace. Without labels, this is about any pod. Of the labels of the
-    /// namespace, kup only knows its name.
+    /// Returns whether the webhook covers pods of a namespace. Without labels, this is about any pod.
     pub(crate) fn covers(&self, namespace: &str, labels: Option<&BTreeMap<String, String>>) -> bool {
         self.is_for_pods
             && self.selects_namespace(namespace)
             && self.objects.as_ref().is_none_or(|selector| labels.is_none() || selects(selector, labels))
     }
 
+    /// Returns whether the webhook covers a pod.
+    fn covers_pod(&self, pod: &ObjectMeta) -> bool {
+        self.covers(api::namespace(pod), Some(pod.labels.as_ref().unwrap_or(&BTreeMap::new())))
+    }
+
+    /// Returns whether the webhook is only for some objects.
+    fn has_object_selector(&self) -> bool {
+        self.objects.as_ref().is_some_and(|selector| keys(selector).next().is_some())
+    }
+
+    /// Returns whether its selectors decide about all requests of the webhook, because they are all about pods.
+    fn is_only_for_pods(&self) -> bool {
+        let mut resources = self.rules.iter().flat_map(|(_, resources)| resources);
+        self.is_for_pods && resources.all(|resource| resource.split('/').next() == Some("pods"))
+    }
+
     fn selects_namespace(&self, namespace: &str) -> bool {
-        let known = BTreeMap::from([("kubernetes.io/metadata.name".to_string(), namespace.to_string())]);
+        let known = BTreeMap::from([(NAME.to_string(), namespace.to_string())]);
         self.namespaces.as_ref().is_none_or(|selector| selects(selector, Some(&known)))
     }
 
-    /// Returns the first request of [`RECOVERY`] that the webhook covers.
-    fn recovery_request(&self) -> Option<&'static str> {
+    /// Returns the first request of [`RECOVERY`] that the webhook covers. `has_system_pod` says whether it selects such a pod.
+    fn recovery_request(&self, has_system_pod: bool) -> Option<&'static str> {
         let is_covered = |(group, resource, namespace): &(&str, &str, Option<&str>)| {
-            matches(&self.rules, group, resource) && namespace.is_none_or(|name| self.selects_namespace(name))
+            (has_system_pod || !resource.starts_with("pods"))
+                && matches(&self.rules, group, resource)
+                && namespace.is_none_or(|name| self.selects_namespace(name))
         };
         RECOVERY.into_iter().find(is_covered).map(|(_, resource, _)| resource)
     }
@@ -96,6 +118,19 @@ fn matches(rules: &[(Vec<String>, Vec<String>)], group: &str, resource: &str) ->
         groups.iter().any(|own| fits(own, group)) && resources.iter().any(is_resource)
     })
 }
+
+/// Returns the labels that a selector looks at.
+fn keys(selector: &LabelSelector) -> impl Iterator<Item = &String> {
+    let expressions = selector.match_expressions.iter().flatten().map(|expression| &expression.key);
+    selector.match_labels.iter().flat_map(BTreeMap::keys).chain(expressions)
+}
+
+/// The label with the name of a namespace.
+const NAME: &str = "kubernetes.io/metadata.name";
+
+/// The hint for a webhook that does not answer.
+pub(crate) const REPAIR: &str =
+    "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
 
 /// The API group of leases.
 const LEASES: &str = "coordination.k8s.io";
@@ -127,14 +162,17 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
         let name = &webhook.name;
         let at = format!("{}/{}", service.namespace, service.name);
         if ready_endpoints(kube, service).await?.is_empty() {
-            let text =
-                format!("webhook {name} is required (failurePolicy: Fail), and {at} has no ready endpoint");
-            findings.refuse(WEBHOOK.at(name, text));
-        } else if webhook.covers(api::SYSTEM, None) {
+            let is_unused = webhook.is_only_for_pods() && !covers_any_pod(kube, webhook).await;
+            findings.put(!is_unused, WEBHOOK.at(name, is_dead(webhook, service)).with_hint(REPAIR));
+            continue;
+        }
+
+        let has_system_pod = selects_system_pod(kube, webhook).await;
+        if has_system_pod && webhook.covers(api::SYSTEM, None) {
             let effect = format!("they cannot start while {at} moves to another node");
             let text = format!("webhook {name} also covers pods of kube-system: {effect}");
             findings.warn(WEBHOOK.at(name, text).with_hint(EXCLUDE));
-        } else if let Some(resource) = webhook.recovery_request() {
+        } else if let Some(resource) = webhook.recovery_request(has_system_pod) {
             let effect = format!("the cluster cannot change them while {at} moves to another node");
             let text = format!("webhook {name} is required for {resource}: {effect}");
             let hint = "exclude them from it, or let it fail open during the upgrade (failurePolicy: Ignore)";
@@ -150,6 +188,67 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
     Ok((findings, webhooks.len()))
 }
 
+fn is_dead(webhook: &Webhook, service: &ServiceReference) -> String {
+    let ServiceReference { namespace, name, .. } = service;
+    format!(
+        "webhook {} is required (failurePolicy: Fail), and {namespace}/{name} has no ready endpoint",
+        webhook.name
+    )
+}
+
+/// Returns whether the `objectSelector` of a webhook matches a pod of kube-system. If kup cannot tell, it does.
+async fn selects_system_pod(kube: &kube::Client, webhook: &Webhook) -> bool {
+    let Some(selector) = webhook.objects.as_ref().filter(|_| webhook.has_object_selector()) else {
+        return true;
+    };
+    let Ok(pods) = api::other_system_pods(kube).await else { return true };
+    pods.iter().any(|pod| selects(selector, pod.metadata.labels.as_ref()))
+}
+
+/// Returns whether the selectors of a webhook match a pod. If kup cannot tell, they do.
+async fn covers_any_pod(kube: &kube::Client, webhook: &Webhook) -> bool {
+    let mut has_pods = false;
+    let mut is_covered = false;
+    let listed = api::each("list the pods", kube, |pod: Pod| {
+        has_pods = true;
+        is_covered |= webhook.covers_pod(&pod.metadata);
+    })
+    .await;
+    listed.is_err() || !has_pods || is_covered
+}
+
+/// Returns the required webhooks that do not answer, and that cover a pod which a drain of these nodes moves.
+pub(crate) async fn dead_for_pods_of(kube: &kube::Client, nodes: &BTreeSet<&str>) -> Result<Vec<Finding>> {
+    let mut dead: Vec<(String, Webhook, Vec<String>)> = Vec::new();
+    for webhook in all(kube).await?.into_iter().filter(|webhook| webhook.must_answer && webhook.is_for_pods) {
+        let Some(service) = &webhook.service else { continue };
+        if ready_endpoints(kube, service).await?.is_empty() {
+            dead.push((is_dead(&webhook, service), webhook, Vec::new()));
+        }
+    }
+    if dead.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    api::each("list the pods", kube, |pod: Pod| {
+        let stays = api::is_static(&pod) || api::is_owned_by(&pod, "DaemonSet") || api::is_finished(&pod);
+        if stays || !api::node_name(&pod).is_some_and(|node| nodes.contains(node)) {
+            return;
+        }
+        for (_, _, pods) in dead.iter_mut().filter(|(_, webhook, _)| webhook.covers_pod(&pod.metadata)) {
+            pods.push(api::full_name(&pod.metadata));
+        }
+    })
+    .await?;
+
+    let mut findings = Vec::new();
+    for (text, webhook, pods) in dead.into_iter().filter(|(_, _, pods)| !pods.is_empty()) {
+        let text = format!("{text}, so no pod can replace {}", first_of(&pods, 3));
+        findings.push(WEBHOOK.at(&webhook.name, text).with_hint(REPAIR));
+    }
+    Ok(findings)
+}
+
 /// A configuration of validating or mutating webhooks. Both kinds have the same fields, as far as kup reads them.
 #[derive(Clone, Deserialize)]
 struct Configuration {
@@ -161,7 +260,49 @@ pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
     let mut all: Vec<Configuration> =
         api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
     all.append(&mut api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?);
-    Ok(all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect())
+    let mut webhooks: Vec<Webhook> =
+        all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect();
+    name_namespaces(kube, &mut webhooks).await;
+    Ok(webhooks)
+}
+
+/// An object of which kup reads only the metadata.
+#[derive(Clone, Deserialize)]
+struct Labelled {
+    metadata: ObjectMeta,
+}
+
+/// Replaces each selector for labels of namespaces with one that lists their names. Without the right to list namespaces, kup
+/// assumes that they have no labels.
+async fn name_namespaces(kube: &kube::Client, webhooks: &mut [Webhook]) {
+    let selectors = webhooks.iter_mut().filter_map(|webhook| webhook.namespaces.as_mut());
+    let selectors: Vec<&mut LabelSelector> =
+        selectors.filter(|selector| keys(selector).any(|key| key != NAME)).collect();
+    if selectors.is_empty() {
+        return;
+    }
+    let namespaces = api::parts::<Namespace, Labelled>("list the namespaces", kube).await.unwrap_or_default();
+    if namespaces.is_empty() {
+        return;
+    }
+
+    for selector in selectors {
+        let mut names = Vec::new();
+        for Labelled { metadata } in &namespaces {
+            let name = api::name(metadata).to_string();
+            let mut labels = metadata.labels.clone().unwrap_or_default();
+            labels.insert(NAME.to_string(), name.clone());
+            if selects(selector, Some(&labels)) {
+                names.push(name);
+            }
+        }
+        let named = LabelSelectorRequirement {
+            key: NAME.to_string(),
+            operator: "In".to_string(),
+            values: Some(names),
+        };
+        *selector = LabelSelector { match_expressions: Some(vec![named]), match_labels: None };
+    }
 }
 
 /// Returns the ready endpoints of a Service.

@@ -1,0 +1,40 @@
+//! Checks what the steps of a plan need, also if its playbook has no check for it.
+
+use std::collections::HashMap;
+
+use dsl::program::Kind;
+use engine::event::Failure;
+use engine::plan::{Plan, StepId};
+use runtime::session::Session;
+use stdlib::preflight::of_plan::{self, Found};
+
+use crate::plan::own_commands::OwnCommands;
+
+type Failed = Vec<(StepId, Failure)>;
+
+/// Adds the findings that block the run, and the others as risks. An accepted finding is only a risk.
+pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Failed, risks: &mut Failed) {
+    let mut own = HashMap::new();
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        if step.kind == Kind::Command && step.work.is_wanted() {
+            own.insert(id, OwnCommands::of(step, &session.playbook_dir).work());
+        }
+    }
+
+    let mut reported = Vec::new();
+    for Found { step, refuses, finding } in of_plan::check(plan, session.for_probes(), &own).await {
+        let failure = Failure::of(vec![finding]);
+        let open = failure.without(|name| {
+            reported.push(name.to_string());
+            plan.acceptance(name)
+        });
+        match open {
+            Ok(note) => risks.push((step, Failure::last(note.warnings().join("; ")))),
+            Err(failure) if refuses => blockers.push((step, failure)),
+            Err(failure) => risks.push((step, failure)),
+        }
+    }
+    for accepted in &mut plan.accepted {
+        accepted.found |= reported.contains(&accepted.finding);
+    }
+}

@@ -1,0 +1,276 @@
+//! The checks that follow from the steps of a plan. No playbook has to ask for them, so those of users get them too: a node must
+//! come back after a reboot or a restart, `os upgrade` needs holds, and evicted pods need their webhooks.
+
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
+use engine::claim::Name;
+use engine::plan::{Plan, Step, StepId};
+use indexmap::IndexMap;
+use runtime::session::Session;
+
+use crate::components::settings::Kubelet;
+use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, SWAP, UNHELD_PACKAGES};
+use crate::host::systemd::runtime_units;
+use crate::host::together;
+use crate::kubeadm::kubelet_certificate::{self, SOON};
+use crate::os::holds;
+use crate::scheduling::webhooks;
+use crate::sudo::node_of;
+use crate::verb::*;
+
+mod boot;
+pub(super) mod start;
+mod swap;
+
+/// What a command or a script of the user does on its node.
+#[derive(Default)]
+pub struct OwnWork {
+    /// Whether it stops the node, which then has to boot.
+    pub reboots: bool,
+    /// The units that it starts or restarts, without `.service`.
+    pub started_units: Vec<String>,
+    /// Its words, which show what it can repair.
+    pub text: String,
+}
+
+/// A finding, with the first step that it concerns.
+pub struct Found {
+    /// The step.
+    pub step: StepId,
+    /// Whether it prevents the run. Otherwise it is a warning.
+    pub refuses: bool,
+    /// The finding.
+    pub finding: Finding,
+}
+
+/// What a plan does with one node.
+#[derive(Default)]
+struct Turn {
+    /// The first step that starts the kubelet or the runtime again.
+    restart: Option<StepId>,
+    boots: bool,
+    starts_runtime: bool,
+    /// Whether the plan chooses the version of the kubelet.
+    installs_kubelet: bool,
+    /// The first step that upgrades the operating system.
+    os_upgrade: Option<StepId>,
+    /// Whether the node has another package repository by then.
+    changes_repository: bool,
+    /// The commands and the files of the earlier steps, in lowercase.
+    earlier: String,
+}
+
+/// The folder in which kubeadm writes the configuration of a kubelet.
+const KUBELET_FOLDER: &str = "/var/lib/kubelet";
+
+/// Checks a plan. `own` has the work of the user's commands. The session must be that for probes.
+pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>) -> Vec<Found> {
+    let cx = Context {
+        session: Arc::new(session),
+        key: String::new(),
+        attempt: 1,
+        node: None,
+        args: Arc::default(),
+        timeout: Duration::ZERO,
+        long: false,
+        gives: false,
+        again: false,
+        has_new_settings: false,
+        repairs_node: false,
+        accepted: Vec::new(),
+        applications: None,
+    };
+    let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
+    let knows_kubelets = has_check("check machines");
+    let uploaded = uploaded_settings(&cx, plan).await;
+
+    let mut asks = Vec::new();
+    for (name, mut turn) in turns(plan, &cx.inventory, own) {
+        let Some(node) = cx.inventory.nodes.get(name) else { continue };
+        if Host::named(&cx, node).has_systemd() {
+            turn.earlier += &uploaded;
+            asks.push(check_node(&cx, plan, node, turn, knows_kubelets));
+        }
+    }
+    let mut all = Vec::new();
+    for found in together(asks).await.into_iter().flatten() {
+        merge(&mut all, found);
+    }
+
+    if !has_check("check webhooks") {
+        all.extend(dead_webhooks(&cx, plan).await);
+    }
+    all
+}
+
+/// Returns what the steps with work do with each node.
+fn turns<'p>(
+    plan: &'p Plan,
+    inventory: &Inventory,
+    own: &HashMap<StepId, OwnWork>,
+) -> IndexMap<&'p str, Turn> {
+    let mut turns: IndexMap<&str, Turn> = IndexMap::new();
+    let no_work = OwnWork::default();
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.touches_cluster()) {
+        let Some(name) = node_of(step) else { continue };
+        let Some(node) = inventory.nodes.get(name) else { continue };
+        let turn = turns.entry(name).or_default();
+        turn.installs_kubelet |= Name::KubeletInstalled.is_in(&step.ensures);
+        if !step.work.is_wanted() {
+            continue;
+        }
+
+        let work = own.get(&id).unwrap_or(&no_work);
+        let writes_settings = step.action == "write kubelet configuration";
+        if !turn.boots && !(work.text.is_empty() && written_file(step).is_empty()) {
+            turn.earlier += &format!(" {} {}", work.text, written_file(step)).to_lowercase();
+        }
+        if writes_settings || Name::KubeletConfigured.is_in(&step.ensures) {
+            turn.earlier += KUBELET_FOLDER;
+        }
+
+        let starts = |units: &[&str]| work.started_units.iter().any(|unit| units.contains(&unit.as_str()));
+        let boots = work.reboots || Name::Kernel.is_in(&step.ensures);
+        let starts_runtime = boots || starts(runtime_units(node));
+        let starts_kubelet =
+            writes_settings || starts(&["kubelet"]) || Name::KubeletRestarted.is_in(&step.ensures);
+        turn.boots |= boots;
+        turn.starts_runtime |= starts_runtime;
+        if starts_runtime || starts_kubelet {
+            turn.restart.get_or_insert(id);
+        }
+
+        if turn.os_upgrade.is_none() {
+            turn.changes_repository |= changes_minor(step, node);
+            if step.action == "os upgrade" {
+                turn.os_upgrade = Some(id);
+            }
+        }
+    }
+    turns.retain(|_, turn| turn.restart.is_some() || turn.os_upgrade.is_some());
+    turns
+}
+
+fn written_file(step: &Step) -> &str {
+    if step.is_custom() { read_text(step.args.get("path")) } else { "" }
+}
+
+/// Returns whether a step gives a node the packages of another minor version than that of its kubelet.
+fn changes_minor(step: &Step, node: &Node) -> bool {
+    let minor = match step.args.get("minor") {
+        Some(Value::Minor(minor)) => Some(*minor),
+        Some(Value::Version(version)) => Some(version.minor()),
+        _ => None,
+    };
+    Name::Repository.is_in(&step.ensures) && minor != node.kubelet.as_ref().map(Version::minor)
+}
+
+/// Returns the new settings that the plan gives to all kubelets, in lowercase.
+async fn uploaded_settings(cx: &Context, plan: &Plan) -> String {
+    let Some(step) = plan.steps.iter().find(|step| step.action == "upload kubelet configuration") else {
+        return String::new();
+    };
+    let cx = Context { args: step.args.clone(), ..cx.clone() };
+    // The step itself reports a file that it cannot read.
+    let Ok(path) = args::path(&cx, "from") else { return String::new() };
+    let text = document::read(&cx, &path.display().to_string()).await;
+    text.ok().flatten().unwrap_or_default().to_lowercase()
+}
+
+/// Checks one node. With `knows_kubelet`, `check machines` says whether its kubelet can start.
+async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn, knows_kubelet: bool) -> Vec<Found> {
+    let mut results = Vec::new();
+    if let Some(step) = turn.restart.filter(|_| turn.starts_runtime || !knows_kubelet) {
+        results.push((step, "whether the node comes back", comes_back(cx, node, &turn, knows_kubelet).await));
+    }
+    if let Some(step) = turn.os_upgrade {
+        let cx = Context { args: plan.step(step).args.clone(), ..cx.clone() };
+        results.push((step, "the holds", holds::check(&cx, node, turn.changes_repository).await));
+    }
+
+    let mut all = Vec::new();
+    for (step, subject, result) in results {
+        let findings = result.unwrap_or_else(|failure| {
+            let text = format!("kup cannot check {subject}: {}", failure.message);
+            Findings { warnings: vec![nameless(text).with_hint(failure.hint)], ..Findings::default() }
+        });
+        for finding in findings.named {
+            // A node that is down has nothing to lose, and the plan may be its repair.
+            let works = node.ready || node.outside_cluster;
+            all.push(Found { step, refuses: works && !may_repair(&turn.earlier, &finding), finding });
+        }
+        all.extend(findings.warnings.into_iter().map(|finding| Found { step, refuses: false, finding }));
+    }
+    all
+}
+
+/// Reads a node, and finds what would keep it from working after its restart.
+async fn comes_back(cx: &Context, node: &Node, turn: &Turn, knows_kubelet: bool) -> Result<Findings> {
+    let host = Host::named(cx, node);
+    let mut queries = start::queries();
+    queries.push(kubelet_certificate::query());
+    queries.extend(start::other_queries(node));
+    if turn.boots {
+        queries.extend(boot::queries(&host, node));
+        queries.extend(swap::queries());
+    }
+    let mut kubelet = Kubelet::read(cx, node, queries).await?;
+
+    let mut findings = Findings::default();
+    if start::has_own_kubelet(node) {
+        if !knows_kubelet {
+            start::kubelet(&kubelet, &mut findings);
+            findings.extend(kubelet_certificate::check(cx, &mut kubelet, SOON, true).await?);
+        }
+        if !turn.installs_kubelet {
+            start::installed_version(&kubelet.facts, &cx.inventory, &mut findings);
+        }
+        if turn.starts_runtime {
+            start::runtime(&kubelet, &mut findings);
+        }
+        if turn.boots {
+            swap::at_boot(cx, &mut kubelet, &mut findings).await?;
+        }
+    }
+    if turn.boots {
+        boot::judge(cx, &host, &mut kubelet.facts, &mut findings).await?;
+    }
+    Ok(findings)
+}
+
+/// Returns whether the earlier steps are about the subject of a finding. kup cannot tell whether they succeed, so it only warns.
+fn may_repair(earlier: &str, finding: &Finding) -> bool {
+    let subjects: [(_, &[&str]); 5] = [
+        (SWAP, &["swap", "fstab"]),
+        (NOT_ENABLED, &["systemctl enable", "systemctl unmask"]),
+        (BROKEN_CONFIGURATION, &[KUBELET_FOLDER, "/etc/containerd"]),
+        (LOST_AT_BOOT, &["fstab", "mkfs"]),
+        (UNHELD_PACKAGES, &["apt-mark hold", "versionlock", "exclude"]),
+    ];
+    subjects.iter().any(|(kind, words)| kind.is(finding) && words.iter().any(|word| earlier.contains(word)))
+}
+
+/// Adds a finding. Equal ones of several nodes become one.
+fn merge(all: &mut Vec<Found>, new: Found) {
+    for known in all.iter_mut().filter(|known| known.refuses == new.refuses && known.finding.leads) {
+        let Finding { kind, text, hint, places, .. } = &mut known.finding;
+        if *kind == new.finding.kind && *text == new.finding.text && *hint == new.finding.hint {
+            places.extend(new.finding.places);
+            return;
+        }
+    }
+    all.push(new);
+}
+
+/// Returns the webhooks without which the pods of the drained nodes cannot be created again.
+async fn dead_webhooks(cx: &Context, plan: &Plan) -> Vec<Found> {
+    let drains = || plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes() && step.drains());
+    let (Some((step, _)), Some(kube)) = (drains().next(), &cx.ports.kube) else { return Vec::new() };
+    let nodes: BTreeSet<&str> =
+        drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
+
+    // The forecast of the drains says if it cannot read the webhooks.
+    let dead = webhooks::dead_for_pods_of(kube, &nodes).await.unwrap_or_default();
+    dead.into_iter().map(|finding| Found { step, refuses: true, finding }).collect()
+}
