@@ -60,7 +60,8 @@ pub async fn start(
         (lock(store.root()).await?, store.create(&id)?)
     } else {
         let folder = store.create(&id)?;
-        (lock(folder.path()).await?, folder)
+        // A folder without a plan would look like a damaged run.
+        (lock(folder.path()).await.inspect_err(|_| drop(store.remove(&folder)))?, folder)
     };
     durations.save(&folder);
     let stored = StoredPlan {
