@@ -61,6 +61,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("rolled back, and to do again", rolled_back(scheduler)),
         ("half undone", names(&left.half_undone)),
         ("not reached, so not rolled back", names(&left.unreachable)),
+        ("not Ready at the start, and not changed", names(&unready_and_unchanged(saved))),
     ]);
     let marked = marks(scheduler.state()).into_iter();
     lines.extend(
@@ -134,6 +135,27 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
         nodes.insert(node.clone());
     }
     left
+}
+
+/// Returns the nodes that may still be broken although the run is done, because it had no work on them.
+fn unready_and_unchanged(saved: &RunRecord) -> BTreeSet<String> {
+    let mut nodes = BTreeSet::new();
+    if saved.state().mode != Mode::Finished(Outcome::Done) {
+        return nodes;
+    }
+
+    let exceptions = saved.exceptions();
+    for node in saved.stored.inventory.nodes.values() {
+        if node.kubelet.is_some() && !node.ready && exceptions.of(&node.name).is_none() {
+            nodes.insert(node.name.clone());
+        }
+    }
+    for id in saved.plan().ids().filter(|id| saved.state().step(*id).changed) {
+        for node in saved.plan().nodes_of(id) {
+            nodes.remove(node);
+        }
+    }
+    nodes
 }
 
 /// Names the nodes that have gone back alone, if a resumed run would change them again.

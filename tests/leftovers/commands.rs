@@ -76,6 +76,16 @@ fn release_keeps_the_cordon_that_a_rollback_has_kept() {
 }
 
 #[test]
+fn a_run_without_work_on_a_broken_node_names_it_at_its_end() {
+    let kup = Kup::new();
+    kup.run("run std/os-patch --sim 1+2@v1.33.4 --fault F68@w1 --yes").exits(3);
+
+    let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup)));
+
+    release.exits(0).says("not Ready at the start, and not changed: w1");
+}
+
+#[test]
 fn a_lost_node_does_not_keep_the_others_and_comes_back_after_its_repair() {
     let playbook = r#"playbook "Cordon"
 stage cordon {
