@@ -9,6 +9,7 @@ mod end;
 mod screen;
 
 use std::collections::BTreeMap;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Mutex;
 
 use fastrand::Rng;
@@ -193,8 +194,8 @@ impl Operator {
         if screen.is_over() {
             return Ok(self.choose_after_end(screen));
         }
-        // The operator cannot join a machine.
-        if screen.text.contains("deleted by this run") {
+        // The operator cannot join a machine, and a simulated cluster has no kubectl.
+        if screen.text.contains("deleted by this run") || screen.text.contains("run `kubectl uncordon ") {
             return Ok(None);
         }
         let Some(first) = next.first() else { return Err("kup prints no next command".to_string()) };
@@ -392,7 +393,9 @@ fn the_printed_commands_lead_to_a_healthy_cluster() {
     let stops = Mutex::new(Vec::new());
     let wrong = side_by_side(&seeds, |seed| {
         let mut operator = Operator::new(*seed);
-        let ended = operator.work();
+        // One seed with a failed assertion must not hide the results of the others.
+        let ended = catch_unwind(AssertUnwindSafe(|| operator.work()));
+        let ended = ended.unwrap_or(Err("an assertion has failed; its text is above".to_string()));
         let end = ended.clone().unwrap_or("wrong".to_string());
         stops
             .lock()
