@@ -2,6 +2,7 @@
 //! read only once.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{self, File};
 use std::io::{self, Read};
 use std::os::unix::fs::FileTypeExt;
@@ -54,7 +55,41 @@ fn too_large(limit: u64) -> io::Error {
 
 /// Reads a file with settings or credentials as [`text`].
 pub fn read_text(path: &Path) -> io::Result<String> {
-    text(read_at_most(path, MAX_SETTINGS)?).map_err(|why| io::Error::other(format!("it is not text: {why}")))
+    text(read_at_most(path, MAX_SETTINGS)?).map_err(NotText::into_error)
+}
+
+/// Why kup cannot use the content of a file.
+#[derive(Debug, PartialEq, Eq)]
+pub enum NotText {
+    /// It has another encoding, or it is binary.
+    Encoding(String),
+    /// It has a marker of a merge conflict in this line.
+    Conflict(usize),
+}
+
+impl NotText {
+    /// Returns what to do.
+    pub fn hint(&self) -> &'static str {
+        match self {
+            NotText::Encoding(_) => "save the file as UTF-8",
+            NotText::Conflict(_) => "keep one side of the conflict, and remove the lines with its markers",
+        }
+    }
+
+    /// Returns an error that continues a message about the file.
+    pub fn into_error(self) -> io::Error {
+        io::Error::other(format!("it {self}"))
+    }
+}
+
+/// Continues a sentence that begins with the file.
+impl fmt::Display for NotText {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            NotText::Encoding(why) => write!(f, "is not text: {why}"),
+            NotText::Conflict(line) => write!(f, "has a merge conflict of Git in line {line}"),
+        }
+    }
 }
 
 /// Returns whether a path refers to an open pipe of this process. Another program cannot read it after kup
@@ -70,13 +105,22 @@ pub fn is_from_macos(path: impl AsRef<Path>) -> bool {
     name == ".DS_Store" || name.starts_with("._")
 }
 
-/// Decodes the text of a file, or returns an error message. All text files of users go through this function. The
+/// Decodes the text of a file. All text files of users go through this function. The
 /// text must be UTF-8, or UTF-16 with a byte-order mark, which PowerShell writes. The result has no such mark.
-pub fn text(bytes: Vec<u8>) -> Result<String, String> {
-    let text = decode(bytes)?;
+pub fn text(bytes: Vec<u8>) -> Result<String, NotText> {
+    let text = decode(bytes).map_err(NotText::Encoding)?;
     let text = text.strip_prefix('\u{feff}').map(str::to_string).unwrap_or(text);
     // Editors of old computers end lines with a carriage return alone.
-    Ok(if text.contains('\n') { text } else { text.replace('\r', "\n") })
+    let text = if text.contains('\n') { text } else { text.replace('\r', "\n") };
+
+    // A parser would accept the markers inside a text with several lines.
+    for marker in ["<<<<<<< ", ">>>>>>> "] {
+        let mut places = text.match_indices(marker).map(|(at, _)| &text[..at]);
+        if let Some(before) = places.find(|before| before.is_empty() || before.ends_with('\n')) {
+            return Err(NotText::Conflict(lines(before)));
+        }
+    }
+    Ok(text)
 }
 
 /// Encodes the new text of a file in the same way as its old content.
@@ -127,6 +171,7 @@ mod tests {
 
     #[test]
     fn utf_8_and_utf_16_are_read_and_other_encodings_are_refused_with_their_line() {
+        let text = |bytes: Vec<u8>| text(bytes).map_err(|why| why.to_string().replace("is not text: ", ""));
         let wide =
             |text: &str, unit: fn(u16) -> [u8; 2]| text.encode_utf16().flat_map(unit).collect::<Vec<u8>>();
         let marked = |mark: [u8; 2], text: Vec<u8>| [mark.to_vec(), text].concat();

@@ -3,6 +3,9 @@
 
 use std::ops::Range;
 
+const BACKSLASH: &str =
+    "between `\"`, a backslash begins an escape; write the text between `'`, or write `\\\\`";
+
 /// Describes a mistake in a TOML file, from the `span` and the `message` of the parser's error.
 pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> String {
     let Some(before) = span.and_then(|span| text.get(..span.start)) else { return without_value(message) };
@@ -10,6 +13,9 @@ pub fn toml_mistake(text: &str, span: Option<Range<usize>>, message: &str) -> St
     let (at, why) = match pasted_character(text[start..].lines().next().unwrap_or_default()) {
         Some((at, why)) => (start + at, why.to_string()),
         None if text.trim_start().starts_with('{') => (before.len(), "this is JSON, not TOML".to_string()),
+        None if ["unicode value", "escape"].iter().any(|word| message.contains(word)) => {
+            (before.len(), BACKSLASH.to_string())
+        }
         None => (before.len(), without_value(message)),
     };
     let (line, column) = (before.matches('\n').count() + 1, text[start..at].chars().count() + 1);

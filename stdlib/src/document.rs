@@ -37,9 +37,8 @@ pub(crate) async fn read(cx: &Context, path: &str) -> Result<Option<String>> {
     let bytes = Host::here(cx).shell.read(path).await.map_err(|error| failure::shell(&error))?;
     let Some(bytes) = bytes else { return Ok(None) };
     refuse_large(bytes.len())?;
-    let text = file::text(bytes).map_err(|why| {
-        Failure::last(format!("{path} is not text: {why}")).with_hint("save the file as UTF-8").for_certain()
-    })?;
+    let text = file::text(bytes)
+        .map_err(|why| Failure::last(format!("{path} {why}")).with_hint(why.hint()).for_certain())?;
     Ok(Some(text))
 }
 

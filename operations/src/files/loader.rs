@@ -67,8 +67,8 @@ fn text(name: &str, bytes: Vec<u8>, kind: &str) -> Result<String> {
     const MARK: &str = "\u{feff}";
     // Keep the byte-order mark of a playbook, because the formatter preserves it.
     let keeps_mark = kind == PLAYBOOK && bytes.starts_with(MARK.as_bytes());
-    let text = runtime::file::text(bytes)
-        .map_err(|why| Error::usage(format!("{name} is not text: {why}")).hint("save the file as UTF-8"))?;
+    let text =
+        runtime::file::text(bytes).map_err(|why| Error::usage(format!("{name} {why}")).hint(why.hint()))?;
     Ok(if keeps_mark { format!("{MARK}{text}") } else { text })
 }
 

@@ -81,7 +81,7 @@ fn decode(mut bytes: Vec<u8>) -> Result<String, Hinted> {
             .filter(|line| matches!(line.trim_ascii_start(), [b'#' | b';', ..]))
             .for_each(|line| line.fill(b'#'));
     }
-    file::text(bytes).map_err(|why| Hinted::new(format!("it is not text: {why}"), "save the file as UTF-8"))
+    file::text(bytes).map_err(|why| Hinted::new(format!("it {why}"), why.hint()))
 }
 
 impl Format {

@@ -72,7 +72,7 @@ pub fn table_note(to: Minor) -> Option<String> {
 
 /// Reads a manifest.
 pub fn read(path: &Path) -> io::Result<String> {
-    file::text(file::read(path)?).map_err(|why| io::Error::other(format!("it is not text: {why}")))
+    file::text(file::read(path)?).map_err(file::NotText::into_error)
 }
 
 /// Returns the manifests in a folder and below it, or the path itself if it is a file. Hidden folders belong to other tools.
