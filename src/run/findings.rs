@@ -15,7 +15,7 @@ use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{self, Verdict, only_checks};
-use operations::plan::{accept, laws, logins, snapshots, windows};
+use operations::plan::{accept, commands, laws, logins, snapshots, windows};
 use operations::playbook::position::{Place, place};
 use operations::record::next_command::with_suggested_values;
 use operations::wording::count;
@@ -206,6 +206,9 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
         console.warn(warning);
     }
     for warning in logins::warning(&planned.plan).into_iter().chain(snapshots::warning(planned)) {
+        console.warn(&warning);
+    }
+    for warning in commands::warnings(planned) {
         console.warn(&warning);
     }
     for (message, why) in unsendable {

@@ -2,6 +2,7 @@
 
 pub mod accept;
 pub(crate) mod applications;
+pub mod commands;
 pub mod default_cluster;
 pub mod drain_problems;
 pub mod estimate;

@@ -7,12 +7,12 @@ mod address;
 pub(crate) mod graceful_stop;
 pub(crate) mod old_server;
 
+use dsl::node_command::for_node;
 use serde::Serialize;
 
 use self::address::Holder;
 use crate::etcd::move_leader;
 use crate::health::servers;
-use crate::host::quote::quoted_if_needed;
 use crate::verb::*;
 
 pub(crate) const MARK: &str = "/var/lib/kup/out-of-service";
@@ -78,6 +78,11 @@ impl Action for LeaveService {
         if command(cx, "leave").is_some() != command(cx, "join").is_some() {
             let text = "the load balancer of the API needs two commands, and only one is set";
             return Err(Failure::last(text).with_hint("set both `api_leave` and `api_join`").for_certain());
+        }
+        for (name, setting) in [("leave", "api_leave"), ("join", "api_join")] {
+            if let Some(line) = command(cx, name).filter(|_| has_other_server(cx, &host)) {
+                command_for(cx, &host, setting, line)?;
+            }
         }
         Ok(match has_other_server(cx, &host) {
             // The leader of etcd can change until the step has its turn, so there is always work.
@@ -204,10 +209,15 @@ fn join_command<'c>(cx: &'c Context, host: &Host, mark: &Mark) -> Result<Option<
     Ok(join.filter(|_| mark.balancer))
 }
 
-/// Runs a command of the user on this machine, with the name of the node as its last word.
+/// Returns the command of a setting for a node.
+fn command_for(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<String> {
+    let filled = for_node(line, &host.name, &*cx.inventory);
+    filled.map_err(|why| Failure::last(format!("the command in `{setting}` {why}")).for_certain())
+}
+
+/// Runs a command of the user for a node, on this machine.
 async fn tell_balancer(cx: &Context, host: &Host, setting: &str, line: &str) -> Result<()> {
-    let name = quoted_if_needed(&host.name);
-    let command = Command::change(["sh", "-c", &format!("{} {name}", line.trim_end())]);
+    let command = Command::change(["sh", "-c", &command_for(cx, host, setting, line)?]);
     let output = cx.secrets.mask_output(Host::here(cx).run(Command { root: false, ..command }).await?);
     if output.ok() {
         return Ok(());
