@@ -6,7 +6,7 @@ use std::borrow::Cow;
 use runtime::address::mask_logins;
 
 /// Escapes every character that a terminal could interpret, e.g. as `\x1b`. Line breaks and tabs are kept. Also masks the
-/// logins of addresses.
+/// logins of addresses, and the passwords in commands.
 pub fn printable(text: &str) -> Cow<'_, str> {
     let text = mask_logins(text);
     if !text.chars().any(is_unsafe) {

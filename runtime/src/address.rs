@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::ops::Range;
 
+use crate::credentials;
 use crate::secret::MASK;
 
 /// The text after the scheme.
@@ -96,19 +97,32 @@ pub fn contains_login(text: &str) -> bool {
     logins(text).next().is_some()
 }
 
-/// Masks the login of each address in a text. JSON stays valid.
+/// Masks the login of each address in a text, and the passwords and tokens of commands and queries. JSON stays valid.
 pub fn mask_logins(text: &str) -> Cow<'_, str> {
+    let mut secrets = credentials::positions(text);
     // This search is fast, and few texts have this character.
-    if !text.contains('@') {
+    if text.contains('@') {
+        secrets.extend(logins(text));
+        secrets.sort_by_key(|secret| secret.start);
+    }
+    if secrets.is_empty() {
         return Cow::Borrowed(text);
     }
+
     let mut masked = String::new();
     let mut done = 0;
-    for login in logins(text) {
-        masked.extend([&text[done..login.start], MASK]);
-        done = login.end;
+    for secret in secrets {
+        if secret.start >= done {
+            masked.extend([&text[done..secret.start], MASK]);
+        }
+        done = done.max(secret.end);
     }
-    if done == 0 { Cow::Borrowed(text) } else { Cow::Owned(masked + &text[done..]) }
+    Cow::Owned(masked + &text[done..])
+}
+
+/// Returns whether a text is a copy of kup's output, with a mask in the place of a password.
+pub fn has_mask(text: &str) -> bool {
+    text.contains(MASK) && mask_logins(&text.replace(MASK, "hidden")) == text
 }
 
 /// Returns the positions of all logins in a text.

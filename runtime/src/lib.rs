@@ -5,6 +5,7 @@ pub mod action;
 pub mod address;
 pub mod applications;
 pub mod certificate;
+mod credentials;
 pub mod driver;
 pub mod file;
 pub mod hinted;

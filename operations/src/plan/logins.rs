@@ -1,11 +1,12 @@
-//! Keeps the logins of addresses out of plans. kup masks them in all output, but a run stores its parameters as plain text.
+//! Keeps logins, passwords and tokens out of plans. kup masks them in all output, but a run stores its parameters as plain text.
 
 use dsl::program::{Param, Program};
 use dsl::source::Sources;
 use dsl::value::Value;
 use engine::plan::Plan;
-use runtime::address::{Address, contains_login};
+use runtime::address::{Address, contains_login, has_mask, mask_logins};
 
+use super::commands::COMMANDS;
 use super::params::Given;
 use crate::library::shipped;
 use crate::{Error, Exit, Result};
@@ -13,14 +14,24 @@ use crate::{Error, Exit, Result};
 const ON_NODES: &str = "remove it, and store it on each node: in /etc/apt/auth.conf.d for apt, as `username` and `password` in \
                         /etc/dnf/dnf.conf for dnf, or in .curlrc of root and of your ssh user for plain files";
 
-/// Fails if a parameter that kup itself declares has a login. Those of the user's playbooks only get a [`warning`], because
+const SECRET: &str = "use the type `secret` for it, which a command reads with `stdin=`";
+
+/// Fails if a value is a copy of masked output, or if a parameter that kup itself declares has a login. Those of the user's playbooks only get a [`warning`], because
 /// released versions accept them, and kup does not know another place for their login.
 pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Result<()> {
+    for param in &program.params {
+        let value = given.get(&param.name).and_then(|given| given.value(&param.ty).ok());
+        if value.is_some_and(|value| any_text(&value, has_mask)) {
+            let message = format!("`{}` has `***`, which kup prints instead of a password", param.name);
+            return Err(Error::new(Exit::Blocked, message).hint("give the original value"));
+        }
+    }
+
     let is_refused = |param: &&Param| {
         let path = sources.path(param.span.file);
         let is_of_kup = shipped::text(path).is_some();
         let value = given.get(&param.name).and_then(|given| given.value(&param.ty).ok());
-        is_of_kup && value.is_some_and(|value| has_login(&value))
+        is_of_kup && value.is_some_and(|value| any_text(&value, has_login))
     };
     let Some(Param { name, .. }) = program.params.iter().find(is_refused) else { return Ok(()) };
     let hint = match name.as_str() {
@@ -31,28 +42,49 @@ pub(crate) fn refuse(program: &Program, sources: &Sources, given: &Given) -> Res
     Err(Error::new(Exit::Blocked, message).hint(hint))
 }
 
-/// Returns a warning if a plan has a login.
+/// Returns a warning if a plan has a login, a password or a token.
 pub fn warning(plan: &Plan) -> Option<String> {
-    let place = match plan.params.iter().find(|(_, value)| has_login(value)) {
-        Some((name, _)) => format!("`{name}`"),
-        None if plan.values().any(has_login) => "the playbook".to_string(),
-        None => return None,
-    };
-    Some(format!(
-        "an address in {place} has a login, which a run stores as plain text; use the type `secret` for it"
-    ))
+    let is_open = |value: &Value| any_text(value, has_credential);
+    let mut places = Vec::new();
+    for (name, value) in &plan.params {
+        if is_open(value) {
+            let what = if any_text(value, has_login) { "a login" } else { "a password or a token" };
+            places.push(format!("`{name}` has {what}, which a run stores as plain text; {}", safe_way(name)));
+        }
+    }
+    if places.is_empty() && plan.values().any(is_open) {
+        places
+            .push(format!("the playbook has a login or a token, which a run stores as plain text; {SECRET}"));
+    }
+    (!places.is_empty()).then(|| places.join(". "))
 }
 
-fn has_login(value: &Value) -> bool {
-    match value {
-        Value::Text(text) if text.contains('@') => {
-            // If the text is only an address, its password can also have quotes.
-            let is_address =
-                text.starts_with("http") && text.contains("://") && !text.contains(char::is_whitespace);
-            contains_login(text) || (is_address && Address(text).has_login())
+fn safe_way(param: &str) -> &'static str {
+    match param {
+        "url" => "name an address that needs none",
+        _ if COMMANDS.contains(&param) => {
+            "put it into the environment of kup, and write `$TOKEN` in its place"
         }
-        Value::List(items) => items.iter().any(has_login),
-        Value::Record(fields) => fields.values().any(has_login),
+        _ => SECRET,
+    }
+}
+
+fn has_credential(text: &str) -> bool {
+    has_login(text) || mask_logins(text) != text
+}
+
+fn has_login(text: &str) -> bool {
+    // If the text is only an address, its password can also have quotes.
+    let is_address =
+        || text.starts_with("http") && text.contains("://") && !text.contains(char::is_whitespace);
+    text.contains('@') && (contains_login(text) || (is_address() && Address(text).has_login()))
+}
+
+fn any_text(value: &Value, is_meant: fn(&str) -> bool) -> bool {
+    match value {
+        Value::Text(text) => is_meant(text),
+        Value::List(items) => items.iter().any(|item| any_text(item, is_meant)),
+        Value::Record(fields) => fields.values().any(|field| any_text(field, is_meant)),
         _ => false,
     }
 }

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use engine::event::Event;
 use engine::harm::{API, Measured, Reading};
 use kube::client::Body;
+use runtime::address::mask_logins;
 use runtime::applications::Observation;
 
 use super::pods::Role;
@@ -124,7 +125,8 @@ impl Watch {
     /// Sends a change to the journal, if the run measures.
     pub(super) fn record_reading(&self, subject: &str, state: Reading, ago: Duration) {
         if self.measures {
-            let measured = Measured { of: subject.to_string(), state, ago: ago.as_millis() as u64 };
+            let of = mask_logins(subject).into_owned();
+            let measured = Measured { of, state, ago: ago.as_millis() as u64 };
             (self.send)(Observation::Event(Box::new(Event::Measured(measured))));
         }
     }
@@ -242,7 +244,7 @@ impl State {
 
 /// Returns why the run pauses when a subject has failed for as long as a setting allows.
 fn why_spent(subject: &str, setting: &str, budget: Duration) -> String {
-    let name = if subject == API { "the API" } else { subject };
+    let name = mask_logins(if subject == API { "the API" } else { subject });
     let budget = duration_value(budget);
     format!(
         "{name} has failed for {budget}, which is all that `{setting}` allows; a resumed run gets this time again"
