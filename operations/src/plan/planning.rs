@@ -107,7 +107,14 @@ impl Planned {
 
     /// Fails unless the hash of the plan begins with the digits of `--plan`.
     pub fn must_have_hash(&self, wanted: &str) -> Result<()> {
-        let message = match self.hash().starts_with(wanted) {
+        // It is often copied from a ticket.
+        let wanted = &wanted.trim().trim_end_matches('.').to_ascii_lowercase();
+        let message = match self.hash().starts_with(wanted.as_str()) {
+            false if !wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
+                format!(
+                    "`--plan {wanted}` is not the hash of a plan, which has only digits and the letters a to f"
+                )
+            }
             true if wanted.len() >= 8 => return Ok(()),
             true => format!("`--plan {wanted}` is too short to mean one plan; give 8 digits or more"),
             false => format!("the plan has changed: it is {} and not `{wanted}`", self.hash()),

@@ -79,7 +79,13 @@ pub(super) fn prose(text: &str) -> String {
 
 /// Escapes the text of a user, so that Markdown shows each of its characters.
 pub(super) fn literal(text: &str) -> String {
-    escaped(&one_line(text))
+    let line = one_line(text);
+    // An automatic link would keep the backslashes.
+    let is_address = line.starts_with("https://") || line.starts_with("http://");
+    if is_address && !line.contains(|c: char| c.is_whitespace() || "<>|\\".contains(c)) {
+        return format!("<{line}>");
+    }
+    escaped(&line)
 }
 
 /// Escapes only what can be markup at its position, because people also read the source.
@@ -139,6 +145,7 @@ mod tests {
         ] {
             assert_eq!(in_each_place(&literal(text)), [text; 3]);
         }
+        assert_eq!(literal("https://a.example/?b=1&c=2#d"), "<https://a.example/?b=1&c=2#d>");
         assert_eq!(literal("way_back=1.5h"), "way_back=1.5h");
     }
 

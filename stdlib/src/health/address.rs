@@ -10,6 +10,15 @@ pub fn mistake(url: &str) -> Option<String> {
     if Address(url).has_login() {
         return Some("an address in `url` has a login; name one that needs no login".to_string());
     }
+    // A query can name a further address.
+    let path = url.split('?').next().unwrap_or_default();
+    if path
+        .split([',', ';', ' '])
+        .skip(1)
+        .any(|rest| rest.starts_with("http://") || rest.starts_with("https://"))
+    {
+        return Some(format!("`{url}` is more than one address"));
+    }
     (!matches!(uri.scheme_str(), Some("http" | "https"))).then(|| format!("`{url}` is not an address"))
 }
 

@@ -6,8 +6,8 @@ pub use crate::health::address::mistake;
 use crate::verb::*;
 
 /// The hint for a text that is not an address.
-pub const HOW_TO_WRITE: &str =
-    "write it like https://shop.example/healthz, and put commas between several addresses";
+pub const HOW_TO_WRITE: &str = "write it like https://shop.example/healthz; for several addresses, or one with a comma, write a \
+     list: [\"https://a.example\", \"https://b.example\"]";
 
 pub(crate) struct CheckAddresses;
 
