@@ -44,7 +44,7 @@ pub(super) fn complete(plan: &mut Plan, program: &Program, folder: &Path) -> Res
     let path = engine::local_path(folder, written).map_err(|why| error(why, GATES))?;
     let text = runtime::file::read_text(&path);
     let text = text.map_err(|why| error(format!("cannot read the gates in `{written}`: {why}"), GATES))?;
-    stdlib::applications::gates::rows(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
+    stdlib::applications::gates::check(&text).map_err(|why| error(format!("`{written}`: {why}"), GATES))?;
     // A checkout on Windows must not change the hash.
     settings.gates = text.replace("\r\n", "\n");
     Ok(())

@@ -2,11 +2,8 @@
 
 use kube::api::ListParams;
 
-use super::pods::IGNORED;
+use super::annotations::{self, HEALTH};
 use crate::verb::*;
-
-/// The annotation of a Deployment that says whether its only pod is replaced before it is evicted.
-pub(crate) const SURGE: &str = "kup.dev/surge";
 
 /// The controller of a workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -17,10 +14,12 @@ pub(crate) struct Controller {
     pub(crate) is_ignored: bool,
     /// Its `minReadySeconds`.
     pub(crate) min_ready: Duration,
-    /// The value of its annotation [`SURGE`].
+    /// Whether its owner allows a second pod.
     pub(super) surge: Option<bool>,
     /// Whether a rolling restart would start a new pod first.
     pub(super) may_surge: bool,
+    /// What is wrong with its annotations for kup.
+    pub(crate) mistakes: Vec<String>,
 }
 
 impl Controller {
@@ -34,9 +33,10 @@ impl Controller {
             // CloudNativePG calls them instances.
             wanted: number("replicas").or_else(|| number("instances")),
             is_deleted: !metadata["deletionTimestamp"].is_null(),
-            is_ignored: metadata["annotations"][IGNORED.0] == IGNORED.1,
+            is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
-            surge: metadata["annotations"][SURGE].as_str().and_then(|text| text.parse().ok()),
+            surge: annotations::surge(object),
+            mistakes: annotations::mistakes(object),
             may_surge: spec["strategy"]["type"] != "Recreate" && *most != 0 && *most != "0%",
         }
     }

@@ -1,6 +1,9 @@
 //! Gates for operators. Ready pods do not prove that a database has caught up, or that a storage system has all its copies. So
 //! kup also asks the objects of known operators, before a drain and after it. One that was unhealthy before must not get worse.
 
+mod discovery;
+mod found;
+mod spelling;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -12,9 +15,10 @@ use engine::applications::{NodeNote, Noted, Problems};
 use jiff::Timestamp;
 use kube::api::ListParams;
 
+pub(crate) use self::found::Found;
 pub(crate) use self::table::TABLE;
-use self::table::{Evidence, text};
-pub use self::table::{Gate, rows};
+use self::table::{Evidence, own_rows, text};
+pub use self::table::{Gate, check, rows};
 use super::controller::title;
 use super::waiting::Obstacle;
 use super::{State, Watch};
@@ -64,9 +68,10 @@ enum Wanted<'w> {
 }
 
 impl Operators {
-    /// Returns what a plan says about the objects of operators: their problems, and the advice of their rows.
-    pub(crate) async fn warnings(kube: &kube::Client, own: &str) -> Result<Vec<String>> {
+    /// Returns what a plan says about the objects of operators: what each gate finds, their problems, and the advice of their rows.
+    pub(crate) async fn for_plan(kube: &kube::Client, own: &str) -> Result<Found> {
         let mut operators = Operators::default();
+        let mut found = operators.found(kube, own).await?;
         let objects = operators.objects(kube, own, Wanted::All, Duration::ZERO).await?;
         let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for object in objects {
@@ -77,7 +82,8 @@ impl Operators {
                 .for_each(|text| by_text.entry(text).or_default().push(title(&object.name)));
         }
         let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
-        Ok(lines.chain(operators.forbidden).collect())
+        found.warnings.extend(lines.chain(operators.forbidden));
+        Ok(found)
     }
 
     async fn objects(
@@ -90,8 +96,7 @@ impl Operators {
         let mut found = Vec::new();
         for gate in self.rows(kube, own).await?.iter() {
             let objects = self.of_crd(kube, &gate.crd, now).await?;
-            let is_meant =
-                |object: &&Json| gate.object.as_ref().is_none_or(|name| object["metadata"]["name"] == **name);
+            let is_meant = |object: &&Json| gate.is_for(object);
             for object in objects.iter().filter(is_meant) {
                 let [namespace, kind, name] =
                     ["metadata.namespace", "kind", "metadata.name"].map(|field| text(object, field));
@@ -107,7 +112,7 @@ impl Operators {
                     Wanted::OfNode(_) | Wanted::Noted(..) => continue,
                 };
                 let pods = self.pods_for_rules(kube, gate, object, now).await?;
-                let live = match node.filter(|_| gate.node.is_some()) {
+                let live = match node.filter(|_| gate.reads_taints()) {
                     Some(node) => api::find_live_node(kube, node).await?,
                     None => None,
                 };
@@ -176,6 +181,15 @@ impl Operators {
         self.versions =
             groups.map(|group| (text(group, "name"), text(group, "preferredVersion.version"))).collect();
         let mut rows = rows(own).map_err(Failure::last)?;
+        let own = own_rows(own).map_err(Failure::last)?;
+        for gate in &mut rows {
+            if own.iter().any(|own| own.name == gate.name) {
+                gate.crd = discovery::plural(kube, &discovery, &gate.crd).await?;
+                if let Some(parts) = &mut gate.parts {
+                    parts.crd = discovery::plural(kube, &discovery, &parts.crd).await?;
+                }
+            }
+        }
         rows.retain(|gate| {
             gate.crd.split_once('.').is_some_and(|(_, group)| self.versions.contains_key(group))
         });

@@ -8,6 +8,7 @@
 //!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
 //! ```
 
+pub(crate) mod annotations;
 pub(crate) mod baseline;
 mod controller;
 mod follow;
@@ -35,7 +36,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::controller::{Controller, title};
 use self::pods::Pods;
-pub(crate) use self::pods::{IGNORED, SETTLE};
+pub(crate) use self::pods::SETTLE;
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
 pub(crate) use self::workloads::allowance;

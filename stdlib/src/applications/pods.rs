@@ -21,9 +21,6 @@ use crate::workload::{self, PodIdentity};
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
-/// The annotation of a controller or its pods, and its value, with which kup does not wait for a workload.
-pub(crate) const IGNORED: (&str, &str) = ("kup.dev/health", "ignore");
-
 /// The pods of a cluster.
 #[derive(Default)]
 pub(super) struct Pods {
@@ -90,7 +87,7 @@ pub(super) struct Workload {
     pub(super) api_version: String,
     /// The labels of its first pod.
     pub(super) labels: BTreeMap<String, String>,
-    /// Whether its pods have the annotation [`IGNORED`].
+    /// Whether its pods have the annotation that tells kup not to wait.
     pub(super) has_ignored_pods: bool,
     /// Whether a disruption budget selects its pods.
     pub(super) has_budget: bool,
@@ -378,7 +375,8 @@ impl Pods {
             self.owners.extend(owner.map(|owner| (owner.uid.clone(), index)));
             index
         });
-        self.workloads[index].has_ignored_pods |= metadata.annotations.health.as_deref() == Some(IGNORED.1);
+        self.workloads[index].has_ignored_pods |=
+            super::annotations::ignores(metadata.annotations.health.as_deref());
         index
     }
 }

@@ -14,7 +14,7 @@ use serde::Deserialize;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
 use crate::api;
-use crate::applications::{IGNORED, startup_allowance};
+use crate::applications::{annotations, startup_allowance};
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::DrainedPod;
@@ -235,7 +235,7 @@ impl Cluster {
         let state = &mut self.apps[app];
         state.has_budget |= has_budget;
         state.start_allowed = startup_allowance(pod).as_millis() as u64;
-        state.is_ignored |= api::annotation(&pod.metadata, IGNORED.0) == Some(IGNORED.1);
+        state.is_ignored |= annotations::ignores(api::annotation(&pod.metadata, annotations::HEALTH));
         state.moves =
             !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
     }

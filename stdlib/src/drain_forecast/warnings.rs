@@ -44,7 +44,10 @@ pub(super) async fn all(
     warnings.extend(broken_before(cluster));
     let gates = plan.applications.as_ref().map_or("", |settings| &settings.gates);
     let nodes = drains.iter().map(|drain| drain.node.as_str()).collect();
-    for read in [Operators::warnings(kube, gates).await, last_replicas(kube, &nodes).await] {
+    for read in [
+        Operators::for_plan(kube, gates).await.map(|found| found.warnings),
+        last_replicas(kube, &nodes).await,
+    ] {
         warnings.extend(read.unwrap_or_else(|failure| vec![failure.message]));
     }
     warnings

@@ -20,7 +20,7 @@ use kube::api::ObjectMeta;
 use serde::Serialize;
 
 use crate::applications::baseline::{Reported, Verdict};
-use crate::applications::{IGNORED, Watch, title};
+use crate::applications::{Watch, annotations, title};
 use crate::checks::MOST_NAMED;
 use crate::etcd::snapshot::unprivileged;
 use crate::health::blame::find_unready;
@@ -73,7 +73,7 @@ impl Workload {
     fn new(kind: &str, metadata: &ObjectMeta, selector: &LabelSelector, wanted: i32, ready: i32) -> Workload {
         let kind = kind.to_string();
         let name = api::full_name(metadata);
-        let is_ignored = api::annotation(metadata, IGNORED.0) == Some(IGNORED.1);
+        let is_ignored = annotations::ignores(api::annotation(metadata, annotations::HEALTH));
         Workload { kind, name, wanted, ready, is_ignored, selector: selector.clone() }
     }
 

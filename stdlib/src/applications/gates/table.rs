@@ -5,6 +5,7 @@ use engine::applications::Problems;
 use jiff::Timestamp;
 use runtime::syntax::toml_mistake;
 
+use super::spelling;
 use crate::dated_table::{DatedTable, table};
 use crate::verb::*;
 
@@ -40,7 +41,7 @@ pub struct Gate {
     /// How long an object may be unhealthy.
     pub(super) timeout: Option<Written<Duration>>,
     /// Whether this row only removes the one with its name.
-    off: bool,
+    pub(super) off: bool,
     #[serde(rename = "source")]
     _source: String,
 }
@@ -64,8 +65,11 @@ pub(super) struct Rule {
     /// The annotation of the object's pods that has the field, as JSON.
     pub(super) pod_annotation: Option<String>,
     /// The values of `role` in this annotation for which the rule does not apply.
+    #[serde(deserialize_with = "spelling::values")]
     except_roles: Vec<String>,
+    #[serde(deserialize_with = "spelling::values")]
     is: Vec<String>,
+    #[serde(deserialize_with = "spelling::values")]
     is_not: Vec<String>,
     same_as: Option<String>,
     no_new_keys: bool,
@@ -87,15 +91,90 @@ pub(super) struct Evidence<'e> {
 
 /// Returns the active rows: those of the table, with those of a user's file. Fails with the place of a mistake in the file.
 pub fn rows(own: &str) -> Result<Vec<Gate>, String> {
-    let own: Table = toml::from_str(own).map_err(|error| toml_mistake(own, error.span(), error.message()))?;
-    own.gate
-        .iter()
-        .try_for_each(|gate| gate.check().map_err(|mistake| format!("the gate `{}` {mistake}", gate.name)))?;
-    let built_in = TABLE.gate.iter().filter(|gate| own.gate.iter().all(|own| own.name != gate.name));
-    Ok(built_in.chain(&own.gate).filter(|gate| !gate.off).cloned().collect())
+    let own = own_rows(own)?;
+    let built_in = TABLE.gate.iter().filter(|gate| own.iter().all(|own| own.name != gate.name));
+    Ok(built_in.chain(&own).filter(|gate| !gate.off).cloned().collect())
+}
+
+/// Returns the rows of a user's file, in their usual spelling.
+pub(super) fn own_rows(own: &str) -> Result<Vec<Gate>, String> {
+    let table: Table =
+        toml::from_str(own).map_err(|error| toml_mistake(own, error.span(), error.message()))?;
+    let mut rows = table.gate;
+    for gate in &mut rows {
+        gate.respell();
+        gate.check().map_err(|mistake| format!("the gate `{}` {mistake}", gate.name))?;
+    }
+    Ok(rows)
+}
+
+/// Fails if a user's file has a mistake, or a part that could never match. Only a new plan is so strict, because a paused run of
+/// an older kup must continue with its file.
+pub fn check(own: &str) -> Result<(), String> {
+    let rows = own_rows(own)?;
+    if rows.is_empty() {
+        return Err("it has no `[[gate]]`".to_string());
+    }
+    for gate in rows {
+        if let Some(mistake) = gate.wrong_part() {
+            return Err(format!("the gate `{}` {mistake}", gate.name));
+        }
+    }
+    Ok(())
 }
 
 impl Gate {
+    fn respell(&mut self) {
+        let is_meant = |gate: &&Gate| self.off && gate.name.eq_ignore_ascii_case(self.name.trim());
+        if let Some(built_in) = TABLE.gate.iter().find(is_meant) {
+            self.name.clone_from(&built_in.name);
+        }
+        self.crd = spelling::crd(&self.crd);
+        self.pods = self.pods.as_deref().map(spelling::label);
+        self.node = self.node.as_deref().map(spelling::field);
+
+        if let Some(parts) = &mut self.parts {
+            parts.crd = spelling::crd(&parts.crd);
+            parts.node = spelling::field(&parts.node);
+            parts.owner = spelling::field(&parts.owner);
+        }
+        for rule in self.healthy.iter_mut().chain(&mut self.advice) {
+            rule.field = rule.field.as_deref().map(spelling::field);
+            rule.same_as = rule.same_as.as_deref().map(spelling::field);
+        }
+    }
+
+    /// Returns the first part that could never match.
+    fn wrong_part(&self) -> Option<String> {
+        let mut fields: Vec<&String> = self.node.iter().collect();
+        fields.extend(self.parts.iter().flat_map(|parts| [&parts.node, &parts.owner]));
+        let mut mistakes = vec![self.pods.as_deref().and_then(spelling::label_mistake)];
+        for rule in self.healthy.iter().chain(&self.advice) {
+            fields.extend(rule.field.iter().chain(&rule.same_as));
+            if rule.condition.is_some() {
+                mistakes.extend(
+                    rule.is.iter().chain(&rule.is_not).map(|status| spelling::status_mistake(status)),
+                );
+            }
+            if rule.condition.is_some() && rule.field.is_some() && rule.same_as.is_none() {
+                mistakes
+                    .push(Some("has a rule with `field` and `condition`; write a rule for each".to_string()));
+            }
+        }
+        mistakes.extend(fields.into_iter().map(|field| spelling::field_mistake(field)));
+        mistakes.into_iter().flatten().next()
+    }
+
+    /// Returns whether an object of its CRD matters.
+    pub(super) fn is_for(&self, object: &Json) -> bool {
+        self.object.as_ref().is_none_or(|name| object["metadata"]["name"] == **name)
+    }
+
+    /// Returns whether a rule reads the taints of a node.
+    pub(super) fn reads_taints(&self) -> bool {
+        self.healthy.iter().any(|rule| rule.no_taint.is_some())
+    }
+
     /// Fails if the row could never find a problem, or cannot be understood.
     fn check(&self) -> Result<(), &'static str> {
         let needs_pods = self.healthy.iter().any(|rule| rule.pod_annotation.is_some());
@@ -103,7 +182,7 @@ impl Gate {
             (self.name.is_empty(), "needs a `name`"),
             (
                 self.off && TABLE.gate.iter().all(|gate| gate.name != self.name),
-                "is `off`, but kup has no gate with this name",
+                "is `off`, but kup has no gate with this name; `kup tables --write DIR` writes its gates",
             ),
             (!self.off && !self.crd.contains('.'), "needs a `crd` such as `clusters.postgresql.cnpg.io`"),
             (!self.off && self.healthy.is_empty() && self.advice.is_empty(), "needs a rule in `healthy`"),
@@ -152,6 +231,33 @@ impl Rule {
         self.no_taint.is_some() || (has_subject && (compares || self.no_new_keys || self.newer_than_node))
     }
 
+    /// Names the field or the condition of a rule that is always true, because no object has it. With `is`, that is a problem.
+    pub(super) fn missing_in(&self, objects: &[&Json]) -> Option<String> {
+        let is_silent = self.is.is_empty() && !self.is_not.iter().any(String::is_empty) && !self.no_new_keys;
+        if !is_silent || self.pod_annotation.is_some() || self.no_taint.is_some() {
+            return None;
+        }
+        // The API leaves out a number that is 0, so only the field to compare with must exist.
+        let rule = Rule { field: self.same_as.clone().or(self.field.clone()), ..self.clone() };
+        let (name, _) = rule.read(&Json::Null);
+        objects.iter().all(|object| rule.read(object).1.is_empty()).then_some(name)
+    }
+
+    /// Returns the name of the field or the condition, and its value in an object.
+    fn read(&self, object: &Json) -> (String, String) {
+        let Some(kind) = &self.condition else {
+            let field = self.field.as_deref().unwrap_or_default();
+            return (field.to_string(), text(object, field));
+        };
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        let condition =
+            conditions.find(|condition| text(condition, "type").eq_ignore_ascii_case(kind.trim()));
+        (
+            format!("the condition {kind}"),
+            condition.map(|condition| text(condition, "status")).unwrap_or_default(),
+        )
+    }
+
     /// Returns whether the plan shows this advice for an object. Advice without a rule is always shown.
     pub(super) fn applies_to(&self, object: &Json) -> bool {
         !self.is_complete()
@@ -185,19 +291,10 @@ impl Rule {
 
     fn problems_in(&self, object: &Json, returned: Option<Timestamp>) -> Vec<(String, u64)> {
         let field = self.field.as_deref().unwrap_or_default();
-        let (name, found) = match &self.condition {
-            Some(kind) => {
-                let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
-                let condition = conditions.find(|condition| condition["type"] == **kind);
-                (
-                    format!("the condition {kind}"),
-                    condition.map(|condition| text(condition, "status")).unwrap_or_default(),
-                )
-            }
-            None => (field.to_string(), text(object, field)),
-        };
+        let (name, found) = self.read(object);
+        let is_among = |values: &[String]| values.iter().any(|value| value.eq_ignore_ascii_case(&found));
         let mut problems = Vec::new();
-        if (!self.is.is_empty() && !self.is.contains(&found)) || self.is_not.contains(&found) {
+        if (!self.is.is_empty() && !is_among(&self.is)) || is_among(&self.is_not) {
             problems.push((
                 if found.is_empty() { format!("{name} is missing") } else { format!("{name} is `{found}`") },
                 1,

@@ -1,0 +1,37 @@
+//! Finds the resource that a user's gate means. kubectl also accepts its singular, its kind and its short names.
+
+use super::table::text;
+use crate::verb::*;
+
+/// Returns `PLURAL.GROUP` for the name of a CRD, or the name itself if the cluster lists no such resource. `groups` is the answer for `/apis`.
+pub(super) async fn plural(kube: &kube::Client, groups: &Json, crd: &str) -> Result<String> {
+    let (name, written) = crd.split_once('.').unwrap_or_default();
+    for group in items(&groups["groups"]) {
+        let own = text(group, "name");
+        for version in items(&group["versions"]) {
+            let version = text(version, "version");
+            // kubectl also accepts `NAME.VERSION.GROUP`.
+            if written != own && written != format!("{version}.{own}") {
+                continue;
+            }
+            let path = format!("/apis/{own}/{version}");
+            let listed = api::unless(&[403, 404], &format!("list {path}"), api::get(kube, &path)).await?;
+            let listed = listed.unwrap_or_default();
+            if let Some(resource) = items(&listed["resources"]).find(|resource| has_name(resource, name)) {
+                return Ok(format!("{}.{own}", text(resource, "name")));
+            }
+        }
+    }
+    Ok(crd.to_string())
+}
+
+fn has_name(resource: &Json, name: &str) -> bool {
+    let names = ["name", "singularName", "kind"].map(|field| text(resource, field).to_lowercase());
+    let is_subresource = names[0].contains('/');
+    !is_subresource
+        && (names.iter().any(|own| own == name) || items(&resource["shortNames"]).any(|own| own == name))
+}
+
+fn items(list: &Json) -> std::slice::Iter<'_, Json> {
+    list.as_array().map_or(&[][..], Vec::as_slice).iter()
+}

@@ -1,0 +1,113 @@
+//! Says what each gate finds in a cluster. A gate of the user that finds nothing holds no drain back, so a plan warns of it.
+
+use std::collections::BTreeSet;
+
+use kube::api::ListParams;
+
+use super::table::{own_rows, text};
+use super::{Gate, Operators};
+use crate::checks::MOST_NAMED;
+use crate::verb::*;
+
+/// What the gates find before a run.
+#[derive(Default)]
+pub(crate) struct Found {
+    /// A line for each gate with objects, such as `RabbitMQ: 1 object, on w1, w2`.
+    pub(crate) lines: Vec<String>,
+    /// A warning for each gate of the user that finds no resource, no object, no node or no field.
+    pub(crate) warnings: Vec<String>,
+}
+
+impl Operators {
+    /// Returns what each gate finds. `own` is the text of the user's file.
+    pub(super) async fn found(&mut self, kube: &kube::Client, own: &str) -> Result<Found> {
+        let active = self.rows(kube, own).await?;
+        let own = own_rows(own).map_err(Failure::last)?;
+        let mut found = Found::default();
+        let mut warn = |gate: &Gate, what: String| {
+            if own.iter().any(|own| own.name == gate.name) {
+                found.warnings.push(format!("the gate `{}` {what}; correct the file in `gates`", gate.name));
+            }
+        };
+        for gate in own.iter().filter(|gate| !gate.off && active.iter().all(|row| row.name != gate.name)) {
+            warn(gate, format!("is not active, because the cluster has no resource `{}`", gate.crd));
+        }
+
+        let mut lines = Vec::new();
+        for gate in active.iter() {
+            let all = self.of_crd(kube, &gate.crd, Duration::ZERO).await?;
+            // A missing right has its own warning.
+            if gate.healthy.is_empty() || self.forbidden.iter().any(|warning| warning.contains(&gate.crd)) {
+                continue;
+            }
+
+            let objects: Vec<&Json> = all.iter().filter(|object| gate.is_for(object)).collect();
+            if objects.is_empty() {
+                let name = gate.object.as_ref().map_or(String::new(), |name| format!(" `{name}`"));
+                warn(gate, format!("finds no object{name} of `{}`", gate.crd));
+                continue;
+            }
+
+            let nodes: Vec<String> = self.nodes_of(kube, gate, &objects).await?.into_iter().collect();
+            let place = if !gate.is_about_nodes() {
+                "for each node".to_string()
+            } else if nodes.is_empty() {
+                warn(gate, format!("{}, so it holds no drain back", no_node(gate, objects[0])));
+                "on no node".to_string()
+            } else {
+                format!("on {}", first_of(&nodes, MOST_NAMED))
+            };
+            lines.push(format!("{}: {}, {place}", gate.name, count(objects.len(), "object")));
+
+            for subject in gate.healthy.iter().filter_map(|rule| rule.missing_in(&objects)) {
+                warn(gate, format!("reads {subject}, which no object has"));
+            }
+        }
+        Ok(Found { lines, ..found })
+    }
+
+    /// Returns the nodes on which some objects depend.
+    async fn nodes_of(
+        &mut self,
+        kube: &kube::Client,
+        gate: &Gate,
+        objects: &[&Json],
+    ) -> Result<BTreeSet<String>> {
+        let mut nodes = BTreeSet::new();
+        if gate.pods.is_some() {
+            for object in objects {
+                let Some((key, value)) = gate.label(object) else { continue };
+                let path = match text(object, "metadata.namespace").as_str() {
+                    "" => "/api/v1/pods".to_string(),
+                    namespace => format!("/api/v1/namespaces/{namespace}/pods"),
+                };
+                let params = ListParams::default().labels(&format!("{key}={value}"));
+                let pods = self.list(kube, &path, params, Duration::ZERO).await?.unwrap_or_default();
+                nodes.extend(pods.iter().map(|pod| text(pod, "spec.nodeName")));
+            }
+        } else if let Some(parts) = &gate.parts {
+            let names: BTreeSet<String> =
+                objects.iter().map(|object| text(object, "metadata.name")).collect();
+            for part in self.of_crd(kube, &parts.crd, Duration::ZERO).await?.iter() {
+                if names.contains(&text(part, &parts.owner)) {
+                    nodes.insert(text(part, &parts.node));
+                }
+            }
+        } else if let Some(field) = &gate.node {
+            nodes.extend(objects.iter().map(|object| text(object, field)));
+        }
+        nodes.remove("");
+        Ok(nodes)
+    }
+}
+
+/// Says why an object depends on no node.
+fn no_node(gate: &Gate, object: &Json) -> String {
+    if let Some((key, value)) = gate.label(object) {
+        format!("finds no pod with the label `{key}={value}`")
+    } else if let Some(parts) = &gate.parts {
+        format!("finds no object of `{}` with `{}` and `{}`", parts.crd, parts.owner, parts.node)
+    } else {
+        format!("finds no node in `{}`", gate.node.as_deref().unwrap_or_default())
+    }
+}
