@@ -132,6 +132,9 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["ip", "-o", "address", "show", "scope", "global"] => {
             process.world(|w| success(virtual_address::addresses(w, &process.node)))
         }
+        ["getent", "ahosts", name] => {
+            process.world(|w| virtual_address::resolve(w, name)).map_or_else(|| failure(2, ""), success)
+        }
         ["iptables", "--version"] => success("iptables v1.8.9 (nf_tables)\n"),
         ["env"] => process.on(|n| success(environment(n))),
         ["df", args @ ..] if process.on(|n| n.fault_occurs(FaultKind::DiskFull)) => {

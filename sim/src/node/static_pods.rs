@@ -108,9 +108,35 @@ pub(crate) fn follow_manifests(process: &Process, before: &[Option<String>]) {
                     stop_static_pod(w, name, component);
                 }
             }),
+            _ if process.world(|w| waits_for_kubelet(w, &process.node, component)) => {
+                start_with_kubelet(process, component);
+            }
             _ => restart_static_pod(process, component, 3, 15),
         }
     }
+}
+
+fn has_kubelet(world: &World, name: &str) -> bool {
+    let node = &world.nodes[name];
+    node.kubelet_active && node.kubelet_failure.is_none()
+}
+
+/// Returns whether a static pod is stopped, and no kubelet runs that could start it.
+fn waits_for_kubelet(world: &World, name: &str, component: &str) -> bool {
+    !has_kubelet(world, name) && !world.component_up(name, component)
+}
+
+/// Starts a stopped pod from its new manifest when the kubelet is back, unless it has replaced the container by then.
+fn start_with_kubelet(process: &Process, component: &'static str) {
+    let process = process.clone();
+    tokio::spawn(async move {
+        kubelet_sync::wait_until(&process.shared, |world: &World| has_kubelet(world, &process.node)).await;
+        process.later(15, move |w, name| {
+            if !w.component_up(name, component) {
+                run_static_pod(w, name, component);
+            }
+        });
+    });
 }
 
 /// Stops the process of a static pod.
@@ -135,11 +161,7 @@ pub(crate) fn restart_static_pod(process: &Process, component: &'static str, sto
 pub(crate) fn replace_container(process: &Process, component: &'static str, seconds: u64) {
     let process = process.clone();
     tokio::spawn(async move {
-        let runs = |world: &World| {
-            let node = &world.nodes[&process.node];
-            node.kubelet_active && node.kubelet_failure.is_none()
-        };
-        kubelet_sync::wait_until(&process.shared, runs).await;
+        kubelet_sync::wait_until(&process.shared, |world: &World| has_kubelet(world, &process.node)).await;
         process.later(seconds, move |w, name| run_static_pod(w, name, component));
     });
 }

@@ -53,6 +53,9 @@ pub struct Shape {
     /// The program that moves the address of the API between the control plane nodes.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub virtual_address: Option<VirtualAddress>,
+    /// Whether only the first control plane node can hold this address, although the program runs on all of them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub broken_failover: bool,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
     /// The way in which the control plane and the kubelets run. Not used for k3s and RKE2.
@@ -106,6 +109,7 @@ impl Default for Shape {
             unlabelled: Vec::new(),
             crictl: true,
             virtual_address: None,
+            broken_failover: false,
             etcd: EtcdPlace::default(),
             components: Components::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),

@@ -174,17 +174,21 @@ impl Node {
 
     /// Returns whether the API server of this node uses only the etcd member next to it.
     pub(crate) fn uses_only_own_member(&self) -> bool {
-        let has_list = || self.etcd_servers().is_some_and(|servers| servers.contains(','));
+        let has_list = || self.etcd_flags().join(",").contains(',');
         self.control_plane && self.etcd && !self.serves_etcd() && !has_list()
     }
 
-    /// Returns the value of `--etcd-servers` in the manifest of the API server.
+    /// Returns the first value of `--etcd-servers` in the manifest of the API server.
     pub(crate) fn etcd_servers(&self) -> Option<String> {
-        let manifest = self.files.text(&manifest_path("kube-apiserver"))?;
-        let mut words = manifest.lines().filter_map(|line| line.trim().strip_prefix("- "));
-        words.find_map(|word| {
-            word.trim_matches(['"', '\'']).strip_prefix("--etcd-servers=").map(str::to_string)
-        })
+        self.etcd_flags().into_iter().next()
+    }
+
+    /// Returns all values of this flag. The API server adds them up.
+    fn etcd_flags(&self) -> Vec<String> {
+        let manifest = self.files.text(&manifest_path("kube-apiserver")).unwrap_or_default();
+        let words = manifest.lines().filter_map(|line| line.trim().strip_prefix("- "));
+        let values = words.filter_map(|word| word.trim_matches(['"', '\'']).strip_prefix("--etcd-servers="));
+        values.map(str::to_string).collect()
     }
 
     /// Returns the static pods of this control plane node, in the order in which kubeadm upgrades them. etcd

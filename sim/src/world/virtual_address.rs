@@ -9,11 +9,15 @@ use crate::shape::VirtualAddress;
 /// The address, which no node has by itself.
 const ADDRESS: &str = "10.77.255.10";
 
+/// The name in the `controlPlaneEndpoint`, and its address if it leads to a load balancer outside the cluster.
+const ENDPOINT: (&str, &str) = ("api.sim", "10.77.255.1");
+
 impl World {
     /// Returns the node that has the virtual address. The first node has the highest priority.
     pub fn address_holder(&self) -> Option<&str> {
         let program = self.shape.virtual_address?;
-        self.control_plane().find(|name| program.runs_on(&self.nodes[*name]))
+        let able = if self.shape.broken_failover { 1 } else { usize::MAX };
+        self.control_plane().take(able).find(|name| program.runs_on(&self.nodes[*name]))
     }
 }
 
@@ -26,6 +30,17 @@ pub(crate) fn addresses(world: &World, name: &str) -> String {
     };
     let moving = (world.address_holder() == Some(name)).then(|| line(ADDRESS, 32));
     line(&world.nodes[name].address, 16) + &moving.unwrap_or_default()
+}
+
+/// Prints the addresses of a name, as `getent ahosts` does. Returns `None` for an unknown name.
+pub(crate) fn resolve(world: &World, name: &str) -> Option<String> {
+    let address = match name {
+        "localhost" => "127.0.0.1",
+        _ if name == ENDPOINT.0 && world.shape.virtual_address.is_some() => ADDRESS,
+        _ if name == ENDPOINT.0 => ENDPOINT.1,
+        _ => world.nodes.get(name)?.address.as_str(),
+    };
+    Some(format!("{address:<15} STREAM {name}\n{address:<15} DGRAM  \n{address:<15} RAW    \n"))
 }
 
 impl VirtualAddress {

@@ -36,7 +36,44 @@ pub(super) fn apply(files: &Files, folder: &str, target: &str, text: String) -> 
             })?;
         }
     }
-    object.map_or(Ok(text), |object| serde_saphyr::to_string(&object).map_err(|why| why.to_string()))
+    match object {
+        None => Ok(text),
+        Some(pod) if pod["kind"] == "Pod" => Ok(block(&pod)),
+        Some(other) => serde_saphyr::to_string(&other).map_err(|why| why.to_string()),
+    }
+}
+
+/// Writes YAML as kubeadm does, so that a patched manifest differs from a plain one only in the lines of the patch.
+fn block(value: &Value) -> String {
+    let mut text = String::new();
+    match value {
+        Value::Object(fields) if !fields.is_empty() => {
+            for (key, value) in fields {
+                let inner = block(value);
+                let field = match value {
+                    Value::Object(fields) if !fields.is_empty() => format!("\n  {}", indented(&inner)),
+                    Value::Array(items) if !items.is_empty() => format!("\n{inner}"),
+                    _ => format!(" {inner}"),
+                };
+                text.push_str(&format!("{key}:{field}"));
+            }
+        }
+        Value::Array(items) if !items.is_empty() => {
+            for item in items {
+                text.push_str(&format!("- {}", indented(&block(item))));
+            }
+        }
+        Value::String(word) if serde_saphyr::from_str::<Value>(word).is_ok_and(|read| read == *value) => {
+            text = format!("{word}\n");
+        }
+        other => text = format!("{other}\n"),
+    }
+    text
+}
+
+/// Indents all lines but the first one.
+fn indented(text: &str) -> String {
+    format!("{}\n", text.trim_end().replace('\n', "\n  "))
 }
 
 /// Applies a patch of the type in the name of its file.
