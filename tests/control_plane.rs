@@ -1,6 +1,9 @@
 //! Upgrades of a control plane that its clients do not notice: `leave service`, the setting `smooth`, and the list of etcd
 //! members that the API servers get.
 
+mod member_list;
+mod takeover;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
@@ -18,7 +21,7 @@ const TARGET: (&str, &str) = ("target", "v1.34.2");
 const SMOOTH: (&str, &str) = ("smooth", "true");
 const MINOR: &str = "kubeadm-minor";
 const NODES: [&str; 3] = ["cp1", "cp2", "cp3"];
-const MEMBERS: &str = "https://10.77.0.11:2379,https://10.77.0.12:2379,https://10.77.0.13:2379";
+const OWN_MEMBER: &str = "https://127.0.0.1:2379";
 const MANIFEST: &str = "/etc/kubernetes/manifests/kube-apiserver.yaml";
 
 /// Starts three control plane nodes and a worker. `more` are further lines of the shape.
@@ -47,6 +50,20 @@ async fn blockers(cluster: &Cluster, playbook: &str, given: Given) -> String {
     let plan =
         planned(cluster, &cluster.ports(), &shipped(playbook, ""), given, &[], Path::new("/job")).await;
     plan.blockers.iter().map(|(_, failure)| format!("{}; {}\n", failure.message, failure.hint)).collect()
+}
+
+/// Returns the plan of a playbook as JSON, with the notes and warnings of its checks.
+async fn said(cluster: &Cluster, playbook: &str, given: Given) -> String {
+    let plan =
+        planned(cluster, &cluster.ports(), &shipped(playbook, ""), given, &[], Path::new("/job")).await;
+    json!(*plan.plan).to_string()
+}
+
+/// Returns as soon as the cluster is in a state.
+async fn until(cluster: &Cluster, holds: fn(&World) -> bool) {
+    while !holds(&lock(&cluster.world)) {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Returns the values of a flag of an API server.
@@ -179,7 +196,7 @@ fn only_the_setting_changes_flags() {
         // The cluster has the version already, and still gets the flags.
         run(&cluster, MINOR, &[TARGET, SMOOTH]).await;
         for node in NODES {
-            assert_eq!(flag(&cluster, node, "etcd-servers"), [MEMBERS]);
+            assert_eq!(flag(&cluster, node, "etcd-servers"), [OWN_MEMBER]);
             assert_eq!(flag(&cluster, node, "shutdown-delay-duration"), ["7s"]);
             assert_eq!(flag(&cluster, node, "shutdown-watch-termination-grace-period"), ["2s"]);
         }
@@ -187,46 +204,8 @@ fn only_the_setting_changes_flags() {
     });
 }
 
-#[test]
-fn etcd_is_last_and_gets_new_certificates_also_if_its_manifest_stays() {
-    sim::runtime().block_on(async {
-        let cluster = cluster("");
-        let hanging = watch(&cluster, |world| {
-            let is_alone =
-                |node: &str| world.nodes[node].files.text(MANIFEST).unwrap().contains("127.0.0.1:2379");
-            NODES
-                .into_iter()
-                .filter(|node| !world.etcd.is_up(node) && is_alone(node))
-                .map(String::from)
-                .collect()
-        });
-        // Both patches have the same etcd.
-        run(&cluster, "kubeadm-patch", &[("target", "v1.33.5"), SMOOTH]).await;
-        for node in lock(&cluster.world).nodes.values().filter(|node| node.control_plane) {
-            assert!(node.etcd_certificates > Duration::from_hours(24 * 365), "{}", node.name);
-        }
-        // A cluster that has the flags needs neither the setting nor a second command.
-        run(&cluster, MINOR, &[TARGET]).await;
-        assert_eq!(commands(&cluster, "cp2").lines().filter(|line| is_etcd_last(line)).count(), 1);
-        assert_eq!(*hanging.lock().unwrap(), BTreeSet::new());
-        assert!(lock(&cluster.world).etcd.members.values().all(|member| member.version.starts_with("3.6.")));
-    });
-}
-
 fn is_etcd_last(line: &str) -> bool {
     line.starts_with("systemd-run") && line.contains("kubeadm upgrade node phase control-plane")
-}
-
-#[test]
-fn an_upgrade_that_has_ended_before_etcd_is_not_done() {
-    sim::runtime().block_on(async {
-        let cluster = cluster("");
-        run(&cluster, MINOR, &[TARGET, SMOOTH]).await;
-        lock(&cluster.world).nodes["cp2"].files.write("/var/lib/kup/etcd-is-last", "", 0o600);
-        let changed = run(&cluster, MINOR, &[TARGET]).await;
-        assert!(changed.contains(&"control_plane/cp2/kubeadm-upgrade-node".to_string()), "{changed:?}");
-        assert_eq!(run(&cluster, MINOR, &[TARGET]).await, [""; 0]);
-    });
 }
 
 const PATCHES: (&str, &str) = ("patches", "/etc/kubernetes/patches");
@@ -252,7 +231,8 @@ fn the_values_of_the_user_win() {
         run(&cluster, MINOR, &[TARGET, SMOOTH, PATCHES]).await;
         assert_eq!(flag(&cluster, "cp3", "shutdown-delay-duration"), ["20s"]);
         assert_eq!(flag(&cluster, "cp3", watches), ["9s"]);
-        assert_eq!(flag(&cluster, "cp3", "etcd-servers"), [MEMBERS]);
+        assert_eq!(flag(&cluster, "cp3", "etcd-servers"), [OWN_MEMBER]);
+        assert!(commands(&cluster, "cp3").lines().any(is_etcd_last));
     });
 }
 
@@ -285,37 +265,6 @@ fn other_clusters_get_only_the_flags_that_help_them() {
         assert!(!changed.iter().any(|key| key.contains("service")), "{changed:?}");
         assert!(!configuration(&cluster).contains("extraArgs"));
     });
-}
-
-/// Lets the list of members have an address that no member has, as after the replacement of cp3.
-fn make_list_stale(cluster: &Cluster) {
-    edit_configuration(cluster, "10.77.0.13", "10.77.0.99");
-    for node in NODES {
-        let mut world = lock(&cluster.world);
-        let text = world.nodes[node].files.text(MANIFEST).unwrap();
-        let stale = text.replace("https://10.77.0.13:2379", "https://10.77.0.99:2379");
-        world.nodes[node].files.write(MANIFEST, stale + "# stale\n", 0o600);
-    }
-}
-
-#[test]
-fn preflight_finds_a_stale_list_and_a_playbook_repairs_it() {
-    const PATCH: Given = &[("target", "v1.34.3")];
-    let repairs: [(&str, Given); 2] = [("etcd-servers", &[]), ("node-replace", &[("old", "cp3")])];
-    for (playbook, given) in repairs {
-        sim::runtime().block_on(async {
-            let cluster = cluster("");
-            run(&cluster, MINOR, &[TARGET, SMOOTH]).await;
-            make_list_stale(&cluster);
-            let said = blockers(&cluster, MINOR, PATCH).await;
-            assert!(said.contains("has https://10.77.0.99:2379, which is not a member of etcd"), "{said}");
-            assert!(said.contains("`kup run std/etcd-servers`"), "{said}");
-
-            run(&cluster, playbook, given).await;
-            assert_eq!(NODES.map(|node| flag(&cluster, node, "etcd-servers")), [[MEMBERS]; 3], "{playbook}");
-            assert_eq!(blockers(&cluster, MINOR, PATCH).await, "");
-        });
-    }
 }
 
 #[test]

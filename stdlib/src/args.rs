@@ -69,6 +69,11 @@ pub fn is_true(cx: &Context, name: &str) -> bool {
     cx.args.get(name) == Some(&Value::Bool(true))
 }
 
+/// Returns whether a step that `turn_off` can name is on. The plans of older versions do not have its argument.
+pub(crate) fn is_on(cx: &Context, name: &str) -> bool {
+    cx.args.get(name) != Some(&Value::Bool(false))
+}
+
 /// Reads an optional secret. Its content may only be passed to the standard input of a command.
 pub(crate) async fn secret(cx: &Context, name: &str) -> Result<Option<String>> {
     match cx.args.get(name) {

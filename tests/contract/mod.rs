@@ -101,6 +101,8 @@ fn before() -> Vec<Case> {
             "cat /etc/machine-id /proc/sys/kernel/osrelease /proc/self/cgroup /etc/os-release",
             Words(&["ID=debian", "VERSION_ID=\"12\""]),
         ),
+        cp("getent ahosts localhost", Words(&["127.0.0.1 ", " STREAM "])),
+        cp("ip -o address show scope global", Words(&[" inet ", " scope global "])),
         cp("cat /proc/sys/kernel/random/boot_id", Lines),
         cp("kubelet --version", Lines),
         cp("kubeadm version -o short", Lines),

@@ -7,6 +7,7 @@
 use std::net::IpAddr;
 
 use crate::components::component::{SERVER, State, server_port};
+use crate::node::service::others;
 use crate::verb::*;
 
 const UNIT: &str = "kup-closed-port";
@@ -31,7 +32,7 @@ fn has_other_server(cx: &Context, component: &str) -> bool {
 
 fn needs_closing(cx: &Context, component: &str, state: &State) -> bool {
     let has_delay = state.flags.get(DELAY).is_some_and(|delay| !["0", "0s"].contains(&delay.as_str()));
-    has_other_server(cx, component) && !has_delay
+    has_other_server(cx, component) && !has_delay && args::is_on(cx, "closes_port")
 }
 
 /// Returns a warning if kup cannot take a component out of its load balancer.
@@ -46,7 +47,8 @@ pub(super) async fn warning(cx: &Context, host: &Host, component: &str, state: &
     })
 }
 
-/// Closes the port of an API server for new connections from other hosts. Without iptables, it stays open.
+/// Closes the port of an API server for new connections from other hosts. It stays open without iptables, or if no other
+/// server works.
 pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &State) -> Result<()> {
     if !needs_closing(cx, component, state) {
         return Ok(());
@@ -59,6 +61,10 @@ pub(super) async fn leave(cx: &Context, host: &Host, component: &str, state: &St
     // Each family has its own program. Without an address, a server advertises one in the family of its `--bind-address`.
     let reached_at = bound.or(address("advertise-address")).or(address("bind-address"));
     let program = if reached_at.is_some_and(|address| address.is_ipv6()) { "ip6tables" } else { "iptables" };
+
+    if others::in_service(cx, host).await.is_empty() {
+        return Ok(());
+    }
 
     let rule =
         format!("INPUT ! -i lo {only_to}-p tcp --syn --dport {port} -j REJECT --reject-with tcp-reset");
@@ -118,6 +124,20 @@ mod tests {
         assert!(warning.unwrap().contains("install iptables"));
         assert_eq!(restart(1, "").await, (String::new(), None));
         assert_eq!(restart(3, "--shutdown-delay-duration=20s").await, (String::new(), None));
+    }
+
+    #[tokio::test]
+    async fn leaves_the_port_open_if_it_is_turned_off_or_no_other_server_is_in_service() {
+        let out_of_service = Fixture::default().file(crate::node::service::MARK, "{}");
+        for (fixture, closes_port) in [(Fixture::default(), false), (out_of_service, true)] {
+            let mut cx = fixture.step(&[("closes_port", Value::Bool(closes_port))]);
+            let server = |name: &str| (name.to_string(), Node { control_plane: true, ..Node::default() });
+            Arc::make_mut(&mut Arc::make_mut(&mut cx.session).inventory)
+                .nodes
+                .extend(["cp1", "cp2"].map(server));
+            leave(&cx, &Host::of(&cx).unwrap(), SERVER, &State::default()).await.unwrap();
+            assert!(!fixture.sent().contains("iptables"));
+        }
     }
 
     #[tokio::test]

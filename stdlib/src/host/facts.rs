@@ -88,6 +88,11 @@ impl Facts {
         files
     }
 
+    /// Replaces the output of a command.
+    pub(crate) fn set(&mut self, query: &str, answer: String) {
+        self.answers.insert(query.to_string(), answer);
+    }
+
     /// Returns the output of a command; empty if it read a file that does not exist.
     pub(crate) fn of(&self, query: &str) -> &str {
         self.answers.get(query).map_or("", String::as_str)

@@ -1,5 +1,5 @@
-//! `update etcd servers`: keeps `--etcd-servers` true, if it lists the members of a stacked etcd. kubeadm does not change this
-//! list when a member joins or leaves.
+//! `update etcd servers`: keeps a lasting list of the members of a stacked etcd in `--etcd-servers` true, or removes it. kubeadm
+//! does not change this list when a member joins or leaves. `smooth=true` of kup 0.4.0 has added such a list.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,14 +15,16 @@ use crate::finding::ETCD_SERVERS;
 use crate::host::flags;
 use crate::kubeadm::expected_pod;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
+use crate::kubeadm::patches::Patches;
 use crate::kubeadm::upgrade::{self, Component};
+use crate::node::service::member_list;
 use crate::verb::*;
 
 /// The name of the flag.
 pub(crate) const FLAG: &str = "etcd-servers";
 
 /// Returns the addresses of the members that serve clients, as the member of a host lists them.
-pub(crate) async fn members(host: &Host) -> Result<Vec<String>> {
+async fn members(host: &Host) -> Result<Vec<String>> {
     Ok(urls(&Etcd::on(host).await?.members().await?))
 }
 
@@ -50,12 +52,16 @@ fn is_stale(value: &str, members: &[String]) -> bool {
     has_addresses && !listed.is_disjoint(&members) && listed != members
 }
 
+fn is_list(value: &str) -> bool {
+    flags::listed(value).count() > 1
+}
+
 /// Returns the list in a ClusterConfiguration. That of an external etcd belongs to the user.
 fn configured(cluster: &Json) -> Option<String> {
     expected_pod::given(SERVER, cluster).remove(FLAG).filter(|_| !cluster["etcd"]["external"].is_object())
 }
 
-/// Adds the stale lists of a cluster to the findings of a check. A member that does not exist prevents an upgrade.
+/// Adds the lists of a cluster to the findings of a check. A member that does not exist prevents an upgrade.
 pub(crate) async fn judge(
     cx: &Context,
     members: &[ListedMember],
@@ -66,6 +72,16 @@ pub(crate) async fn judge(
     let Some(kept) = CLUSTER.find(&kube).await?.and_then(|kept| configured(&kept.value)) else {
         return Ok(());
     };
+    if is_list(&kept) {
+        let text = format!(
+            "--{FLAG} of the ClusterConfiguration has several members, as after `smooth=true` of kup 0.4.0. So one member that \
+             hangs can stall all API servers for about 40 seconds"
+        );
+        let hint =
+            "let each API server use its own member again: `kup run std/etcd-servers --set members=own`";
+        findings.warn(ETCD_SERVERS.here(text).with_hint(hint));
+    }
+
     let of_pod = |pod: &Pod| {
         let (_, value) = flags::pairs(api::command_words(pod).cloned()).find(|(name, _)| name == FLAG)?;
         Some((format!("the API server of {}", api::node_name(pod)?), value))
@@ -85,19 +101,29 @@ pub(crate) async fn judge(
     Ok(())
 }
 
-/// The lists that are stale for a node.
+/// The lists that must change for a node.
 struct StaleLists {
+    /// The new value for the API server.
     members: String,
-    /// Whether the list in the ClusterConfiguration is stale.
+    /// Whether the list in the ClusterConfiguration must change.
     configuration: bool,
-    /// The stale list in the manifest of the node.
+    /// The list in the manifest of the node, if it must change.
     manifest: Option<String>,
+}
+
+/// Returns whether the step removes the lists.
+fn removes(cx: &Context) -> bool {
+    args::is(cx, "members", "own")
 }
 
 impl StaleLists {
     /// Returns `None` if the cluster has no list of members.
     async fn of(cx: &Context, host: &Host) -> Result<Option<StaleLists>> {
         let kept = CLUSTER.read(&api::client(&cx.ports)?).await?;
+        if removes(cx) {
+            return StaleLists::to_remove(host, kept.value).await;
+        }
+
         let Some(list) = configured(&kept.value) else { return Ok(None) };
         let members = members(host).await?;
         let pod = document::object(&manifest::read(host, SERVER).await?).unwrap_or_default();
@@ -107,6 +133,29 @@ impl StaleLists {
             manifest,
             members: members.join(","),
         }))
+    }
+
+    /// Returns the lists of a node that has its own member. Its API server gets the value that kubeadm would write.
+    async fn to_remove(host: &Host, mut cluster: Json) -> Result<Option<StaleLists>> {
+        if cluster["etcd"]["external"].is_object() || !host.node.as_ref().is_some_and(|node| node.stacked()) {
+            return Ok(None);
+        }
+        let configuration = configured(&cluster).is_some_and(|list| is_list(&list));
+        if configuration {
+            set_flag(&mut cluster, "apiServer", FLAG, None);
+        }
+
+        let text = member_list::original(host, &manifest::read(host, SERVER).await?).await?;
+        let pod = document::object(&text).unwrap_or_default();
+        let manifest = settings::flags_of(SERVER, &pod).remove(FLAG).filter(|own| is_list(own));
+        if !configuration && manifest.is_none() {
+            return Ok(None);
+        }
+
+        let mut written = expected_pod::after_upgrade(SERVER, &pod, &cluster, &Patches::default())
+            .map_err(Failure::last)?;
+        let members = written.remove(&format!("--{FLAG}")).unwrap_or_default();
+        Ok(Some(StaleLists { members, configuration, manifest }))
     }
 }
 
@@ -130,9 +179,11 @@ impl Action for UpdateEtcdServers {
         let Some(stale) = StaleLists::of(cx, &host).await? else { return Ok(Progress::Done(Value::None)) };
         if stale.configuration {
             let mut kept = CLUSTER.read(&kube).await?;
-            set_flag(&mut kept.value, "apiServer", FLAG, Some(&stale.members));
+            let list = if removes(cx) { None } else { Some(stale.members.as_str()) };
+            set_flag(&mut kept.value, "apiServer", FLAG, list);
             CLUSTER.write(&kube, &yaml(&kept.value), kept.annotation.as_deref()).await?;
         }
+
         let Some(old) = stale.manifest else { return Ok(Progress::Done(Value::None)) };
         let pods = upgrade::components(&kube, &host.name).await?;
         let hash = pods.into_iter().find(|pod| pod.name == SERVER).map(|pod| pod.hash).unwrap_or_default();

@@ -1,5 +1,5 @@
-//! The flags with which an API server restarts without failed requests. `smooth=true` adds them to the ClusterConfiguration,
-//! where they stay. A value that the user has set always wins.
+//! The flags with which an API server stops gracefully. `smooth=true` adds them to the ClusterConfiguration, where they stay.
+//! A value that the user has set always wins.
 //!
 //! `--shutdown-send-retry-after` is not among them, because it answers 429 on open connections.
 //! kubernetes/apiserver: pkg/server/genericapiserver.go, `RunWithContext`.
@@ -9,26 +9,22 @@ use crate::components::configuration::{CLUSTER, set_flag};
 use crate::components::shutdown::{DELAY, WATCHES};
 use crate::components::yaml::yaml;
 use crate::host::{facts, flags};
-use crate::kubeadm::etcd_servers::{self, FLAG as MEMBERS};
+use crate::kubeadm::etcd_servers::FLAG as MEMBERS;
 use crate::kubeadm::expected_pod::{self, Settings};
 use crate::kubeadm::manifest;
 use crate::kubeadm::options::Options;
 use crate::kubeadm::patches::Patches;
 use crate::verb::*;
 
-const NAMES: [&str; 3] = [MEMBERS, DELAY.0, WATCHES.0];
-
-/// With fewer members, etcd has no quorum while one of them restarts, so the list of members does not help.
-const FEWEST_MEMBERS: usize = 3;
+const NAMES: [&str; 2] = [DELAY.0, WATCHES.0];
 
 /// Returns the names of the flags that would help a cluster, and that its ClusterConfiguration does not have.
 fn unset(cx: &Context, cluster: &Json) -> Vec<&'static str> {
-    let servers = facts::control_planes(cx).count();
-    let members = facts::control_planes(cx).filter(|node| node.stacked()).count();
-    let is_local = !cluster["etcd"]["external"].is_object();
-    let helps = |name: &&str| servers > 1 && (*name != MEMBERS || (is_local && members >= FEWEST_MEMBERS));
+    if facts::control_planes(cx).count() < 2 {
+        return Vec::new();
+    }
     let given = expected_pod::given(SERVER, cluster);
-    NAMES.into_iter().filter(helps).filter(|name| !given.contains_key(*name)).collect()
+    NAMES.into_iter().filter(|name| !given.contains_key(*name)).collect()
 }
 
 /// Returns the names of the flags that `smooth=true` adds: those that no patch of any node sets either.
@@ -60,37 +56,32 @@ pub(crate) async fn note(cx: &Context, options: &Options, cluster: &Json) -> Res
     if options.smooth {
         let names = to_add(cx, options, cluster).await?;
         let flags: Vec<String> = names.iter().map(|name| format!("--{name}")).collect();
-        let text = format!("`smooth` adds {} to the API servers, also for later upgrades", flags.join(", "));
+        let text = format!(
+            "`smooth` adds {} to the API servers, also for later upgrades. A load balancer only gains from the delay if it \
+             checks /readyz, and not /healthz as in the examples of kubeadm",
+            flags.join(", ")
+        );
         return Ok((!names.is_empty()).then_some(text));
     }
-    let names = unset(cx, cluster);
-    let offer = match names.contains(&MEMBERS) {
-        true => {
-            "`--set smooth=true` makes this upgrade faster, and no request hangs while etcd restarts. The price: its flags \
-             stay in the cluster, and a slow member of etcd then slows all API servers (`kup doc control-plane`)"
-        }
-        false => {
-            "with `--set smooth=true`, load balancers notice a restart of an API server in time. The price: its flags stay \
-             in the cluster, and each stop takes 7 seconds longer (`kup doc control-plane`)"
-        }
-    };
-    Ok((!names.is_empty()).then(|| offer.to_string()))
+
+    let offer = "with `--set smooth=true`, a load balancer that checks /readyz notices a restart of an API server in time. The \
+                 price: two flags stay in the cluster, and each stop takes 7 seconds longer (`kup doc control-plane`)";
+    Ok((!unset(cx, cluster).is_empty()).then(|| offer.to_string()))
 }
 
 /// Adds the flags to the ClusterConfiguration. The next `kubeadm upgrade` of each node puts them into effect.
-pub(crate) async fn configure(cx: &Context, host: &Host, options: &Options) -> Result<()> {
+pub(crate) async fn configure(cx: &Context, options: &Options) -> Result<()> {
     let kube = api::client(&cx.ports)?;
     let mut kept = CLUSTER.read(&kube).await?;
     let names = to_add(cx, options, &kept.value).await?;
-    for name in &names {
-        let value = match [DELAY, WATCHES].into_iter().find(|(known, _)| known == name) {
-            Some((_, value)) => value.to_string(),
-            None => etcd_servers::members(host).await?.join(","),
-        };
-        set_flag(&mut kept.value, "apiServer", name, Some(&value));
-    }
     if names.is_empty() {
         return Ok(());
+    }
+
+    for (name, value) in [DELAY, WATCHES] {
+        if names.contains(&name) {
+            set_flag(&mut kept.value, "apiServer", name, Some(value));
+        }
     }
     CLUSTER.write(&kube, &yaml(&kept.value), kept.annotation.as_deref()).await
 }

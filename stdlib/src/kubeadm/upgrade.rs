@@ -73,7 +73,7 @@ pub(crate) async fn lacks(
         return Ok(Some(lacks));
     }
     let cluster = CLUSTER.read(&kube).await?.value;
-    if !options.emulate && etcd_last::is_unfinished(host, &cluster).await? {
+    if !options.emulate && etcd_last::is_unfinished(cx, host, &cluster).await? {
         return Ok(Some("etcd is not upgraded yet".to_string()));
     }
     let lacks_flags = options.smooth && smooth::is_missing(cx, host, options, &cluster).await?;
@@ -141,7 +141,7 @@ pub(crate) async fn prepare(
     let kube = api::client(&cx.ports)?;
     emulation::configure(&kube, options.emulate.then(|| emulation::before(target)), &cx.run_id).await?;
     if options.smooth {
-        smooth::configure(cx, host, options).await?;
+        smooth::configure(cx, options).await?;
     }
     // kube-proxy must not be newer than the version that an apiserver emulates, but kubeadm only looks at the images.
     let is_older = |minor: Minor| minor < target.minor();
@@ -210,7 +210,7 @@ impl Upgrade {
             return background::start(cx, host, &Command::change(argv), &what).await;
         }
         let cluster = CLUSTER.read(&api::client(&cx.ports)?).await?.value;
-        let command = etcd_last::command(host, options, &cluster, argv).await?;
+        let command = etcd_last::command(cx, host, options, &cluster, argv).await?;
         let old = OldServer::find(cx, host).await;
         let handle = background::begin(cx, host, &command).await?;
         let handle = old.map_or_else(|| handle.clone(), |old| old.add_to(&handle));

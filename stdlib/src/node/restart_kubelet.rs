@@ -55,11 +55,10 @@ impl Action for RestartKubelet {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let installed = installed(&host).await?;
-        let stops_pods = graceful_stop::is_needed(cx, &host, &installed).await?;
+        let stops_pods = graceful_stop::is_wanted(cx, &host, &installed).await?;
         let before = before_restart(cx, &host, installed).await?;
         host.change(&["systemctl", "daemon-reload"]).await?;
-        if stops_pods {
-            graceful_stop::begin(&host).await?;
+        if stops_pods && graceful_stop::begin(cx, &host).await? {
             return Ok(stopping(&with_fields(&before.handle(), [(STOPPING, Value::Bool(true))])));
         }
         systemd::restart(&host, KUBELET, &[]).await?;
@@ -101,11 +100,10 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>)
     host.change(&["systemctl", "daemon-reload"]).await?;
     // A rollback must also work while the API does not answer.
     let stops_pods = match &version {
-        Some(version) => graceful_stop::is_needed(cx, host, version).await.unwrap_or(false),
+        Some(version) => graceful_stop::is_wanted(cx, host, version).await.unwrap_or(false),
         None => false,
     };
-    if stops_pods {
-        graceful_stop::begin(host).await?;
+    if stops_pods && graceful_stop::begin(cx, host).await? {
         while graceful_stop::is_running(host).await? {
             cx.ports.clock.sleep(POLL_INTERVAL).await;
         }

@@ -14,6 +14,7 @@ use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::{manifest, options, upload_configuration};
+use crate::node::service::member_list;
 use crate::verb::*;
 
 const FOLDER: NamedCommand = ("files", "ls -A /etc/kubernetes/manifests");
@@ -81,6 +82,9 @@ fn missing_folder(node: &str, folder: &str) -> Finding {
 async fn read(cx: &Context, node: &Node) -> Result<Facts> {
     let queries = [&MANIFESTS[..], &[FOLDER, (USUAL, "ls -A /etc/kubernetes/patches")]].concat();
     let mut facts = Facts::read(cx, node, facts::queries(&queries)).await?;
+    let server = member_list::original(&Host::named(cx, node), facts.of(APISERVER)).await?;
+    facts.set(APISERVER, server);
+
     let mut more: Vec<_> = other_files(&facts).iter().map(|path| facts::file(path)).collect();
     let pod = document::object(facts.of(APISERVER)).unwrap_or_default();
     more.extend(settings::queries_of_pod(APISERVER, &pod));

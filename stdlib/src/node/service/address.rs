@@ -1,19 +1,22 @@
-//! Virtual addresses. keepalived and kube-vip release their address when they stop, and another node takes it. kup does not
-//! read their configuration: each address that the node loses must appear on another control plane node.
+//! Virtual addresses, and the programs that hold them. keepalived and kube-vip release their address when they stop, and
+//! another node takes it.
 
 use std::fmt;
+use std::net::IpAddr;
 
+use runtime::address::Address;
 use serde::Serialize;
 
-use super::other_servers;
+use crate::components::configuration::CLUSTER;
 use crate::components::etcd::member::{MANIFESTS, STOPPED};
-use crate::host::containers;
+use crate::components::{component, settings};
+use crate::host::{containers, flags};
 use crate::verb::*;
 
 /// The systemd unit of keepalived.
 const UNIT: &str = "keepalived";
 
-/// The names of the static pods, and of their containers.
+/// The names of the manifests of the static pods, without their ending.
 /// <https://github.com/kubernetes/kubeadm/blob/main/docs/ha-considerations.md>
 const PODS: [&str; 2] = ["kube-vip", "keepalived"];
 
@@ -25,6 +28,14 @@ pub(super) enum Holder {
     Unit,
     /// A static pod, with the name of its manifest file.
     Pod(String),
+}
+
+/// What a holder is set up for, as far as kup knows.
+pub(super) struct Duties {
+    /// The addresses of the API.
+    pub(super) api: Vec<String>,
+    /// Whether it also holds the addresses of Services.
+    pub(super) has_services: bool,
 }
 
 impl fmt::Display for Holder {
@@ -56,20 +67,47 @@ impl Holder {
     }
 
     pub(super) async fn runs(&self, host: &Host) -> Result<bool> {
-        match self {
-            Holder::Unit => Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok()),
-            Holder::Pod(_) => Ok(containers::container(host, &self.to_string()).await?.is_some()),
+        if *self == Holder::Unit {
+            return Ok(host.run(Command::read(["systemctl", "is-active", UNIT])).await?.ok());
         }
+
+        // A DaemonSet of kube-vip has a container with the same name, so kup asks for that of the static pod.
+        let usual = self.to_string();
+        let manifest = self.manifest(host).await?;
+        let pod = manifest["metadata"]["name"].as_str().unwrap_or(&usual);
+        let container = settings::container(&usual, &manifest)["name"].as_str().unwrap_or(&usual);
+        Ok(containers::of_pod(host, pod, container).await?.is_some())
     }
 
-    /// Returns whether another control plane node certainly runs the same program.
-    pub(super) async fn runs_elsewhere(&self, cx: &Context, host: &Host) -> bool {
-        for other in other_servers(cx, host) {
-            if self.runs(&Host::named(cx, other)).await == Ok(true) {
-                return true;
+    /// Reads the manifest of a static pod, also if it is stopped. It is `null` if there is none.
+    async fn manifest(&self, host: &Host) -> Result<Json> {
+        let Holder::Pod(file) = self else { return Ok(Json::Null) };
+        for folder in [MANIFESTS, STOPPED] {
+            if let Some(text) = host.read(&format!("{folder}/{file}")).await? {
+                return Ok(document::object(&text).unwrap_or_default());
             }
         }
-        false
+        Ok(Json::Null)
+    }
+
+    /// Reads what kube-vip is set up for. kup does not read the configuration of keepalived.
+    /// <https://kube-vip.io/docs/installation/flags/>
+    pub(super) async fn duties(&self, host: &Host) -> Result<Duties> {
+        let manifest = self.manifest(host).await?;
+        let container = settings::container(&self.to_string(), &manifest);
+        let flags = flags::of_container(container);
+        let setting = |variable: &str, flag: &str| {
+            let mut variables = container["env"].as_array().into_iter().flatten();
+            let found = variables.find(|one| one["name"] == variable).and_then(|one| one["value"].as_str());
+            found.map(str::to_string).or_else(|| flags.get(flag).cloned())
+        };
+
+        let addresses = setting("address", "address").or_else(|| setting("vip_address", "vip"));
+        Ok(Duties {
+            api: flags::listed(&addresses.unwrap_or_default()).filter_map(normalized).collect(),
+            has_services: setting("svc_enable", "services").and_then(|value| flags::truth(&value))
+                == Some(true),
+        })
     }
 
     pub(super) async fn stop(&self, host: &Host) -> Result<()> {
@@ -78,6 +116,18 @@ impl Holder {
             Holder::Pod(file) => {
                 host.make_folder(STOPPED).await?;
                 move_manifest(host, file, MANIFESTS, STOPPED).await
+            }
+        }
+    }
+
+    /// Returns the command that starts a stopped program.
+    pub(super) fn start_command(&self) -> Vec<String> {
+        match self {
+            Holder::Unit => ["systemctl", "start", UNIT].map(String::from).to_vec(),
+            Holder::Pod(file) => {
+                let from = format!("{STOPPED}/{file}");
+                let to = format!("{MANIFESTS}/{file}");
+                ["mv", "-f", "-T", from.as_str(), to.as_str()].map(String::from).to_vec()
             }
         }
     }
@@ -100,7 +150,11 @@ async fn move_manifest(host: &Host, file: &str, from: &str, to: &str) -> Result<
 
 /// Returns the addresses of a host that can move to another one.
 pub(super) async fn of(host: &Host) -> Result<Vec<String>> {
-    Ok(parse(&host.ask(Command::read(["ip", "-o", "address", "show", "scope", "global"]).as_root()).await?))
+    Ok(parse(&list(host).await?))
+}
+
+async fn list(host: &Host) -> Result<String> {
+    host.ask(Command::read(["ip", "-o", "address", "show", "scope", "global"]).as_root()).await
 }
 
 /// Reads the output of `ip -o address`. The addresses of Services and those from DHCP can disappear by themselves.
@@ -114,28 +168,47 @@ fn parse(said: &str) -> Vec<String> {
     said.lines().filter_map(address).collect()
 }
 
-/// Returns what is missing until the stopped holders have ended, and other nodes have the addresses that this one had `before`.
-pub(super) async fn handover(
-    cx: &Context,
-    host: &Host,
-    holders: &[Holder],
-    before: &[String],
-) -> Result<Problem> {
-    if holders.is_empty() {
-        return Ok(None);
-    }
-    for holder in holders {
-        if holder.runs(host).await? {
-            return Ok(Some(format!("waiting for {holder} of {} to end", host.name).into()));
+/// Writes an IP address as `ip` does. Returns `None` for a name.
+pub(super) fn normalized(address: &str) -> Option<String> {
+    address.parse::<IpAddr>().ok().map(|address| address.to_string())
+}
+
+/// The `controlPlaneEndpoint` of a cluster.
+pub(super) struct Endpoint {
+    /// Its addresses, as a host resolves them.
+    pub(super) addresses: Vec<String>,
+    /// Its port, unless it is that of the API servers.
+    port: Option<u16>,
+}
+
+impl Endpoint {
+    /// Returns `None` if the cluster names no endpoint, or if kup cannot read or resolve it.
+    pub(super) async fn of(cx: &Context, host: &Host) -> Option<Endpoint> {
+        let cluster = CLUSTER.find(cx.ports.kube.as_ref()?).await.ok()??.value;
+        let url = format!("https://{}", cluster["controlPlaneEndpoint"].as_str()?);
+        let name = Address(&url).host();
+        let port = url.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        if let Some(address) = normalized(name) {
+            return Some(Endpoint { addresses: vec![address], port });
         }
+        if name.is_empty() || name.starts_with('-') {
+            return None;
+        }
+
+        let said = host.ask(Command::read(["getent", "ahosts", name])).await.ok()?;
+        let addresses = said.lines().filter_map(|line| normalized(line.split_whitespace().next()?));
+        Some(Endpoint { addresses: addresses.collect(), port })
     }
-    let mut found = of(host).await?;
-    for other in other_servers(cx, host) {
-        // A node that does not answer is no evidence, so the wait continues.
-        found.extend(of(&Host::named(cx, other)).await.unwrap_or_default());
+
+    /// Returns whether all clients come straight to the API server of a host, which has these flags.
+    pub(super) async fn is_server_of(&self, host: &Host, flags: &flags::Flags) -> bool {
+        // Another port belongs to a load balancer on the host.
+        if self.addresses.is_empty() || self.port.is_some_and(|port| port != component::server_port(flags)) {
+            return false;
+        }
+        let Ok(said) = list(host).await else { return false };
+        self.addresses.iter().all(|address| said.contains(&format!(" {address}/")))
     }
-    let lost = before.iter().find(|address| !found.contains(address));
-    Ok(lost.map(|address| format!("waiting for another node to take the address {address}").into()))
 }
 
 #[cfg(test)]

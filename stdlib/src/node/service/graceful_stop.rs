@@ -5,10 +5,12 @@
 //! The commands run as one transient unit on the node, and the last one starts the kubelet. So the kubelet also starts if a
 //! stop fails, or if kup crashes.
 
-use super::has_other_server;
+use super::address::Endpoint;
+use super::{has_other_server, member_list, others};
 use crate::components::shutdown;
 use crate::health::probe;
 use crate::host::containers;
+use crate::host::flags::Flags;
 use crate::host::quote::in_one_shell;
 use crate::node::restart_kubelet::running_version;
 use crate::verb::*;
@@ -26,28 +28,39 @@ const ORDER: [&str; 4] = ["kube-scheduler", "kube-controller-manager", "kube-api
 const GRACE: u64 = 5;
 const ETCD_GRACE: u64 = 30;
 
-/// Returns whether a kubelet of this version would kill the static pods of a host, and other hosts can take their work.
-pub(crate) async fn is_needed(cx: &Context, host: &Host, next: &Version) -> Result<bool> {
+/// Returns whether a kubelet of this version would kill the static pods of a host, and the cluster has other servers.
+pub(crate) async fn is_wanted(cx: &Context, host: &Host, next: &Version) -> Result<bool> {
     let has_static_pods = host.node.as_ref().is_some_and(|node| node.apiserver.is_some());
-    if !has_static_pods || !has_other_server(cx, host) || is_needed_for_quorum(cx, host) {
+    if !has_static_pods || !has_other_server(cx, host) || !args::is_on(cx, "stops_gracefully") {
         return Ok(false);
     }
     let running = running_version(&api::live_node(&api::client(&cx.ports)?, &host.name).await?);
     Ok(running.is_some_and(|running| running.minor() != next.minor()))
 }
 
-/// Returns whether etcd stops working without the member of a host. A kubelet that does not start leaves this member alone.
-fn is_needed_for_quorum(cx: &Context, host: &Host) -> bool {
-    let members = cx.inventory.nodes.values().filter(|node| node.etcd).count();
-    members <= 2 && host.node.as_ref().is_some_and(|node| node.etcd)
+/// Returns whether the API works without the static pods of a host. They stay stopped if the new kubelet does not start, while
+/// a plain restart would leave them alone.
+async fn can_others_serve(cx: &Context, host: &Host, flags: &Flags) -> bool {
+    let others = others::in_service(cx, host).await;
+    if others.is_empty() || others::keep_quorum(host, &others).await != Ok(true) {
+        return false;
+    }
+    match Endpoint::of(cx, host).await {
+        Some(endpoint) => !endpoint.is_server_of(host, flags).await,
+        None => true,
+    }
 }
 
-/// Starts the unit, unless an earlier process has started it.
-pub(crate) async fn begin(host: &Host) -> Result<()> {
+/// Starts the unit, unless an earlier process has started it. Returns false if the cluster cannot spare the static pods.
+pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<bool> {
     if is_running(host).await? {
-        return Ok(());
+        return Ok(true);
     }
     let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
+    if !can_others_serve(cx, host, &flags).await {
+        return Ok(false);
+    }
+
     let systemctl = |verb: &str| ["systemctl", verb, "kubelet"].map(String::from).to_vec();
     let mut commands = vec![systemctl("stop")];
     for pod in ORDER {
@@ -60,13 +73,14 @@ pub(crate) async fn begin(host: &Host) -> Result<()> {
             commands.extend(container.stop_and_wait(&grace.to_string()));
         }
     }
+    commands.extend(member_list::prepare_removal(host).await?);
     commands.push(systemctl("start"));
     commands.push(["rm", "-f", MARK].map(String::from).to_vec());
 
     host.make_folder(background::FOLDER).await?;
     host.write(MARK, "kup has stopped the kubelet\n", 0o600).await?;
     let run = ["systemd-run", &format!("--unit={UNIT}"), "--collect", "-q", "--"].map(String::from);
-    host.ask(Command::change(run.into_iter().chain(in_one_shell(&commands, ";")?.argv))).await.map(drop)
+    host.ask(Command::change(run.into_iter().chain(in_one_shell(&commands, ";")?.argv))).await.map(|_| true)
 }
 
 /// Starts a kubelet whose unit has ended too early.

@@ -1,54 +1,30 @@
 //! `leave service` and `return to service`: send the clients of a control plane node to the other ones, and bring them back.
 //!
-//! A file on the node says what kup has taken away. kup writes it before the first change, and deletes it after the last one.
-//! So any later process, also that of another run, can bring the node back.
+//! The documented upgrade has none of the steps in this folder, so each one follows a rule: before kup takes something away, it
+//! counts only what can really take over. If that does not take over, kup gives it back at once.
 
 mod address;
 pub(crate) mod graceful_stop;
+mod handover;
+mod mark;
+pub(crate) mod member_list;
 pub(crate) mod old_server;
+pub(crate) mod others;
 
 use dsl::node_command::for_node;
-use serde::Serialize;
 
-use self::address::Holder;
+pub(crate) use self::mark::MARK;
+use self::mark::Mark;
+use self::others::has_other_server;
 use crate::etcd::move_leader;
 use crate::health::servers;
 use crate::verb::*;
-
-pub(crate) const MARK: &str = "/var/lib/kup/out-of-service";
 
 /// How often kup looks at the address and at the API server.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// How long an undo waits until the node can have clients again.
 const UNDO_TIMEOUT: Duration = Duration::from_secs(150);
-
-/// What kup has taken away from a node.
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Mark {
-    /// Whether the command in `api_leave` has run.
-    balancer: bool,
-    /// The programs for a virtual address that kup has stopped.
-    holders: Vec<Holder>,
-    /// The addresses of the node before that.
-    addresses: Vec<String>,
-}
-
-impl Mark {
-    async fn read(host: &Host) -> Result<Option<Mark>> {
-        let Some(text) = host.read(MARK).await? else { return Ok(None) };
-        let unreadable = |error| {
-            Failure::last(format!("cannot read {MARK} on {}: {error}", host.name))
-                .with_hint("bring the node back into its load balancer yourself, and delete this file")
-        };
-        serde_json::from_str(&text).map(Some).map_err(unreadable)
-    }
-
-    async fn write(&self, host: &Host) -> Result<()> {
-        host.write_private(MARK, &format!("{}\n", json!(self))).await
-    }
-}
 
 /// Names what kup has taken away from a node that is out of service. `return to service` explains a mark that it cannot read.
 pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
@@ -57,16 +33,10 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
     if mark.balancer {
         parts.push("out of the load balancer of the API".to_string());
     }
+    if member_list::is_in_place(host, &mark).await == Ok(true) {
+        parts.push("its API server uses all members of etcd".to_string());
+    }
     parts
-}
-
-/// Returns whether a host is a control plane node, and another one can take its clients.
-pub(crate) fn has_other_server(cx: &Context, host: &Host) -> bool {
-    host.is_control_plane() && other_servers(cx, host).next().is_some()
-}
-
-fn other_servers<'c>(cx: &'c Context, host: &'c Host) -> impl Iterator<Item = &'c Node> {
-    cx.inventory.nodes.values().filter(|node| node.control_plane && node.name != host.name)
 }
 
 pub(crate) struct LeaveService;
@@ -95,41 +65,49 @@ impl Action for LeaveService {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let mut mark = Mark::read(&host).await?.unwrap_or_default();
+        let mut results = Vec::new();
         let mut warnings = Vec::new();
-        mark.balancer |= command(cx, "leave").is_some();
-        for holder in Holder::running_on(&host).await? {
-            if !holder.runs_elsewhere(cx, &host).await {
-                warnings
-                    .push(format!("{holder} runs on no other control plane node, so it keeps its address"));
-            } else if !mark.holders.contains(&holder) {
-                mark.holders.push(holder);
-                mark.addresses.extend(address::of(&host).await?);
+        let others = {
+            let others = others::in_service(cx, &host).await;
+            if args::is_on(cx, "hands_over") {
+                warnings.extend(handover::choose(cx, &host, &others, &mut mark).await?);
+            }
+            mark.write(&host).await?;
+            others
+        };
+
+        if !mark.holders.is_empty() {
+            warnings.extend(handover::perform(cx, &host, &others, &mut mark).await?);
+            results.extend(mark.holders.iter().map(|holder| format!("{holder} is stopped")));
+        }
+
+        match command(cx, "leave") {
+            Some(_) if others.is_empty() => warnings.push(format!(
+                "no other API server is in service, so {} stays in the load balancer",
+                host.name
+            )),
+            Some(leave) => {
+                leave_balancer(cx, &host, leave, &mut mark).await?;
+                results.push("out of the load balancer".to_string());
+            }
+            None => {}
+        }
+
+        if args::is_on(cx, "moves_leader") {
+            match move_leader::hand_over(cx, &host).await {
+                Ok(next) => results.extend(next.map(|next| format!("{next} leads etcd"))),
+                // A member that stops also hands over its leadership, only later.
+                Err(failure) => {
+                    warnings.push(format!("the leader of etcd has not moved: {}", failure.message))
+                }
             }
         }
-        mark.write(&host).await?;
-
-        let mut results = Vec::new();
-        if let Some(leave) = command(cx, "leave") {
-            tell_balancer(cx, &host, "api_leave", leave).await?;
-            results.push("out of the load balancer".to_string());
-        }
-        for holder in &mark.holders {
-            holder.stop(&host).await?;
-            results.push(format!("{holder} is stopped"));
-        }
-        let handle = record([("results", texts(&results)), ("warnings", texts(&warnings))]);
-        self.poll(cx, &handle).await
+        Ok(Progress::Noted(Note::from(results.join("; ")).with_warnings(warnings)))
     }
 
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let mark = Mark::read(&host).await?.unwrap_or_default();
-        if let Some(reason) = address::handover(cx, &host, &mark.holders, &mark.addresses).await? {
-            return Ok(pending(handle, reason, POLL_INTERVAL));
-        }
-        let mut results = read_texts(handle.get("results"));
-        results.extend(move_leader::hand_over(cx, &host).await?.map(|next| format!("{next} leads etcd")));
-        Ok(Progress::Noted(Note::from(results.join("; ")).with_warnings(read_texts(handle.get("warnings")))))
+    /// Continues the step of a run of kup 0.4.0, which has waited for the address between its calls.
+    async fn poll(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        self.start(cx, &Value::None).await
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
@@ -144,6 +122,36 @@ impl Action for LeaveService {
         }
         Ok(())
     }
+}
+
+/// Takes a node out of the load balancer. If the API then stops answering, puts it back and fails.
+async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark) -> Result<()> {
+    let has_answered = handover::api_answers(cx).await;
+    mark.balancer = true;
+    mark.write(host).await?;
+    tell_balancer(cx, host, "api_leave", leave).await?;
+
+    let since = cx.ports.clock.now();
+    while has_answered && !handover::api_answers(cx).await {
+        if cx.ports.clock.now().saturating_sub(since) < handover::TAKEOVER {
+            cx.ports.clock.sleep(POLL_INTERVAL).await;
+            continue;
+        }
+
+        if let Some(join) = join_command(cx, host, mark)? {
+            tell_balancer(cx, host, "api_join", join).await?;
+        }
+        mark.balancer = false;
+        mark.write(host).await?;
+        let name = &host.name;
+        let text =
+            format!("the failover of the load balancer does not work, so kup has put {name} back into it");
+        return Err(Failure::last(text)
+            .because(format!("the API did not answer without {name}"))
+            .with_hint("let the load balancer use the other API servers, then: kup resume")
+            .blaming(Culprit::cluster()));
+    }
+    Ok(())
 }
 
 pub(crate) struct ReturnToService;
@@ -174,12 +182,20 @@ impl Action for ReturnToService {
 
 /// Gives a node back what its mark names. Returns what it still waits for.
 async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
-    let Some(mark) = Mark::read(host).await? else { return Ok(None) };
+    let Some(mut mark) = Mark::read(host).await? else { return Ok(None) };
     let Some(node) = &host.node else { return Ok(None) };
     // `/readyz` does not prove that the member on this node works, if the API server also uses the other ones.
     if let Some(problem) = servers::check_one(cx, node).await {
         return Ok(Some(problem));
     }
+
+    // Without the list, the API server restarts. If it is the only one that works, it gets its clients, and keeps the list.
+    let keeps_list =
+        member_list::is_in_place(host, &mark).await? && others::working(cx, host).await.is_empty();
+    if !keeps_list && let Some(problem) = member_list::remove(cx, host, &mut mark).await? {
+        return Ok(Some(problem));
+    }
+
     for holder in &mark.holders {
         holder.start(host).await?;
         if !holder.runs(host).await? {
@@ -189,7 +205,14 @@ async fn come_back(cx: &Context, host: &Host) -> Result<Problem> {
     if let Some(join) = join_command(cx, host, &mark)? {
         tell_balancer(cx, host, "api_join", join).await?;
     }
-    host.change(&["rm", "-f", MARK]).await.map(|()| None)
+
+    if keeps_list {
+        Mark { members: mark.members, ..Mark::default() }.write(host).await?;
+        let name = &host.name;
+        let text = format!("the API server of {name} must restart without the other members of etcd");
+        return Ok(Some(Reason::from(text).because("no other API server works")));
+    }
+    Mark::delete(host).await.map(|()| None)
 }
 
 /// Returns a command of the user for the load balancer.

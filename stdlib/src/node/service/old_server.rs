@@ -30,7 +30,7 @@ pub(crate) struct OldServer {
 impl OldServer {
     /// Finds the server of a host, if it answers now and will not end by itself.
     pub(crate) async fn find(cx: &Context, host: &Host) -> Option<OldServer> {
-        if !has_other_server(cx, host) {
+        if !has_other_server(cx, host) || !args::is_on(cx, "ends_old_server") {
             return None;
         }
         let flags = probe::manifest_flags(host).await.ok().filter(|flags| !shutdown::ends_watches(flags))?;
@@ -84,6 +84,18 @@ mod tests {
     #[tokio::test]
     async fn ends_the_old_server_after_it_has_closed_its_port() {
         assert_eq!(after(REFUSED, "old1\n").await, (true, false));
+    }
+
+    #[tokio::test]
+    async fn watches_no_server_if_it_is_turned_off() {
+        for is_on in [true, false] {
+            let fixture = Fixture::default().says(CURL, "200").says(PS, "old1\n");
+            let mut cx = fixture.step(&[("ends_old_server", Value::Bool(is_on))]);
+            crate::testing::fixture::node(&mut cx).control_plane = true;
+            let other = Node { name: "n2".into(), control_plane: true, ..Node::default() };
+            std::sync::Arc::make_mut(&mut cx.inventory).nodes.insert("n2".into(), other);
+            assert_eq!(OldServer::find(&cx, &Host::of(&cx).unwrap()).await.is_some(), is_on);
+        }
     }
 
     #[tokio::test]
