@@ -3,6 +3,8 @@
 use indoc::{formatdoc, indoc};
 use serde_json::{Value, json};
 
+use crate::world::layout::Layout;
+
 /// Returns the kube-proxy of kubeadm.
 pub(super) fn kube_proxy(version: &str) -> Vec<Value> {
     let image = format!("registry.k8s.io/kube-proxy:{version}");
@@ -104,7 +106,7 @@ pub(super) fn shop_budgets() -> Vec<Value> {
     ]
 }
 
-/// Returns the Services of the API, and of the DNS at the address that kubelets give to pods.
+/// Returns the Services of the API, and of the DNS at the address that kubelets give to pods. Both addresses begin with `net`.
 pub(super) fn services(net: &str, dns: &str) -> Vec<Value> {
     vec![
         json!({
@@ -117,8 +119,8 @@ pub(super) fn services(net: &str, dns: &str) -> Vec<Value> {
             },
             "spec": {
                 "type": "ClusterIP",
-                "clusterIP": format!("{net}.0.1"),
-                "clusterIPs": [format!("{net}.0.1")],
+                "clusterIP": format!("{net}1"),
+                "clusterIPs": [format!("{net}1")],
                 "ports": [{"name": "https", "protocol": "TCP", "port": 443, "targetPort": 6443}],
             },
             "status": {"loadBalancer": {}},
@@ -137,8 +139,8 @@ pub(super) fn services(net: &str, dns: &str) -> Vec<Value> {
             },
             "spec": {
                 "type": "ClusterIP",
-                "clusterIP": format!("{net}.0.10"),
-                "clusterIPs": [format!("{net}.0.10")],
+                "clusterIP": format!("{net}10"),
+                "clusterIPs": [format!("{net}10")],
                 "ports": [
                     {"name": "dns", "protocol": "UDP", "port": 53, "targetPort": 53},
                     {"name": "dns-tcp", "protocol": "TCP", "port": 53, "targetPort": 53},
@@ -150,15 +152,18 @@ pub(super) fn services(net: &str, dns: &str) -> Vec<Value> {
 }
 
 /// Returns the ConfigMaps of kubeadm. `etcd` has the lines of this section in the ClusterConfiguration.
-pub(super) fn kubeadm_config_maps(etcd: &str, version: &str) -> Vec<Value> {
+pub(super) fn kubeadm_config_maps(etcd: &str, version: &str, layout: &Layout) -> Vec<Value> {
+    let Layout { certificates, api_port, ipv6 } = layout;
+    let pods = if *ipv6 { "fd00:244::/56" } else { "10.244.0.0/16" };
+    let services = if *ipv6 { "fd00:96::/112" } else { "10.96.0.0/12" };
     let configuration = formatdoc! {"
         apiServer: {{}}
         apiVersion: kubeadm.k8s.io/v1beta4
         caCertificateValidityPeriod: 87600h0m0s
         certificateValidityPeriod: 8760h0m0s
-        certificatesDir: /etc/kubernetes/pki
+        certificatesDir: {certificates}
         clusterName: kubernetes
-        controlPlaneEndpoint: api.sim:6443
+        controlPlaneEndpoint: api.sim:{api_port}
         controllerManager: {{}}
         dns: {{}}
         encryptionAlgorithm: RSA-2048
@@ -169,8 +174,8 @@ pub(super) fn kubeadm_config_maps(etcd: &str, version: &str) -> Vec<Value> {
         kubernetesVersion: {version}
         networking:
           dnsDomain: cluster.local
-          podSubnet: 10.244.0.0/16
-          serviceSubnet: 10.96.0.0/12
+          podSubnet: {pods}
+          serviceSubnet: {services}
         proxy: {{}}
         scheduler: {{}}
     "};

@@ -6,6 +6,7 @@ use crate::node::{kubespray, self_built, windows};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
 use crate::world::etcd::Data;
+use crate::world::layout::Layout;
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
 use crate::world::{Node, Packages, World};
 
@@ -30,7 +31,7 @@ pub(super) fn add_hosts(world: &mut World) {
     let tag = etcd.version.as_deref().unwrap_or(release.etcd().trim_end_matches("-0"));
     for (number, name) in (11..).zip(world.shape.etcd_hosts()) {
         add_node(world, &name, Role::Etcd, etcd.packages, &version);
-        world.etcd.join(&name, tag, format!("10.77.250.{number}"));
+        world.etcd.join(&name, tag, Layout::of(&world.shape).address(250, number));
     }
 }
 
@@ -65,7 +66,7 @@ fn add_node<'w>(
 ) -> &'w mut Node {
     let seed = world.random.bits();
     let index = world.nodes.get_index_of(name).unwrap_or(world.nodes.len());
-    let mut node = Node::new(name, index, role, packages, version, seed);
+    let mut node = Node::new(name, index, role, packages, version, seed, Layout::of(&world.shape));
     add_earlier_upgrades(&world.shape, &mut node);
     install_programs(&world.shape, &mut node, version);
     if node.control_plane {

@@ -20,6 +20,7 @@ use crate::release::Release;
 use crate::shape::{Components, Distribution, Shape, System};
 use crate::store::{ChangeKind, Key};
 use crate::world::World;
+use crate::world::layout::Layout;
 use crate::world::manifests::image;
 
 /// Fills the store after the nodes and static pods have been created. All pods are Ready afterwards.
@@ -97,10 +98,11 @@ fn config_maps(world: &World) -> Vec<Value> {
         return Vec::new();
     }
     let endpoints = lines(world.etcd.members.values().map(|member| format!("    - {}", member.endpoint())));
-    let external = external_etcd(&endpoints);
+    let layout = Layout::of(&world.shape);
+    let external = external_etcd(&endpoints, &layout.certificates);
     let etcd =
         if world.shape.has_stacked_etcd() { "  local:\n    dataDir: /var/lib/etcd" } else { &external };
-    let mut maps = fixed_objects::kubeadm_config_maps(etcd, &world.shape.version);
+    let mut maps = fixed_objects::kubeadm_config_maps(etcd, &world.shape.version, &layout);
     if world.shape.components == Components::Kubespray {
         kubespray::change_maps(&mut maps);
     }
@@ -118,14 +120,14 @@ fn apiserver_endpoints(world: &World) -> Value {
     json!({
         "apiVersion": "discovery.k8s.io/v1",
         "kind": "EndpointSlice",
-        "addressType": "IPv4",
+        "addressType": if world.shape.ipv6 { "IPv6" } else { "IPv4" },
         "metadata": {
             "name": "kubernetes",
             "namespace": "default",
             "labels": {"kubernetes.io/service-name": "kubernetes"},
         },
         "endpoints": endpoints,
-        "ports": [{"name": "https", "port": 6443, "protocol": "TCP"}],
+        "ports": [{"name": "https", "port": Layout::of(&world.shape).api_port, "protocol": "TCP"}],
     })
 }
 
@@ -157,9 +159,10 @@ fn add_api_services(world: &mut World) {
 /// Returns all workloads, with their namespaces, Services and budgets.
 fn workloads(shape: &Shape) -> Vec<Value> {
     let (net, dns) = match shape.distribution() {
-        Distribution::K3s => ("10.43", "kube-dns"),
-        Distribution::Rke2 => ("10.43", "rke2-coredns-rke2-coredns"),
-        Distribution::Kubeadm | Distribution::SelfBuilt => ("10.96", "kube-dns"),
+        Distribution::K3s => ("10.43.0.", "kube-dns"),
+        Distribution::Rke2 => ("10.43.0.", "rke2-coredns-rke2-coredns"),
+        Distribution::Kubeadm if shape.ipv6 => ("fd00:96::", "kube-dns"),
+        Distribution::Kubeadm | Distribution::SelfBuilt => ("10.96.0.", "kube-dns"),
     };
     let mut all = system_workloads(shape);
     all.extend(fixed_objects::services(net, dns));
@@ -205,11 +208,11 @@ fn shop(shape: &Shape) -> Vec<Value> {
     all
 }
 
-fn external_etcd(endpoints: &str) -> String {
+fn external_etcd(endpoints: &str, certificates: &str) -> String {
     formatdoc! {"
           external:
-            caFile: /etc/kubernetes/pki/etcd/ca.crt
-            certFile: /etc/kubernetes/pki/apiserver-etcd-client.crt
+            caFile: {certificates}/etcd/ca.crt
+            certFile: {certificates}/apiserver-etcd-client.crt
             endpoints:
-        {endpoints}    keyFile: /etc/kubernetes/pki/apiserver-etcd-client.key"}
+        {endpoints}    keyFile: {certificates}/apiserver-etcd-client.key"}
 }

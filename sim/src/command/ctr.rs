@@ -37,7 +37,10 @@ pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
             etcd::tool_in_image(process, program, rest).await
         }
         ["containers", "ls", "-q", filter] => {
-            let component = COMPONENTS.into_iter().find(|component| *filter == filter_for(component));
+            let of_pod = |name: &str| format!(",labels.\"io.kubernetes.pod.name\"=={name}-{}", process.node);
+            let is_wanted =
+                |name: &&str| filter.strip_suffix(&of_pod(name)).unwrap_or(filter) == filter_for(name);
+            let component = COMPONENTS.into_iter().find(is_wanted);
             let id =
                 component.and_then(|component| process.world(|w| container(w, &process.node, component)));
             // The list also contains the container from before the last restart, with another ID.

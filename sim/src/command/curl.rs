@@ -10,15 +10,13 @@ use crate::node::{binaries, keyring, self_built, windows};
 use crate::release::Release;
 use crate::world::World;
 
-/// The health endpoint of the API server of a node.
-const READYZ: &str = "https://127.0.0.1:6443/readyz";
-
 /// Runs `curl` on a Linux node. Requests to a registry and health checks print only the HTTP status code, as
 /// `--write-out %{http_code}` requests.
 pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) -> ToolResult {
-    if args.contains(&"%{http_code}") && args.last() == Some(&READYZ) && !process.on(|n| n.self_built) {
+    let port = args.last().and_then(|url| url.strip_prefix("https://127.0.0.1:")?.strip_suffix("/readyz"));
+    if let Some(port) = port.filter(|_| args.contains(&"%{http_code}") && !process.on(|n| n.self_built)) {
         process.busy(10, 40).await?;
-        return Ok(process.world(|w| readiness(w, &process.node)));
+        return Ok(process.world(|w| readiness(w, &process.node, port)));
     }
     if args.last().is_some_and(|url| url.ends_with("/rpm/repodata/repomd.xml.key")) {
         process.busy(100, 400).await?;
@@ -48,8 +46,9 @@ pub(super) async fn curl(process: &Process, args: &[&str], command: &Command) ->
 }
 
 /// Prints the status code with which the static pod of an API server answers.
-fn readiness(world: &World, node: &str) -> Output {
-    match world.component_up(node, "kube-apiserver") {
+fn readiness(world: &World, node: &str, port: &str) -> Output {
+    match world.component_up(node, "kube-apiserver") && port.parse() == Ok(world.nodes[node].layout.api_port)
+    {
         true => success(if world.reaches_etcd(node) { "200" } else { "500" }),
         false => exit(7, "000", ""),
     }

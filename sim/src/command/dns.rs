@@ -2,6 +2,7 @@
 //! writes QUERY to /dev/udp and prints the response with `od`. The answers come from the Services in the
 //! store. There is an answer only if a CoreDNS pod is Ready and kube-proxy works on the node.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -65,16 +66,20 @@ fn response(world: &World, query: &[u8]) -> Option<Vec<u8>> {
     let name = labels.join(".");
     let service = name.strip_suffix(DOMAIN).and_then(|name| name.split_once('.'));
     let service = service.and_then(|(name, namespace)| world.store.get("services", namespace, name));
-    let address: Option<std::net::Ipv4Addr> =
+    let address: Option<IpAddr> =
         service.and_then(|service| service["spec"]["clusterIP"].as_str()?.parse().ok());
     let mut bytes = query.to_vec();
     bytes[2] = 0x85;
     bytes[3] = 0x80 | if address.is_some() { 0 } else { 3 };
-    if let Some(address) = address {
-        bytes[7] = 1;
-        bytes.extend([0xc0, 0x0c, 0, 1, 0, 1, 0, 0, 0, 30, 0, 4]);
-        bytes.extend(address.octets());
-    }
+    // A Service has no record of the type of the other family.
+    let (kind, octets) = match (address, *query.get(at + 2)?) {
+        (Some(IpAddr::V4(address)), kind @ 1) => (kind, address.octets().to_vec()),
+        (Some(IpAddr::V6(address)), kind @ 28) => (kind, address.octets().to_vec()),
+        _ => return Some(bytes),
+    };
+    bytes[7] = 1;
+    bytes.extend([0xc0, 0x0c, 0, kind, 0, 1, 0, 0, 0, 30, 0, u8::try_from(octets.len()).ok()?]);
+    bytes.extend(octets);
     Some(bytes)
 }
 

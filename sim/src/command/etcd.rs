@@ -11,6 +11,7 @@ use crate::node::process::Process;
 use crate::random::Random;
 use crate::world::etcd::Data;
 use crate::world::etcd::answers::no_quorum;
+use crate::world::layout::url;
 use crate::world::{FaultKind, Node, World};
 
 /// The length of the SHA-256 checksum at the end of a snapshot. It is not part of the database.
@@ -78,6 +79,13 @@ async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
     let words: Vec<&str> = args.words.iter().copied().filter(|word| *word != "json").collect();
     let is_for_own = !is_for_all && words.first() == Some(&"endpoint");
     let endpoint = args.value(&["--endpoints"]).unwrap_or("127.0.0.1:2379");
+    if let Some(file) = process.on(|n| missing_certificate(n, &args)) {
+        return Err(error(format!("open {file}: no such file or directory")));
+    }
+    if args.value(&["--endpoints"]).is_some() && !process.world(|w| listens(w, node, endpoint)) {
+        return time_out(process).await;
+    }
+
     let has_failed_member = |w: &mut World| w.etcd.members.values().any(|m| !m.up) || !w.etcd.quorum();
     if (is_for_own && !process.world(|w| w.etcd.answers(node)))
         || (is_for_all && process.world(has_failed_member))
@@ -111,6 +119,21 @@ async fn etcdctl(process: &Process, args: Args<'_>) -> ToolResult {
         ["defrag"] => w.etcd.defrag(node, endpoint),
         _ => unsupported("etcdctl", &words),
     }))
+}
+
+/// Returns a file of the client that the container of a static pod does not have. It only mounts the certificates of etcd.
+fn missing_certificate<'a>(node: &Node, args: &Args<'a>) -> Option<&'a str> {
+    let folder = format!("{}/etcd/", node.layout.certificates);
+    args.values(&["--cacert", "--cert", "--key"])
+        .find(|file| !node.serves_etcd() && !file.starts_with(&folder))
+}
+
+/// Returns whether a client on a node finds a member at a URL.
+fn listens(world: &World, node: &str, endpoint: &str) -> bool {
+    let node = &world.nodes[node];
+    let own = [url(node.layout.loopback(), 2379), url("localhost", 2379), url(&node.address, 2379)];
+    let mut all = own.into_iter().chain(world.etcd.members.values().map(|member| member.endpoint()));
+    node.serves_etcd() || all.any(|known| endpoint.split(',').any(|given| given == known))
 }
 
 /// Waits five seconds, as a client does for an endpoint that does not respond. Returns the error of the client.

@@ -4,6 +4,7 @@
 use indoc::formatdoc;
 
 use crate::world::etcd::Data;
+use crate::world::layout::url;
 use crate::world::node::ETCD_DATA_DIR;
 use crate::world::{World, unit};
 
@@ -14,7 +15,7 @@ const PID: u32 = 731;
 pub(crate) fn set_up(world: &mut World) {
     let members = &world.etcd.members;
     let peers: Vec<String> =
-        members.iter().map(|(name, m)| format!("{name}=https://{}:2380", m.address)).collect();
+        members.iter().map(|(name, m)| format!("{name}={}", url(&m.address, 2380))).collect();
     for (name, member) in members {
         let Some(node) = world.nodes.get_mut(name).filter(|node| node.serves_etcd()) else { continue };
         let settings = settings(name, &member.address, &peers.join(","));
@@ -54,12 +55,14 @@ pub(crate) fn properties(world: &World, name: &str) -> String {
 }
 
 fn settings(name: &str, address: &str, peers: &str) -> String {
+    let client = url(address, 2379);
+    let peer = url(address, 2380);
     formatdoc! {"
         ETCD_NAME={name}
         ETCD_DATA_DIR=/var/lib/etcd
-        ETCD_LISTEN_CLIENT_URLS=https://{address}:2379,https://127.0.0.1:2379
-        ETCD_ADVERTISE_CLIENT_URLS=https://{address}:2379
-        ETCD_INITIAL_ADVERTISE_PEER_URLS=https://{address}:2380
+        ETCD_LISTEN_CLIENT_URLS={client},https://127.0.0.1:2379
+        ETCD_ADVERTISE_CLIENT_URLS={client}
+        ETCD_INITIAL_ADVERTISE_PEER_URLS={peer}
         ETCD_INITIAL_CLUSTER={peers}
         ETCD_TRUSTED_CA_FILE=/etc/etcd/pki/ca.crt
         ETCD_CERT_FILE=/etc/etcd/pki/{name}.crt

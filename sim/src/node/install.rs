@@ -7,6 +7,7 @@ use crate::random::Random;
 use crate::release::Release;
 use crate::shape::{Distribution, PackageManager};
 use crate::world::etcd::Data;
+use crate::world::layout::Layout;
 use crate::world::manifests::{image, manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR, KUBELET_CONFIG, SWAPS};
 use crate::world::{Node, Packages, Repository};
@@ -60,11 +61,13 @@ impl Node {
         manager: PackageManager,
         version: &str,
         seed: u64,
+        layout: Layout,
     ) -> Node {
         let outside_cluster = matches!(role, Role::Etcd | Role::Host);
         let mut node = Node {
             name: name.to_string(),
-            address: format!("10.77.{}.{}", index / 240, 11 + index % 240),
+            address: layout.address(index / 240, 11 + index % 240),
+            layout,
             control_plane: matches!(role, Role::ControlPlane { .. }),
             etcd: matches!(role, Role::ControlPlane { etcd: true } | Role::Etcd),
             outside_cluster,
@@ -143,7 +146,7 @@ impl Node {
         } else {
             // The apiserver connects to an external etcd with these certificates.
             for file in ["etcd/ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"] {
-                self.files.write(&format!("/etc/kubernetes/pki/{file}"), "", 0o600);
+                self.files.write(&format!("{}/{file}", self.layout.certificates), "", 0o600);
             }
         }
         for component in self.components() {

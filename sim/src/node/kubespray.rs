@@ -24,12 +24,8 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
     }
 }
 
-/// Changes the ConfigMaps of kubeadm: the certificates have another folder, and kube-proxy uses a load balancer on its node.
+/// Changes the ConfigMaps of kubeadm: kube-proxy uses a load balancer on its node.
 pub(crate) fn change_maps(maps: &mut Vec<Value>) {
-    for text in maps.iter_mut().filter_map(|map| map.pointer_mut("/data/ClusterConfiguration")) {
-        let old = text.as_str().unwrap_or_default();
-        *text = json!(old.replace("Dir: /etc/kubernetes/pki", "Dir: /etc/kubernetes/ssl"));
-    }
     maps.push(json!({
         "apiVersion": "v1",
         "kind": "ConfigMap",

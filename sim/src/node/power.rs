@@ -48,7 +48,8 @@ pub(crate) fn replace_lost_host(world: &mut World, name: &str) {
     let Some(version) = lines.find_map(|line| line.strip_prefix("kubernetesVersion: ")) else { return };
     let role = if old.control_plane { Role::ControlPlane { etcd: false } } else { Role::Worker };
     let version = version.to_string();
-    let mut new = Node::new(name, index, role, old.packages.manager, &version, world.random.bits());
+    let mut new =
+        Node::new(name, index, role, old.packages.manager, &version, world.random.bits(), old.layout.clone());
     new.boots = old.boots + 1;
     new.kubelet_active = false;
     new.files.remove("/etc/kubernetes");

@@ -91,7 +91,10 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
     let (system, os) =
         if host.windows { ("windows", "Windows Server 2022 Datacenter") } else { ("linux", linux) };
     let Node { name, address, machine_id, boot_id, kubelet_running: kubelet, .. } = host;
-    let cidr = format!("10.244.{}.0/24", index % 256);
+    let cidr = match host.layout.ipv6 {
+        true => format!("fd00:244:0:{:x}::/64", index % 255 + 1),
+        false => format!("10.244.{}.0/24", index % 256),
+    };
     let kernel = host.kernel();
     json!({
         "apiVersion": "v1",

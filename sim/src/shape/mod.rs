@@ -56,6 +56,15 @@ pub struct Shape {
     /// Whether only the first control plane node can hold this address, although the program runs on all of them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub broken_failover: bool,
+    /// Whether IPv6 is the first family of addresses.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub ipv6: bool,
+    /// The port of the API servers, if it is not 6443.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub api_port: Option<u16>,
+    /// The folder of kubeadm's certificates, if it is not the usual one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub certificates_dir: Option<String>,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
     /// The way in which the control plane and the kubelets run. Not used for k3s and RKE2.
@@ -110,6 +119,9 @@ impl Default for Shape {
             crictl: true,
             virtual_address: None,
             broken_failover: false,
+            ipv6: false,
+            api_port: None,
+            certificates_dir: None,
             etcd: EtcdPlace::default(),
             components: Components::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),

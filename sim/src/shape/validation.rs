@@ -61,6 +61,11 @@ impl Shape {
         require(has_nodes || is_managed, "a cluster needs a control plane node")?;
         let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
         require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;
+        let has_layout = self.ipv6 || self.api_port.is_some() || self.certificates_dir.is_some();
+        require(
+            is_kubeadm || !has_layout,
+            "`ipv6`, `api_port` and `certificates_dir` are simulated for kubeadm only",
+        )?;
         match self.unlabelled.iter().find(|name| !self.is_control_plane(name)) {
             Some(name) => invalid(format!("`unlabelled`: there is no control plane node `{name}`")),
             None => Ok(()),

@@ -2,6 +2,7 @@
 
 use indoc::formatdoc;
 
+use super::layout::url;
 use super::node::{ETCD_DATA_DIR, Node};
 use crate::release::Release;
 
@@ -21,15 +22,17 @@ pub(crate) fn manifest_path(component: &str) -> String {
 
 /// Returns a minimal manifest of a component. `extra` contains lines with additional flags.
 pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -> String {
-    let Node { name, address, .. } = node;
+    let Node { address, layout, .. } = node;
     let flags = match component {
         "kube-apiserver" => {
             // A flag in `extraArgs` replaces the one of kubeadm.
-            let uses_own_member = node.etcd && !extra.contains("--etcd-servers=");
-            let etcd = if uses_own_member { "    - --etcd-servers=https://127.0.0.1:2379\n" } else { "" };
-            format!("    - --advertise-address={address}\n{etcd}    - --secure-port=6443\n")
+            let mut etcd = String::new();
+            if node.etcd && !extra.contains("--etcd-servers=") {
+                etcd = format!("    - --etcd-servers={}\n", url(layout.loopback(), 2379));
+            }
+            format!("    - --advertise-address={address}\n{etcd}    - --secure-port={}\n", layout.api_port)
         }
-        "etcd" => etcd_flags(name, address),
+        "etcd" => etcd_flags(node),
         _ => String::new(),
     };
     formatdoc! {"
@@ -52,11 +55,18 @@ pub(crate) fn manifest(node: &Node, component: &str, image: &str, extra: &str) -
     "}
 }
 
-fn etcd_flags(name: &str, address: &str) -> String {
-    format!(
-        "    - --advertise-client-urls=https://{address}:2379\n    \
-         - --data-dir={ETCD_DATA_DIR}\n    \
-         - --initial-advertise-peer-urls=https://{address}:2380\n    \
-         - --name={name}\n"
-    )
+fn etcd_flags(node: &Node) -> String {
+    let client = url(&node.address, 2379);
+    let certificates = &node.layout.certificates;
+    let flags = [
+        format!("advertise-client-urls={client}"),
+        format!("cert-file={certificates}/etcd/server.crt"),
+        format!("data-dir={ETCD_DATA_DIR}"),
+        format!("initial-advertise-peer-urls={}", url(&node.address, 2380)),
+        format!("key-file={certificates}/etcd/server.key"),
+        format!("listen-client-urls={},{client}", url(node.layout.loopback(), 2379)),
+        format!("name={}", node.name),
+        format!("trusted-ca-file={certificates}/etcd/ca.crt"),
+    ];
+    flags.map(|flag| format!("    - --{flag}\n")).concat()
 }

@@ -9,6 +9,7 @@ pub(crate) mod files;
 mod gap;
 mod heartbeat;
 pub(crate) mod helm;
+pub(crate) mod layout;
 pub(crate) mod managed;
 pub(crate) mod manifests;
 pub(crate) mod node;

@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use super::fault::ActiveFault;
 use super::files::Files;
 use super::heartbeat::Heartbeat;
+use super::layout::Layout;
 use super::manifests::{image, manifest_path};
 use super::packages::Packages;
 use super::service::Service;
@@ -51,6 +52,8 @@ pub struct Node {
     pub name: String,
     /// The IP address, if the host is a node of the cluster.
     pub address: String,
+    /// The family of its addresses, and where kubeadm puts the API server and the certificates.
+    pub(crate) layout: Layout,
     /// Whether the node runs the static pods of a control plane.
     pub control_plane: bool,
     /// Whether the node runs an etcd member.

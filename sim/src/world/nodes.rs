@@ -76,7 +76,8 @@ mod tests {
     fn nodes_remember_which_of_them_can_have_changed() {
         let mut nodes = Nodes::default();
         for (index, name) in ["w1", "w2", "w3"].into_iter().enumerate() {
-            let node = Node::new(name, index, Role::Worker, PackageManager::Apt, "v1.33.4", 7);
+            let node =
+                Node::new(name, index, Role::Worker, PackageManager::Apt, "v1.33.4", 7, Default::default());
             nodes.insert(name.to_string(), node);
         }
         let changed = |nodes: &Nodes, access| {

@@ -49,8 +49,8 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     let keeps_etcd = phase.keeps_etcd();
     // kubeadm does not upgrade an external etcd.
     for component in process.on(|n| n.components()).filter(|component| !keeps_etcd || *component != "etcd") {
-        if let Some(address) = phase.stopped_member().filter(|_| component == "etcd") {
-            return Err(fail_in_phase(PHASE, messages::etcd_unreachable(&address)));
+        if let Some(endpoint) = phase.stopped_member().filter(|_| component == "etcd") {
+            return Err(fail_in_phase(PHASE, messages::etcd_unreachable(&endpoint)));
         }
         if phase.replace_manifest(component, to).await? {
             phase.wait_for_restart(component).await?;
@@ -73,9 +73,9 @@ impl Phase<'_, '_> {
         format!("/etc/kubernetes/tmp/kubeadm-backup-manifests-{}/{component}.yaml", self.stamp)
     }
 
-    /// Returns the address of the first etcd member that does not respond.
+    /// Returns the URL of the first etcd member that does not respond.
     fn stopped_member(&self) -> Option<String> {
-        self.run.process.world(|w| w.etcd.members.values().find(|m| !m.up).map(|m| m.address.clone()))
+        self.run.process.world(|w| w.etcd.members.values().find(|m| !m.up).map(|m| m.endpoint()))
     }
 
     /// Writes the new manifest of a component. Returns whether it differs from the old one.

@@ -111,9 +111,9 @@ pub(super) fn writing_manifests(number: u64) -> String {
     )
 }
 
-pub(super) fn etcd_unreachable(address: &str) -> String {
+pub(super) fn etcd_unreachable(endpoint: &str) -> String {
     format!(
-        "etcd cluster is not healthy: failed to dial endpoint https://{address}:2379 with \
+        "etcd cluster is not healthy: failed to dial endpoint {endpoint} with \
          maintenance client: context deadline exceeded"
     )
 }

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use super::{Etcd, IN_USE, Member};
 use crate::cli::{error, exit, json_line, success};
 use crate::object::without_nulls;
+use crate::world::layout::url;
 
 /// The error of a client that gets no answer.
 const DEADLINE: &str = "context deadline exceeded";
@@ -128,7 +129,7 @@ impl Etcd {
             return no_quorum();
         }
         let member = |(name, m): (&String, &Member)| {
-            let peer = format!("https://{}:2380", m.address);
+            let peer = url(&m.address, 2380);
             let client = m.endpoint();
             let learner = m.learner.then_some(true);
             without_nulls(json!({

@@ -8,6 +8,7 @@ use serde_json::json;
 use sha2::{Digest, Sha256};
 
 use super::files::Files;
+use super::layout::url;
 use crate::random::Random;
 
 /// The etcd cluster.
@@ -211,7 +212,7 @@ impl Etcd {
 impl Member {
     /// Returns the URL for clients.
     pub(crate) fn endpoint(&self) -> String {
-        format!("https://{}:2379", self.address)
+        url(&self.address, 2379)
     }
 }
 

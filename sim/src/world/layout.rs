@@ -1,0 +1,58 @@
+//! The addresses, the port and the folder in which clusters of kubeadm differ from each other.
+
+use crate::shape::{Components, Shape};
+
+/// The port of an API server, unless its configuration names another one.
+pub(crate) const API_PORT: u16 = 6443;
+
+/// What `kubeadm init` was told.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Layout {
+    /// Whether IPv6 is the first family of addresses.
+    pub(crate) ipv6: bool,
+    /// The port of the API server.
+    pub(crate) api_port: u16,
+    /// The folder of the certificates.
+    pub(crate) certificates: String,
+}
+
+impl Default for Layout {
+    fn default() -> Layout {
+        Layout { ipv6: false, api_port: API_PORT, certificates: "/etc/kubernetes/pki".to_string() }
+    }
+}
+
+impl Layout {
+    /// Returns the layout of a shape.
+    pub(crate) fn of(shape: &Shape) -> Layout {
+        let certificates = match &shape.certificates_dir {
+            Some(folder) => folder.clone(),
+            None if shape.components == Components::Kubespray => "/etc/kubernetes/ssl".to_string(),
+            None => Layout::default().certificates,
+        };
+        Layout { ipv6: shape.ipv6, api_port: shape.api_port.unwrap_or(API_PORT), certificates }
+    }
+
+    /// Returns the address of a host in the network of the nodes.
+    pub(crate) fn address(&self, subnet: usize, host: usize) -> String {
+        match (self.ipv6, subnet) {
+            (true, 0) => format!("fd00:77::{host}"),
+            (true, _) => format!("fd00:77::{subnet}:{host}"),
+            (false, _) => format!("10.77.{subnet}.{host}"),
+        }
+    }
+
+    /// Returns the only loopback address on which kubeadm lets etcd listen (cmd/kubeadm/app/phases/etcd/local.go).
+    pub(crate) fn loopback(&self) -> &'static str {
+        if self.ipv6 { "::1" } else { "127.0.0.1" }
+    }
+}
+
+/// Returns the URL of a server.
+pub(crate) fn url(address: &str, port: u16) -> String {
+    if address.contains(':') {
+        format!("https://[{address}]:{port}")
+    } else {
+        format!("https://{address}:{port}")
+    }
+}
