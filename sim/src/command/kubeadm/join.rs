@@ -11,6 +11,7 @@ use crate::cli::{failure, option};
 use crate::node::{kubelet, registration, static_pods};
 use crate::release::Release;
 use crate::world::World;
+use crate::world::layout::API_PORT;
 use crate::world::manifests::manifest_path;
 use crate::world::node::{COMPONENTS, KUBELET_CONFIG};
 
@@ -78,6 +79,10 @@ pub(super) async fn join(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output>
     if is_control_plane {
         prepare_control_plane(run, given["controlPlane"]["certificateKey"].as_str()).await?;
     }
+    // kubeadm does not take the port from the other API servers.
+    let port =
+        given["controlPlane"]["localAPIEndpoint"]["bindPort"].as_u64().and_then(|port| port.try_into().ok());
+    run.process.on(|n| n.layout.api_port = port.unwrap_or(API_PORT));
     run.patches = given["patches"]["directory"].as_str().map(str::to_string);
     // Fails before anything is written if the directory of patches does not exist.
     run.patched("control-plane-prepare/control-plane", "", String::new())?;

@@ -2,6 +2,7 @@
 //! preconditions, the order and the messages of the real commands (those of 1.32 and later), and make the
 //! same changes on disk and in the cluster.
 
+mod addons;
 mod certs;
 mod control_plane;
 mod facts;
@@ -41,7 +42,8 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
     let options = if is_upgrade { options::parse(args, version)? } else { Args::default() };
     let words = if is_upgrade { options.words.clone() } else { args.to_vec() };
     let patches = options.value(&["--patches"]).map(str::to_string);
-    let mut run = Run { process, version, args: options, patches, stdout: String::new() };
+    let mut run =
+        Run { process, version, args: options, patches, stdout: String::new(), stderr: String::new() };
     let done = match words.as_slice() {
         ["version", "-o", "short"] | ["version", "-o=short"] => return Ok(success(format!("v{version}\n"))),
         ["certs", rest @ ..] => return certs::certs(&run, rest).await,
@@ -59,7 +61,12 @@ pub(super) async fn kubeadm(process: &Process, args: &[&str]) -> ToolResult {
         ["upgrade", "node", ..] => upgrade::node(&mut run).await,
         _ => Err(unsupported("kubeadm", args)),
     };
-    done.map(|()| success(&run.stdout)).map_err(|error| Output { stdout: run.stdout, ..error })
+    match done {
+        Ok(()) => Ok(Output { code: 0, stdout: run.stdout, stderr: run.stderr }),
+        Err(error) => {
+            Err(Output { code: error.code, stdout: run.stdout, stderr: run.stderr + &error.stderr })
+        }
+    }
 }
 
 /// Returns the version of the kubeadm that is first on the PATH.
@@ -79,6 +86,8 @@ struct Run<'a> {
     /// The directory of patches. Other commands than `upgrade` read it from their configuration file.
     patches: Option<String>,
     stdout: String,
+    /// The warnings.
+    stderr: String,
 }
 
 impl Run<'_> {

@@ -1,6 +1,7 @@
 //! `kubeadm upgrade plan VERSION -o json`.
 
 use indexmap::IndexMap;
+use runtime::port::Output;
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -37,7 +38,7 @@ pub(super) async fn plan(run: &mut Run<'_>, args: &[&str]) -> ToolResult {
         let rows = rows(world, run.version, to, &target);
         if is_json {
             let plan = if run.version.minor < 30 { v1alpha2(rows) } else { v1alpha3(world, rows, to) };
-            return Ok(pretty_json(plan));
+            return Ok(Output { stderr: run.stderr.clone(), ..pretty_json(plan) });
         }
         let line = |r: &Row<'_>| {
             format!("{:<25} {:<9} {:<10} {}", r.name, r.node_name, r.current_version, r.new_version)

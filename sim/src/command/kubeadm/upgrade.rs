@@ -1,19 +1,18 @@
 //! `kubeadm upgrade apply VERSION --yes` and `kubeadm upgrade node`, phase by phase.
 
 use runtime::port::Output;
-use serde_json::{Value, json};
 
 use super::policy::Versions;
 use super::{
-    PREFLIGHT, Run, addon_image, checks_failed, control_plane, fail, fail_in_phase, messages, parse_version,
+    PREFLIGHT, Run, addons, checks_failed, control_plane, fail, fail_in_phase, messages, parse_version,
     preflight, running, set_configured_version,
 };
 use crate::node::symptoms::image_pull;
 use crate::node::{kubelet, power};
 use crate::object;
 use crate::release::Release;
-use crate::world::manifests::{image, manifest_path};
-use crate::world::node::{KUBELET_CONFIG, UNKNOWN_PLUGIN};
+use crate::world::manifests::manifest_path;
+use crate::world::node::KUBELET_CONFIG;
 use crate::world::{FaultKind, Node, World};
 
 pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output> {
@@ -35,7 +34,7 @@ pub(super) async fn apply(run: &mut Run<'_>, args: &[&str]) -> Result<(), Output
     run.say(messages::STORING_KUBELET_CONFIG);
     write_kubelet_config(run, to).await?;
     run.say("[bootstrap-token] Configured RBAC rules to allow Node Bootstrap tokens to get nodes");
-    addons(run, to).await?;
+    addons::upgrade(run, to).await?;
     run.say(messages::applied(to));
     Ok(())
 }
@@ -88,7 +87,7 @@ pub(super) async fn node(run: &mut Run<'_>) -> Result<(), Output> {
     }
     write_kubelet_config(run, to).await?;
     if control_plane_node {
-        addons(run, to).await?;
+        addons::upgrade(run, to).await?;
     } else {
         run.say(messages::SKIPPING_ADDONS);
     }
@@ -112,12 +111,19 @@ fn kubelet_config_forbidden(node: &mut Node) -> Option<String> {
 }
 
 /// Runs the health checks of the cluster that `plan` and `apply` have in common. `context` begins the error message.
-pub(super) fn cluster_health(run: &Run<'_>, context: &str) -> Result<(), Output> {
-    const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
+pub(super) fn cluster_health(run: &mut Run<'_>, context: &str) -> Result<(), Output> {
     let process = run.process;
-    if let Some(why) = process.world(|w| unsupported_plugin(w)).filter(|_| !run.ignores(PLUGINS)) {
-        return Err(checks_failed(context, &[(PLUGINS, why)]));
+    let mut failed = process.world(|w| addons::failed_checks(w, run.version));
+    for (check, why) in &failed {
+        if run.ignores(check) {
+            run.stderr.push_str(&format!("\t[WARNING {check}]: {why}\n"));
+        }
     }
+    failed.retain(|(check, _)| !run.ignores(check));
+    if !failed.is_empty() {
+        return Err(checks_failed(context, &failed));
+    }
+
     let mut errors = Vec::new();
     // Up to 1.34, kubeadm runs the check as a Job. The Job cannot be scheduled if all nodes are cordoned.
     if run.version.minor < 35
@@ -148,13 +154,6 @@ fn all_cordoned(world: &World) -> bool {
 /// Returns whether a node is Ready. A node that the API does not have counts as Ready while it runs.
 fn is_ready(world: &World, name: &str) -> bool {
     world.store.get("nodes", "", name).map_or(world.nodes[name].up, |node| object::condition(node, "Ready"))
-}
-
-/// Returns the error of kubeadm for a plugin of CoreDNS whose configuration it cannot migrate.
-fn unsupported_plugin(world: &World) -> Option<String> {
-    let has_plugin = world.config_text("coredns", "Corefile")?.contains(UNKNOWN_PLUGIN);
-    let version = addon_image(world, "deployments", "coredns")?.rsplit(":v").next()?;
-    has_plugin.then(|| messages::unknown_plugin(version))
 }
 
 async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
@@ -200,7 +199,12 @@ async fn write_kubelet_config(run: &mut Run<'_>, to: Release) -> Result<(), Outp
     run.process.busy(300, 600).await?;
     power::maybe_reboot(run.process)?;
     let kept = run.process.world(|w| w.config_text("kubelet-config", "kubelet").map(str::to_string));
-    let new = kept.map_or_else(|| kubelet::config(to), |text| format!("{text}# kubeadm v1.{}\n", to.minor));
+    let mut new =
+        kept.map_or_else(|| kubelet::config(to), |text| format!("{text}# kubeadm v1.{}\n", to.minor));
+    let has_resolved = run.process.on(|n| n.services.get("systemd-resolved").is_some_and(|unit| unit.active));
+    if has_resolved && !new.contains("resolvConf:") {
+        new.push_str("resolvConf: /run/systemd/resolve/resolv.conf\n");
+    }
     let new = run.patched("kubelet-config", "kubeletconfiguration", new)?;
     let backup =
         format!("/etc/kubernetes/tmp/kubeadm-kubelet-config{}", run.process.on(|n| n.random.below(1 << 31)));
@@ -239,38 +243,4 @@ fn move_socket(world: &mut World, name: &str) {
         let annotations = node["metadata"]["annotations"].as_object_mut();
         annotations.map(|all| all.shift_remove("kubeadm.alpha.kubernetes.io/cri-socket"));
     });
-}
-
-/// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
-async fn addons(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
-    let is_old = |w: &World, node: &str| running(w, node, "kube-apiserver") != Some(to);
-    let nodes =
-        run.process.world(|w| w.control_plane().filter(|n| is_old(w, n)).collect::<Vec<_>>().join(" "));
-    if !nodes.is_empty() {
-        run.say(messages::addons_later(&nodes));
-        return Ok(());
-    }
-    run.process.busy(1000, 2500).await?;
-    for (resource, title) in [("deployments", "CoreDNS"), ("daemonsets", "kube-proxy")] {
-        let name = title.to_lowercase();
-        let set_image = |object: &mut Value| {
-            if let Some(container) = object.pointer_mut("/spec/template/spec/containers/0") {
-                container["image"] = json!(image(&name, to));
-            }
-        };
-        if !run.skips(&format!("addon/{name}")) {
-            run.process.world(|w| w.store.update(resource, "kube-system", &name, set_image));
-            // kubeadm points kube-proxy to the endpoint of the control plane.
-            let set_server = |map: &mut Value| {
-                if let Some(kubeconfig) = map.pointer_mut("/data/kubeconfig.conf") {
-                    *kubeconfig = json!("server: https://api.sim:6443\n");
-                }
-            };
-            if run.process.on(|n| n.kubespray) {
-                run.process.world(|w| w.store.update("configmaps", "kube-system", &name, set_server));
-            }
-            run.say(format!("[addons] Applied essential addon: {title}"));
-        }
-    }
-    Ok(())
 }
