@@ -1,17 +1,123 @@
-//! Finds what people have changed in the pods of kube-proxy and CoreDNS. An upgrade replaces both with the templates of
-//! kubeadm. It only keeps their ConfigMaps and the number of replicas.
+//! Finds what people have changed in kube-proxy and CoreDNS. An upgrade replaces both with the templates of kubeadm, and only
+//! keeps their configuration and the number of replicas. kup lets kubeadm skip an add-on that was removed, or that is newer.
 
 use std::sync::LazyLock;
 
+use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
 use k8s_openapi::api::core::v1::PodTemplateSpec;
+use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 
+use crate::components::configuration::CLUSTER;
 use crate::kubeadm::expected_pod::{self, Settings};
+use crate::kubeadm::options::{self, Options};
 use crate::kubeadm::patches::Patches;
+use crate::kubeadm::registry;
+use crate::release::numbers;
 use crate::verb::*;
 
 /// The file is part of the binary, and a test reads it.
 static TEMPLATES: LazyLock<Vec<Json>> =
     LazyLock::new(|| document::documents(include_str!("addons.yaml")).expect("the templates are YAML"));
+
+pub(crate) const PROXY: &str = "kube-proxy";
+pub(crate) const DNS: &str = "coredns";
+
+/// The preflight checks of kubeadm that fail for a CoreDNS that it does not know, also if it skips this add-on.
+/// kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/preflight.go.
+const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
+
+/// Why kubeadm must leave an add-on as it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Spared {
+    /// The cluster does not have it. Another program may replace it, as Cilium does for kube-proxy.
+    Removed,
+    /// Its image has the tag `now`, and kubeadm would go back to `then`.
+    Newer { now: String, then: String },
+}
+
+/// Reads the pod template of an add-on, or returns `None` if the cluster does not have the add-on. A template that kup
+/// cannot parse counts as empty.
+pub(crate) async fn pods_of(kube: &kube::Client, name: &str) -> Result<Option<PodTemplateSpec>> {
+    let kind = if name == PROXY {
+        ApiResource::erase::<DaemonSet>(&())
+    } else {
+        ApiResource::erase::<Deployment>(&())
+    };
+    let objects = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
+    let what = format!("read the {} {name}", kind.kind);
+    let found = match api::find(&what, objects.get(name)).await {
+        // The rights of `std/preflight` in kup 0.2.0 only allow a list.
+        Err(failure) if !failure.is_busy() => {
+            let all = api::list(&what, &objects, ListParams::default()).await.map_err(|_| failure)?;
+            all.into_iter().find(|object| api::name(&object.metadata) == name)
+        }
+        found => found?,
+    };
+
+    // With `from_value`, the compiler would build a second parser for all parts of a pod.
+    let template = found.map(|object| object.data["spec"]["template"].to_string());
+    Ok(template.map(|template| serde_json::from_str(&template).unwrap_or_default()))
+}
+
+/// Returns why the kubeadm of a version must leave an add-on as it is. `cluster` is the ClusterConfiguration.
+pub(crate) fn spared(
+    name: &str,
+    pods: Option<&PodTemplateSpec>,
+    cluster: &Json,
+    to: &Version,
+) -> Option<Spared> {
+    let Some(pods) = pods else { return Some(Spared::Removed) };
+    // kube-proxy must not be newer than the API servers.
+    if name == PROXY {
+        return None;
+    }
+
+    let now = api::tag(image(name, pods)?)?.to_string();
+    let then = api::tag(&registry::of_addon(cluster, name, to)?)?.to_string();
+    let is_newer = !numbers(&then).is_empty() && numbers(&now) > numbers(&then);
+    is_newer.then_some(Spared::Newer { now, then })
+}
+
+/// Adds the options with which the kubeadm of a version leaves these add-ons as they are.
+pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Options) -> Result<()> {
+    if !options::can_skip_addons(to.minor()) {
+        return Ok(());
+    }
+    let Some(cluster) = CLUSTER.find(kube).await? else { return Ok(()) };
+
+    for name in [PROXY, DNS] {
+        let pods = match pods_of(kube, name).await {
+            // A role from kup 0.4.0 can lack this right.
+            Err(failure) if name == DNS && failure.class == Class::Final => {
+                tracing::warn!("{}", failure.message);
+                continue;
+            }
+            pods => pods?,
+        };
+        let Some(why) = spared(name, pods.as_ref(), &cluster.value, to) else { continue };
+        options.skip(&format!("addon/{name}"));
+        if why != Spared::Removed {
+            DNS_CHECKS.into_iter().for_each(|check| options.ignore(check));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the image of an add-on, if kubeadm would take it from another repository.
+pub(crate) fn foreign_image<'a>(
+    name: &str,
+    pods: &'a PodTemplateSpec,
+    cluster: &Json,
+    to: &Version,
+) -> Option<&'a str> {
+    let now = image(name, pods)?;
+    let then = registry::of_addon(cluster, name, to)?;
+    (api::without_tag(now) != api::without_tag(&then)).then_some(now)
+}
+
+fn image<'a>(name: &str, pods: &'a PodTemplateSpec) -> Option<&'a str> {
+    pods.spec.as_ref()?.containers.iter().find(|container| container.name == name)?.image.as_deref()
+}
 
 /// Returns the names of the settings in the pods of an add-on that kubeadm would remove or change. `target` is its name
 /// in a folder of patches.
@@ -66,6 +172,29 @@ mod tests {
         });
         assert_eq!(changed(0, container, pod), [""; 0]);
         assert_eq!(changed(1, json!({}), json!({})), [""; 0]);
+    }
+
+    #[test]
+    fn spares_only_a_coredns_that_is_newer_than_that_of_kubeadm() {
+        let to: Version = "v1.36.8".parse().unwrap();
+        let judge = |image: &str, cluster: Json| {
+            let pods = json!({ "spec": { "containers": [{ "name": DNS, "image": image }] } });
+            let pods: PodTemplateSpec = serde_json::from_value(pods).unwrap();
+            (
+                spared(DNS, Some(&pods), &cluster, &to).is_some(),
+                foreign_image(DNS, &pods, &cluster, &to).is_some(),
+            )
+        };
+        let usual = |tag: &str| format!("registry.k8s.io/coredns/coredns:{tag}");
+        assert_eq!(judge(&usual("v1.13.1"), json!({})), (false, false));
+        assert_eq!(judge(&usual("v1.14.2"), json!({})), (false, false));
+        assert_eq!(judge(&usual("v1.14.10"), json!({})), (true, false));
+        assert_eq!(judge(&usual("v1.14.6"), json!({ "dns": { "imageTag": "v1.14.6" } })), (false, false));
+        assert_eq!(judge("own.example/coredns:1.13.1", json!({})), (false, true));
+        assert_eq!(
+            judge("own.example/coredns:1.13.1", json!({ "imageRepository": "own.example" })),
+            (false, false)
+        );
     }
 
     #[test]

@@ -64,9 +64,14 @@ pub(crate) async fn has_local_proxy(cx: &Context, kube: &kube::Client) -> Result
     if Installer::of(&cx.inventory).is_none() {
         return Ok(false);
     }
+    Ok(proxy_server(kube).await?.is_some_and(|server| Address(&server).is_loopback()))
+}
+
+/// Returns the address at which kube-proxy reaches the API.
+pub(crate) async fn proxy_server(kube: &kube::Client) -> Result<Option<String>> {
     let map = api::find_in::<ConfigMap>("read ConfigMap kube-proxy", kube, api::SYSTEM, "kube-proxy").await?;
     let kubeconfig = map.and_then(|map| map.data?.remove("kubeconfig.conf")).unwrap_or_default();
-    Ok(settings::values(&kubeconfig, "server").any(|server| Address(server).is_loopback()))
+    Ok(settings::values(&kubeconfig, "server").next().map(str::to_string))
 }
 
 #[cfg(test)]

@@ -2,12 +2,14 @@
 //! and the certificate key on another control plane node. They never appear in an argument or in the journal: kubeadm
 //! reads them from a file, which kup deletes when kubeadm has ended.
 
+use std::net::SocketAddr;
+
 use k8s_openapi::api::core::v1 as core;
 
 use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
 use crate::components::settings::RUNTIMES;
 use crate::components::yaml::yaml;
-use crate::kubeadm::{options, patches, write_static_pods};
+use crate::kubeadm::{options, patches, warnings, write_static_pods};
 use crate::verb::*;
 
 /// The file with the join configuration. It is in /run, so that a reboot deletes it if kup cannot.
@@ -84,7 +86,7 @@ async fn ended(cx: &Context, host: &Host, handle: &Value, output: Output) -> Res
             .with_hint(format!("look at {}: `kubeadm reset` removes an incomplete join", host.name)));
     }
     match joined(cx, host, known(cx, host)?).await {
-        Ok(Some(said)) => Ok(Progress::Done(said)),
+        Ok(Some(said)) => Ok(warnings::done(cx, said, output)),
         Ok(None) => Ok(pending(handle, format!("waiting for {} to register", host.name), POLL_INTERVAL)),
         // The apiserver that has just joined may receive this request and may not be ready yet.
         Err(failure) if failure.class == Class::Transient => {
@@ -145,9 +147,21 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String> {
         document["patches"] = json!({ "directory": folder });
     }
     if node.control_plane {
-        document["controlPlane"] = json!({ "certificateKey": certificate_key(cx, &other, &kept).await? });
+        let endpoint = like(write_static_pods::api_endpoint(&other).await?);
+        let key = certificate_key(cx, &other, &kept).await?;
+        document["controlPlane"] = json!({ "certificateKey": key, "localAPIEndpoint": endpoint });
     }
     Ok(yaml(&document))
+}
+
+/// Returns the endpoint of a new API server, with the port and the family of another one. Otherwise kubeadm uses 6443, and
+/// prefers IPv4. For `::`, it chooses the address of the default route of IPv6 (apimachinery: util/net, `ResolveBindAddress`).
+fn like(other: SocketAddr) -> Json {
+    let mut endpoint = json!({ "bindPort": other.port() });
+    if other.is_ipv6() {
+        endpoint["advertiseAddress"] = json!("::");
+    }
+    endpoint
 }
 
 /// Creates a token on a control plane node, and returns the part of the configuration with which a node uses it.

@@ -25,7 +25,7 @@ pub(crate) mod expected_pod;
 pub(crate) mod installer;
 mod join_node;
 pub(crate) mod kubelet_certificate;
-mod kubelet_files;
+pub(crate) mod kubelet_files;
 pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod options;
@@ -42,6 +42,7 @@ mod upgrade_apply;
 mod upgrade_node;
 mod upgrade_plan;
 pub(crate) mod upload_configuration;
+mod warnings;
 mod write_kubelet_configuration;
 mod write_static_pods;
 

@@ -136,6 +136,13 @@ impl Options {
         self.ignored.iter().any(|name| name.eq_ignore_ascii_case(check) || name.eq_ignore_ascii_case("all"))
     }
 
+    /// Lets a preflight check of kubeadm fail.
+    pub(crate) fn ignore(&mut self, check: &str) {
+        if !self.ignores(check) {
+            self.ignored.push(check.to_string());
+        }
+    }
+
     /// Returns the option for the preflight checks that may fail.
     pub(crate) fn ignored(&self) -> Option<String> {
         (!self.ignored.is_empty()).then(|| format!("--ignore-preflight-errors={}", self.ignored.join(",")))

@@ -66,6 +66,12 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
     all
 }
 
+/// Returns the image that kubeadm of a version gives to an add-on, if it is known.
+pub(crate) fn of_addon(cluster: &Json, name: &str, to: &Version) -> Option<String> {
+    let found = images(cluster, to).into_iter().find(|image| image.name.rsplit('/').next() == Some(name));
+    found.map(|image| image.to_string())
+}
+
 /// Returns the images that kubeadm of a version pulls on a control plane node. The tags of etcd, CoreDNS and pause are
 /// only known for patch releases in the table. For another patch release, kubeadm pulls these images itself.
 pub(crate) fn of_control_plane(cluster: &Json, version: &Version) -> Vec<String> {

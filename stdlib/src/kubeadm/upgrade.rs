@@ -9,7 +9,7 @@ use crate::host::background::Unit;
 use crate::host::cause::{decisive_line, quoted};
 use crate::host::pod_log;
 use crate::kubeadm::options::{self, Options, Upgrade};
-use crate::kubeadm::{emulation, etcd_last, installer, set_version, smooth};
+use crate::kubeadm::{addons, emulation, etcd_last, installer, set_version, smooth, warnings};
 use crate::node::service::old_server::{self, OldServer};
 use crate::verb::*;
 
@@ -149,6 +149,7 @@ pub(crate) async fn prepare(
     if servers.iter().any(|server| server.node != host.name && server.emulates.is_some_and(is_older)) {
         options.skip("addon");
     }
+    addons::spare(&kube, target, options).await?;
     // kup changes its image afterwards.
     if installer::has_local_proxy(cx, &kube).await? {
         options.spared.push(PROXY_PHASE.to_string());
@@ -223,7 +224,9 @@ impl Upgrade {
         let host = &Host::of(cx)?;
         let what = &format!("`{}`", self.words());
         match background::poll(cx, host, handle, what).await {
-            Ok(Unit::Ended(output)) if output.ok() => finish(cx, host).await.map(|()| Progress::Done(result)),
+            Ok(Unit::Ended(output)) if output.ok() => {
+                finish(cx, host).await.map(|()| warnings::done(cx, result, output))
+            }
             Ok(Unit::Ended(output)) => {
                 // The cause is truncated, so it is masked before.
                 let masked = cx.secrets.mask_output(output.clone());

@@ -92,6 +92,10 @@ mod tests {
             json!({ "metadata": { "name": "kubeadm-config" }, "data": { "ClusterConfiguration": config } }),
         );
         fixture.cluster.control_plane("n1", running);
+        for (kind, name) in [("daemonsets", "kube-proxy"), ("deployments", "coredns")] {
+            let path = format!("/apis/apps/v1/namespaces/kube-system/{kind}/{name}");
+            fixture.cluster.put(&path, json!({ "metadata": { "name": name } }));
+        }
         fixture
     }
 

@@ -4,6 +4,7 @@
 use indexmap::IndexSet;
 
 use crate::kubeadm::options::Options;
+use crate::kubeadm::{addons, warnings};
 use crate::verb::*;
 
 pub(crate) struct KubeadmPlan;
@@ -15,12 +16,20 @@ impl Action for KubeadmPlan {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let to = args::version(cx, "to")?.to_string();
+        let to = args::version(cx, "to")?;
         let host = Host::of(cx)?;
-        let argv = ["kubeadm", "upgrade", "plan", &to, "-o", "json"].map(str::to_string);
-        let command = Command::change(argv.into_iter().chain(Options::of(cx)?.ignored()));
-        let said = host.ask(command).await?;
-        Ok(Progress::Done(Value::Text(judge(&said)?)))
+        let mut options = Options::of(cx)?;
+        match addons::spare(&api::client(&cx.ports)?, &to, &mut options).await {
+            // Up to kup 0.4.0, this verb needed no rights.
+            Err(failure) if failure.class == Class::Final => tracing::warn!("{}", failure.message),
+            spared => spared?,
+        }
+
+        let argv = ["kubeadm", "upgrade", "plan", &to.to_string(), "-o", "json"].map(str::to_string);
+        let output = host.run(Command::change(argv.into_iter().chain(options.ignored()))).await?;
+        let output = failure::expect("kubeadm upgrade plan", output)?;
+        let summary = judge(&output.stdout)?;
+        Ok(warnings::done(cx, Value::Text(summary), output))
     }
 }
 

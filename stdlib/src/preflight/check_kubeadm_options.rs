@@ -1,27 +1,28 @@
 //! `check kubeadm options`: checks that the target's kubeadm supports the options of the upgrade, does
 //! not reinstall or overwrite an add-on of the user, accepts the nodes, and talks to the same container runtime as the kubelet.
 
-use k8s_openapi::api::apps::v1::{DaemonSet, Deployment};
-use k8s_openapi::api::core::v1::PodTemplateSpec;
-use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use k8s_openapi::api::core::v1::{ConfigMap, PodTemplateSpec};
+use runtime::address::Address;
 
 use crate::api::LiveNode;
 use crate::components::configuration::CLUSTER;
 use crate::components::settings::RUNTIMES;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
+use crate::kubeadm::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{addons, smooth};
+use crate::kubeadm::{installer, registry, smooth};
 use crate::preflight::check_machines::has_old_cgroups;
 use crate::verb::*;
 
-/// An add-on that kubeadm manages, and whether the cluster has it.
+/// An add-on that kubeadm manages.
 struct Addon {
     name: &'static str,
     /// Its section of the ClusterConfiguration, which may set `disabled`.
     part: &'static str,
-    is_there: bool,
+    /// Why kubeadm must leave it as it is.
+    spared: Option<Spared>,
     /// Its name in a folder of patches, and the first minor version of kubeadm that knows this name.
     patch: (&'static str, u32),
     /// The settings of its pods that kubeadm would overwrite.
@@ -46,8 +47,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let (kept, nodes, proxy, dns) = futures::try_join!(
         CLUSTER.read(&kube),
         api::live_nodes(&kube),
-        pods_of(&kube, ApiResource::erase::<DaemonSet>(&()), "kube-proxy"),
-        pods_of(&kube, ApiResource::erase::<Deployment>(&()), "coredns"),
+        pods_of(&kube, PROXY),
+        pods_of(&kube, DNS),
     )?;
     // Only the upgrade of a control plane node writes the add-ons, with the patches of the last one.
     let upgraded = facts::control_planes(cx).filter(|node| node.apiserver.as_ref() != Some(&to)).last();
@@ -57,38 +58,62 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         }
         _ => Patches::default(),
     };
-    let addon = |name, part, patch: (&'static str, u32), pods: Option<PodTemplateSpec>| {
+    let addon = |name: &'static str, part, patch: (&'static str, u32), pods: Option<PodTemplateSpec>| {
         let target = if to.minor >= patch.1 { patch.0 } else { "" };
-        let is_there = pods.is_some();
-        let lost = pods.map(|pods| addons::lost(name, target, &pods, &patches)).unwrap_or_default();
-        Addon { name, part, is_there, patch, lost }
+        let spared = addons::spared(name, pods.as_ref(), &kept.value, &to);
+        let mut lost = Vec::new();
+        if let Some(pods) = &pods {
+            lost = addons::lost(name, target, pods, &patches);
+            let image = addons::foreign_image(name, pods, &kept.value, &to);
+            lost.extend(image.map(|image| format!("the image {image}")));
+        }
+        Addon { name, part, spared, patch, lost }
     };
-    let addons = [addon("kube-proxy", "proxy", PROXY_PATCH, proxy), addon("coredns", "dns", DNS_PATCH, dns)];
+    let mut addons = [addon(PROXY, "proxy", PROXY_PATCH, proxy), addon(DNS, "dns", DNS_PATCH, dns)];
+    let server = own_server(cx, &kube, &kept.value).await?;
+    addons[0].lost.extend(server.map(|server| format!("the server {server} in its ConfigMap")));
+
     let mut against: Vec<Finding> = nodes.iter().filter_map(wrong_socket).collect();
     against.extend(old_cgroups(cx, &to).filter(|_| !options.ignores(SYSTEM)));
+    let addons: &[Addon] = if upgraded.is_some() { &addons } else { &[] };
+    for addon in addons {
+        against.extend(returns(cx, &kube, &to, addon).await?);
+    }
     let mut findings = Findings { named: against, ..Findings::default() };
     if upgraded.is_some() || options.smooth {
         findings.notes.extend(smooth::note(cx, &options, &kept.value).await?);
     }
-    judge(&to, &options, &kept.value, if upgraded.is_some() { &addons } else { &[] }, findings)
+    judge(&to, &options, &kept.value, addons, findings)
 }
 
-/// Reads the pod template of an add-on, or returns `None` if the cluster does not have the add-on. The template only
-/// leads to a warning, so one that kup cannot read counts as empty.
-async fn pods_of(kube: &kube::Client, kind: ApiResource, name: &str) -> Result<Option<PodTemplateSpec>> {
-    let objects = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
-    let what = format!("read the {} {name}", kind.kind);
-    let found = match api::find(&what, objects.get(name)).await {
-        // The rights of `std/preflight` in kup 0.2.0 only allow a list.
-        Err(failure) if !failure.is_busy() => {
-            let all = api::list(&what, &objects, ListParams::default()).await.map_err(|_| failure)?;
-            all.into_iter().find(|object| api::name(&object.metadata) == name)
-        }
-        found => found?,
+/// Returns the address at which kube-proxy reaches the API, if kubeadm would write another one. Without
+/// `controlPlaneEndpoint`, it writes the address of a control plane node.
+async fn own_server(cx: &Context, kube: &kube::Client, cluster: &Json) -> Result<Option<String>> {
+    let Some(server) = installer::proxy_server(kube).await? else { return Ok(None) };
+    let is_lost = match registry::text(cluster, "/controlPlaneEndpoint") {
+        Some(endpoint) => Address(endpoint).host() != Address(&server).host(),
+        None => Address(&server).is_loopback(),
     };
-    // With `from_value`, the compiler would build a second parser for all parts of a pod.
-    let template = found.map(|object| object.data["spec"]["template"].to_string());
-    Ok(template.map(|template| serde_json::from_str(&template).unwrap_or_default()))
+    Ok((is_lost && !installer::has_local_proxy(cx, kube).await?).then_some(server))
+}
+
+/// Returns a finding if a kubeadm before v1.32 would install an add-on again. It cannot skip the phase, and only leaves out an
+/// add-on without its ConfigMap. kubernetes/kubernetes at v1.31: cmd/kubeadm/app/phases/upgrade/postupgrade.go.
+async fn returns(cx: &Context, kube: &kube::Client, to: &Version, addon: &Addon) -> Result<Option<Finding>> {
+    let mut first = to.minor();
+    if let Some(from) = &cx.inventory.version {
+        first.minor = first.minor.min(from.minor + 1);
+    }
+    if addon.spared != Some(Spared::Removed) || options::can_skip_addons(first) {
+        return Ok(None);
+    }
+
+    let name = addon.name;
+    let map = api::find_in::<ConfigMap>(&format!("read ConfigMap {name}"), kube, api::SYSTEM, name).await?;
+    let text =
+        format!("the cluster has no {name}, and kubeadm {first} installs it, because its ConfigMap exists");
+    let hint = format!("if nothing else uses it: `kubectl -n kube-system delete configmap {name}`");
+    Ok(map.map(|_| REMOVED_ADDON.at(name, text).with_hint(hint)))
 }
 
 /// Returns a finding for the nodes on which kubeadm stops because of cgroups v1. The configuration of the kubelet does not matter.
@@ -131,12 +156,15 @@ fn judge(
     let release = (to.major, to.minor, to.patch);
     let can_skip = release >= (1, 32, 0);
     let reads_disabled = release > (1, 32, 0);
-    for Addon { name, part, is_there, patch: (patch, since), lost } in addons {
+    for Addon { name, part, spared, patch: (patch, since), lost } in addons {
         let is_disabled = reads_disabled && cluster[part]["disabled"] == true;
         if is_disabled || options.skips(&format!("addon/{name}")) {
             continue;
         }
-        if !lost.is_empty() {
+        if let Some(Spared::Newer { now, then }) = spared {
+            findings.warn(newer(name, now, then, to, can_skip));
+        }
+        if !lost.is_empty() && (spared.is_none() || !can_skip) {
             let text = format!("kubeadm {to} overwrites these changes of {name}: {}", lost.join(", "));
             let mut hint = "make the changes again after the upgrade".to_string();
             if to.minor >= *since {
@@ -147,12 +175,11 @@ fn judge(
             }
             findings.warn(CHANGED_ADDON.at(name, text).with_hint(hint));
         }
-        if *is_there || !can_skip {
+        if *spared != Some(Spared::Removed) || !can_skip {
             continue;
         }
-        // This is only a warning. Another program may replace the add-on, as Cilium does for
-        // kube-proxy, and both can run at the same time.
-        let text = format!("the cluster has no {name}, and kubeadm {to} installs it");
+
+        let text = format!("the cluster has no {name}, so kup lets kubeadm {to} skip the phase addon/{name}");
         let disabled = match reads_disabled {
             true => format!("`{part}: {{ disabled: true }}` in the ClusterConfiguration, or "),
             false => String::new(),
@@ -162,6 +189,18 @@ fn judge(
     }
     findings.notes.extend(options::note(to.minor()));
     findings.conclude(format!("kubeadm {to} takes the options"), "")
+}
+
+/// Returns the warning for an add-on whose image has a newer tag than that of kubeadm.
+fn newer(name: &str, now: &str, then: &str, to: &Version, can_skip: bool) -> Finding {
+    let effect = if can_skip {
+        format!("kup keeps it, and skips the phase addon/{name}")
+    } else {
+        "kubeadm stops at its preflight checks".to_string()
+    };
+    let text = format!("{name} has the image {now}, and kubeadm {to} has only {then}: {effect}");
+    let hint = format!("upgrade {name} yourself, or set its image back to {then} before the upgrade");
+    CHANGED_ADDON.at(name, text).with_hint(hint)
 }
 
 #[cfg(test)]
@@ -179,11 +218,17 @@ mod tests {
             Addon {
                 name: "kube-proxy",
                 part: "proxy",
-                is_there: there[0],
+                spared: (!there[0]).then_some(Spared::Removed),
                 patch: PROXY_PATCH,
                 lost: Vec::new(),
             },
-            Addon { name: "coredns", part: "dns", is_there: there[1], patch: DNS_PATCH, lost: Vec::new() },
+            Addon {
+                name: "coredns",
+                part: "dns",
+                spared: (!there[1]).then_some(Spared::Removed),
+                patch: DNS_PATCH,
+                lost: Vec::new(),
+            },
         ];
         judge(&to.parse().unwrap(), &options, &cluster, &addons, Findings::default())
             .map(|note| note.to_string())
@@ -216,7 +261,13 @@ mod tests {
             &"v1.34.2".parse().unwrap(),
             &Options::default(),
             &json!({}),
-            &[Addon { name: "coredns", part: "dns", is_there: false, patch: DNS_PATCH, lost: Vec::new() }],
+            &[Addon {
+                name: "coredns",
+                part: "dns",
+                spared: Some(Spared::Removed),
+                patch: DNS_PATCH,
+                lost: Vec::new(),
+            }],
             Findings { named: vec![found.clone()], ..Findings::default() },
         );
         let failure = failure.unwrap_err();
@@ -228,14 +279,15 @@ mod tests {
 
     #[tokio::test]
     async fn warns_about_a_removed_addon() {
-        let back = "the cluster has no kube-proxy, and kubeadm v1.34.2 installs it";
+        let back =
+            "the cluster has no kube-proxy, so kup lets kubeadm v1.34.2 skip the phase addon/kube-proxy";
         assert!(check("v1.34.2", json!({}), &[], [false, true]).unwrap().contains(back));
         let well = "kubeadm v1.34.2 takes the options";
         assert_eq!(check("v1.34.2", json!({}), &["addon/kube-proxy"], [false, true]).unwrap(), well);
         let disabled = json!({ "proxy": { "disabled": true } });
         assert_eq!(check("v1.34.2", disabled.clone(), &[], [false, true]).unwrap(), well);
-        assert!(check("v1.32.0", disabled, &[], [false, true]).unwrap().contains("v1.32.0 installs it"));
-        assert!(!check("v1.31.9", json!({}), &[], [false, true]).unwrap().contains("installs it"));
+        assert!(check("v1.32.0", disabled, &[], [false, true]).unwrap().contains("v1.32.0 skip"));
+        assert!(!check("v1.31.9", json!({}), &[], [false, true]).unwrap().contains("skip"));
     }
 
     /// Checks a cluster whose CoreDNS has more memory, on a control plane node with a version of cgroups.
@@ -283,8 +335,7 @@ mod tests {
         let path = "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy";
         fixture.cluster.put(path, json!({ "metadata": { "name": "kube-proxy" } }));
         fixture.cluster.answer(&format!("GET {path}"), 403, json!({ "kind": "Status", "code": 403 }));
-        let found =
-            pods_of(&fixture.cluster.client(), ApiResource::erase::<DaemonSet>(&()), "kube-proxy").await;
+        let found = pods_of(&fixture.cluster.client(), PROXY).await;
         assert!(found.unwrap().is_some());
     }
 
