@@ -30,3 +30,4 @@ mod spelled_out;
 mod support;
 mod tools;
 mod unusual_hops;
+mod user_settings;

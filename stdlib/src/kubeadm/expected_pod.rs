@@ -28,6 +28,7 @@ pub(crate) struct Table {
     filled_in: Vec<String>,
     added_to: Vec<String>,
     volumes: Vec<String>,
+    probes: BTreeMap<String, BTreeMap<String, u64>>,
     requests: BTreeMap<String, BTreeMap<String, String>>,
     flags: BTreeMap<String, BTreeMap<String, String>>,
 }
@@ -43,7 +44,7 @@ pub(crate) fn mount(path: &str) -> String {
     format!("the mount {path}")
 }
 
-/// Returns the settings of a component's pod, without its image and probes. The emulated version is left out too, because
+/// Returns the settings of a component's pod, without its image. The emulated version is left out too, because
 /// each upgrade sets or removes it.
 pub(crate) fn settings(component: &str, pod: &Json) -> Settings {
     let mut all = Settings::new();
@@ -97,6 +98,12 @@ fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut Set
     for (kind, resources) in fields(&container["resources"]) {
         for (resource, amount) in fields(resources) {
             all.insert(format!("resources.{kind}.{resource}"), plain(amount));
+        }
+    }
+    // kubeadm gives the add-ons other probes.
+    for (probe, usual) in TABLE.probes.iter().filter(|_| TABLE.flags.contains_key(component)) {
+        for field in usual.keys().filter(|field| !container[probe][*field].is_null()) {
+            all.insert(format!("{probe}.{field}"), plain(&container[probe][field]));
         }
     }
     for (key, value) in others(container, &TABLE.container).filter(|(key, _)| *key != "args") {
@@ -155,6 +162,11 @@ fn write_container(component: &str, container: &mut Json, cluster: &Json) {
     container["command"] = command;
     container["env"] = items(&part["extraEnvs"]).cloned().collect();
     container["resources"] = json!({ "requests": TABLE.requests.get(component) });
+    for (name, usual) in &TABLE.probes {
+        if let Some(probe) = container.get_mut(name) {
+            merge(probe, &json!(usual));
+        }
+    }
     let Some(Json::Array(mounts)) = container.get_mut("volumeMounts") else { return };
     mounts.retain(|mount| is_default_volume(mount, part));
     for data in mounts.iter_mut().filter(|mount| mount["name"] == "etcd-data") {
@@ -387,5 +399,18 @@ mod tests {
                 "{component}"
             );
         }
+    }
+
+    #[test]
+    fn a_probe_gets_the_limits_of_kubeadm_again() {
+        let probe = json!({ "failureThreshold": 20, "timeoutSeconds": 15 });
+        let pod = json!({ "spec": { "containers": [{ "name": "etcd", "livenessProbe": probe }] } });
+        let now = settings("etcd", &pod);
+        let then = after_upgrade("etcd", &pod, &json!({}), &Patches::default()).unwrap();
+        assert_eq!(
+            [&now["livenessProbe.failureThreshold"], &then["livenessProbe.failureThreshold"]],
+            ["20", "8"]
+        );
+        assert_eq!(now["livenessProbe.timeoutSeconds"], then["livenessProbe.timeoutSeconds"]);
     }
 }

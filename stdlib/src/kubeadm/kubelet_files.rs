@@ -7,7 +7,8 @@ use crate::host::flags;
 use crate::verb::*;
 
 const FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
-const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
+/// The settings that kubeadm keeps for this node alone, since v1.34.
+pub(crate) const INSTANCE: &str = "/var/lib/kubelet/instance-config.yaml";
 const ANNOTATION: &str = "kubeadm.alpha.kubernetes.io/cri-socket";
 const SOCKET_FLAG: &str = "container-runtime-endpoint";
 

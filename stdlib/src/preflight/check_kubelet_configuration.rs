@@ -4,15 +4,22 @@
 use crate::components::configuration::{KUBELET, refuse_other_clusters};
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::finding::{DANGEROUS_LOSS, LOST_FLAG};
-use crate::host::{facts, try_together};
+use crate::host::facts::{self, NamedCommand};
+use crate::host::try_together;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
+use crate::kubeadm::kubelet_files::INSTANCE;
 use crate::kubeadm::patches::Patches;
 use crate::kubeadm::{losses, options, upload_configuration};
 use crate::preflight::check_machines::{SWAPS, has_swap};
 use crate::verb::*;
 
-/// Settings that kubeadm chooses for each node. kubernetes/kubernetes: cmd/kubeadm/app/componentconfigs/kubelet.go.
-const OF_THE_NODE: [&str; 2] = ["containerRuntimeEndpoint", "resolvConf"];
+/// While systemd-resolved runs, kubeadm sets `resolvConf` to this file, unless the configuration of the cluster has a value.
+/// kubernetes/kubernetes: cmd/kubeadm/app/componentconfigs/kubelet_unix.go.
+const RESOLVED: NamedCommand = ("resolved", "systemctl is-active systemd-resolved");
+const RESOLVED_FILE: &str = "/run/systemd/resolve/resolv.conf";
+
+const RESOLV_CONF: &str = "resolvConf";
+const SOCKET: &str = "containerRuntimeEndpoint";
 
 const HINT: &str = "keep such settings: in the configuration of the cluster what all kubelets have (`kup run \
     std/kubeadm-config --set from=FILE --set omitted=keep`), in a folder of kubeadm's patches on the node what differs; or accept the loss";
@@ -39,7 +46,8 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(is_meant).collect();
     let then = next.as_ref().unwrap_or(&kept.value);
     let reads = nodes.iter().map(|node| wanted(cx, node, folder, then)).collect();
-    let queries = facts::queries(&[SWAPS]);
+    let mut queries = facts::queries(&[SWAPS, RESOLVED]);
+    queries.push(facts::file(INSTANCE));
     let (mut all, wanted) =
         futures::try_join!(settings::kubelets(cx, nodes.clone(), &queries), try_together(reads))?;
     let mut findings = Findings::default();
@@ -70,9 +78,30 @@ fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool
     }
     let files = kubelet.files.split_first().filter(|((path, _), _)| path == file);
     let Some(((_, there), drop_ins)) = files else { return };
+    let mut wanted = wanted.clone();
+    if wanted[RESOLV_CONF].is_null() && matches!(kubelet.facts.of(RESOLVED.0).trim(), "active" | "activating")
+    {
+        wanted[RESOLV_CONF] = json!(RESOLVED_FILE);
+    }
+    let wanted = &wanted;
+    // A drop-in or a flag has the last word, and kubeadm does not change it.
+    let is_overridden = |path: &str| {
+        has_flag(kubelet, path) || drop_ins.iter().any(|(_, drop_in)| !at(drop_in, path).is_null())
+    };
+
+    // A new configuration is meant to add settings.
+    for (key, value) in wanted.as_object().into_iter().flatten().filter(|_| before.is_none()) {
+        if there[key].is_null()
+            && !is_empty(value)
+            && !is_overridden(key)
+            && !["apiVersion", "kind"].contains(&key.as_str())
+        {
+            findings.warn(LOST_FLAG.on(node, format!("{file} lacks {key}: {value}: kubeadm would add it")));
+        }
+    }
+
     for (path, text) in lost("", there, wanted, before) {
-        // A drop-in has the last word, and kubeadm does not change it.
-        if drop_ins.iter().any(|(_, drop_in)| !at(drop_in, &path).is_null()) {
+        if is_overridden(&path) || stays(kubelet, &path, there, wanted) {
             continue;
         }
         let text = format!("{file} {text}");
@@ -82,6 +111,30 @@ fn compare(kubelet: &Kubelet, wanted: &Json, before: Option<&Json>, refuse: bool
             }
             None => findings.put(refuse, LOST_FLAG.on(node, text)),
         }
+    }
+}
+
+/// Returns whether a flag of the kubelet overrides a field. `cpuManagerPolicy` has the flag `--cpu-manager-policy`.
+fn has_flag(kubelet: &Kubelet, path: &str) -> bool {
+    let mut flags = kubelet.sources.iter().flat_map(|source| source.flags.keys());
+    flags.any(|flag| flag.replace('-', "").eq_ignore_ascii_case(path))
+}
+
+/// Returns whether a kubelet keeps a value that differs from the configuration of the cluster. It is the default of the kubelet,
+/// or kubeadm has it in a place of its own for this node.
+fn stays(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> bool {
+    let Some(value) = there[path].as_str() else { return false };
+    match path {
+        RESOLV_CONF => wanted[path].is_null() && value == "/etc/resolv.conf",
+        SOCKET => {
+            let instance = document::object(kubelet.facts.of(INSTANCE)).unwrap_or_default();
+            let places =
+                [instance[path].as_str(), kubelet.facts.node.cri_socket.as_deref(), wanted[path].as_str()];
+            let then = places.into_iter().flatten().find(|socket| !socket.is_empty());
+            let plain = |socket: &str| socket.trim_start_matches("unix://").replace("/var/run/", "/run/");
+            value.is_empty() || plain(value) == plain(then.unwrap_or("/run/containerd/containerd.sock"))
+        }
+        _ => false,
     }
 }
 
@@ -107,10 +160,7 @@ fn at<'a>(document: &'a Json, path: &str) -> &'a Json {
 /// Returns the effect if it is dangerous for this kubelet to lose a setting.
 fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<&'static str> {
     let plain = |value: &Json| (!value.is_null()).then(|| value.to_string().trim_matches('"').to_string());
-    // A flag overrides the field. `cpuManagerPolicy` has the flag `--cpu-manager-policy`.
-    let mut flags = kubelet.sources.iter().flat_map(|source| source.flags.keys());
     let matters = match path {
-        _ if flags.any(|flag| flag.replace('-', "").eq_ignore_ascii_case(path)) => false,
         "failSwapOn" => has_swap(&kubelet.facts),
         "failCgroupV1" => kubelet.facts.node.cgroup == "v1",
         _ => true,
@@ -123,8 +173,7 @@ fn danger(kubelet: &Kubelet, path: &str, there: &Json, wanted: &Json) -> Option<
 fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(String, String)> {
     if let Json::Object(fields) = there {
         let mut found = Vec::new();
-        let is_of_node = |key: &str| path.is_empty() && OF_THE_NODE.contains(&key);
-        for (key, value) in fields.iter().filter(|(key, _)| !is_of_node(key)) {
+        for (key, value) in fields {
             let inner = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
             found.extend(lost(&inner, value, &wanted[key], before.map(|before| &before[key])));
         }
@@ -132,12 +181,17 @@ fn lost(path: &str, there: &Json, wanted: &Json, before: Option<&Json>) -> Vec<(
     }
     let fate = match wanted {
         _ if there == wanted || before == Some(there) => return Vec::new(),
-        // kubeadm writes out what is not set: `0s`, `0`, and empty lists.
-        Json::Null if is_unset(there) => return Vec::new(),
+        // kubeadm writes out what is not set: `0s`, `0`, and empty lists. An empty `resolvConf` turns the file off.
+        Json::Null if is_unset(there) && path != RESOLV_CONF => return Vec::new(),
         Json::Null => "which the cluster's configuration does not have: kubeadm would remove it".to_string(),
         other => format!("and the cluster's configuration {other}: kubeadm would change it"),
     };
     vec![(path.to_string(), format!("has {path}: {there}, {fate}"))]
+}
+
+/// Returns whether a value has no effect, and neither has any of its parts.
+fn is_empty(value: &Json) -> bool {
+    value.as_object().map_or(is_unset(value), |fields| fields.values().all(is_empty))
 }
 
 fn is_unset(value: &Json) -> bool {
@@ -228,7 +282,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_manual_changes() {
-        let well = format!("{KEPT}syncFrequency: 0s\nresolvConf: /run/systemd/resolve/resolv.conf\n");
+        let well = format!("{KEPT}syncFrequency: 0s\nresolvConf: /etc/resolv.conf\n");
         assert_eq!(
             check(&well, "refuse", None).await.unwrap(),
             "the kubelets of 1 nodes are as kubeadm would configure them"
@@ -244,6 +298,27 @@ mod tests {
         );
         assert!(check(&edited, "allow", None).await.unwrap().contains("warning: n1: "));
         assert!(check(&format!("{well}maxPods: 250\n"), "refuse", Some("maxPods: 250")).await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn a_value_of_the_node_is_lost_unless_kubeadm_writes_it_again() {
+        let resolved = || Fixture::default().says(RESOLVED.1, "active\n");
+        let instance =
+            || Fixture::default().file(INSTANCE, "containerRuntimeEndpoint: unix:///var/run/crio.sock\n");
+        for (fixture, line, is_lost) in [
+            (resolved(), "resolvConf: /run/systemd/resolve/resolv.conf", false),
+            (Fixture::default(), "resolvConf: /run/systemd/resolve/resolv.conf", true),
+            (resolved(), "resolvConf: /etc/resolv.conf", true),
+            (Fixture::default(), "resolvConf: \"\"", true),
+            (Fixture::default().says(SHOW, &unit("--resolv-conf=/own")), "resolvConf: /other", false),
+            (instance(), "containerRuntimeEndpoint: unix:///run/crio.sock", false),
+            (instance(), "containerRuntimeEndpoint: unix:///run/own.sock", true),
+        ] {
+            let there = format!("{KEPT}{line}\n");
+            assert_eq!(on(fixture, &there, "refuse", None, None).await.is_err(), is_lost, "{line}");
+        }
+        let text = on(resolved(), KEPT, "refuse", None, None).await.unwrap();
+        assert!(text.contains("warning: n1: /var/lib/kubelet/config.yaml lacks resolvConf"), "{text}");
     }
 
     #[tokio::test]

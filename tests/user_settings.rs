@@ -1,0 +1,159 @@
+//! An upgrade keeps what a user has changed or removed, or says before that it would be lost.
+
+use std::path::Path;
+
+use engine::event::{Event, Outcome};
+use runtime::journal::Store;
+use serde_json::json;
+use sim::world::{Service, lock};
+use sim::{Cluster, Shape};
+
+use crate::support::Kup;
+use crate::support::simulation::{Given, Job, SimulatedRun, planned, shipped};
+
+const MINOR: &str = "kubeadm-minor";
+const TARGET: Given = &[("target", "v1.34.2")];
+const KUBELET: &str = "/var/lib/kubelet/config.yaml";
+
+fn cluster(shape: &str) -> Cluster {
+    Cluster::start(Shape::parse(shape).unwrap(), 7, Vec::new())
+}
+
+/// Runs a playbook to its end, and returns the warnings of its steps.
+async fn run(cluster: &Cluster, playbook: &'static str, given: Given) -> String {
+    let root = tempfile::tempdir().unwrap();
+    let store = Store::new(root.path());
+    let job = Job { playbook, given, shape: "" };
+    let run = SimulatedRun::on(cluster.clone(), &job, &shipped(playbook, "")).await;
+    let outcome = run.begin(&store, None).await;
+    let events = run.events(&store);
+    assert_eq!(outcome, Some(Outcome::Done), "{:#?}", &events[events.len().saturating_sub(8)..]);
+
+    let mut all = Vec::new();
+    for event in events {
+        if let Event::StepDone { warnings: Some(warnings), .. } = event {
+            all.extend(warnings);
+        }
+    }
+    all.join("\n")
+}
+
+/// Returns what prevents an upgrade.
+async fn blockers(cluster: &Cluster, given: Given) -> String {
+    let plan = planned(cluster, &cluster.ports(), &shipped(MINOR, ""), given, &[], Path::new("/job")).await;
+    plan.blockers.iter().map(|(_, failure)| format!("{}; {}\n", failure.message, failure.hint)).collect()
+}
+
+fn add_map(cluster: &Cluster, server: &str) {
+    let metadata = json!({ "name": "kube-proxy", "namespace": "kube-system" });
+    let data = json!({ "kubeconfig.conf": format!("server: {server}\n") });
+    lock(&cluster.world)
+        .store
+        .create(json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": data }));
+}
+
+async fn remove_proxy(cluster: &Cluster) {
+    let sets = kube::Api::<k8s_openapi::api::apps::v1::DaemonSet>::namespaced(
+        cluster.ports().kube.unwrap(),
+        "kube-system",
+    );
+    sets.delete("kube-proxy", &Default::default()).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+}
+
+fn set_dns_image(cluster: &Cluster, image: &str) {
+    lock(&cluster.world).store.update("deployments", "kube-system", "coredns", |dns| {
+        dns["spec"]["template"]["spec"]["containers"][0]["image"] = json!(image);
+    });
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_removed_kube_proxy_does_not_return() {
+    // The last control plane node writes the add-ons, with `upgrade apply` or with `upgrade node`.
+    for shape in ["1+2@v1.33.4", "3+2@v1.33.4"] {
+        let cluster = cluster(shape);
+        remove_proxy(&cluster).await;
+        let warnings = run(&cluster, MINOR, TARGET).await;
+        assert!(warnings.contains("skip the phase addon/kube-proxy"), "{warnings}");
+        assert!(lock(&cluster.world).store.get("daemonsets", "kube-system", "kube-proxy").is_none());
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_kubeadm_that_would_install_kube_proxy_again_is_refused() {
+    const OLD: Given = &[("target", "v1.31.4")];
+    let cluster = cluster("1+2@v1.30.4");
+    remove_proxy(&cluster).await;
+    assert_eq!(blockers(&cluster, OLD).await, "");
+    add_map(&cluster, "https://api.sim:6443");
+    let said = blockers(&cluster, OLD).await;
+    assert!(said.contains("`kubectl -n kube-system delete configmap kube-proxy`"), "{said}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_newer_coredns_stays() {
+    const NEWER: &str = "registry.k8s.io/coredns/coredns:v1.13.1";
+    let cluster = cluster("1+2@v1.33.4");
+    set_dns_image(&cluster, NEWER);
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+    let warnings = run(&cluster, MINOR, TARGET).await;
+    assert!(
+        warnings.contains("coredns has the image v1.13.1, and kubeadm v1.34.2 has only v1.12.1"),
+        "{warnings}"
+    );
+    let world = lock(&cluster.world);
+    let dns = world.store.get("deployments", "kube-system", "coredns").unwrap();
+    assert_eq!(dns["spec"]["template"]["spec"]["containers"][0]["image"], NEWER);
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_image_and_another_server_of_an_addon_are_named() {
+    let cluster = cluster("1+2@v1.33.4");
+    set_dns_image(&cluster, "own.example/coredns:v1.12.0");
+    add_map(&cluster, "https://[::1]:6443");
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+    let warnings = run(&cluster, MINOR, TARGET).await;
+    for lost in ["the image own.example/coredns:v1.12.0", "the server https://[::1]:6443 in its ConfigMap"] {
+        assert!(warnings.contains(lost), "{warnings}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_resolv_conf_of_a_node_is_a_loss_unless_kubeadm_writes_it_again() {
+    for (file, is_lost) in
+        [("/run/systemd/resolve/resolv.conf", false), ("/etc/kubernetes/resolv.conf", true)]
+    {
+        let cluster = cluster("1+2@v1.33.4");
+        {
+            let mut world = lock(&cluster.world);
+            let node = world.nodes.get_mut("w1").unwrap();
+            node.services.insert("systemd-resolved".into(), Service { active: true, enabled: true });
+            let text = format!("{}resolvConf: {file}\n", node.files.text(KUBELET).unwrap());
+            node.files.write(KUBELET, text, 0o644);
+        }
+        let said = blockers(&cluster, TARGET).await;
+        assert_eq!(said.contains("has resolvConf"), is_lost, "{said}");
+    }
+}
+
+#[test]
+fn the_warnings_of_kubeadm_are_on_the_screen() {
+    let line = "run std/kubeadm-minor --sim 1+1@v1.33.4 --fault F09@cp1 --yes --set target=v1.34.2 \
+                --set ignore_preflight_errors=CoreDNSUnsupportedPlugins";
+    let ran = Kup::new().run(line).exits(0);
+    let screen = format!("{}{}", ran.stdout, ran.stderr);
+    assert!(
+        screen.contains("kubeadm: CoreDNSUnsupportedPlugins") && screen.contains("kubernetai"),
+        "{screen}"
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_control_plane_node_gets_the_port_of_the_others() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\nipv6 = true\napi_port = 8443\n[[pool]]\nname = \"w\"\ncount = 2\n";
+    let cluster = Cluster::start(Shape::from_toml(shape).unwrap(), 7, Vec::new());
+    run(&cluster, "node-replace", &[("old", "cp2")]).await;
+    let manifest =
+        lock(&cluster.world).nodes["cp2"].files.text("/etc/kubernetes/manifests/kube-apiserver.yaml");
+    assert!(manifest.unwrap().contains("--secure-port=8443"));
+}
