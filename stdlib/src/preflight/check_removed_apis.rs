@@ -3,33 +3,22 @@
 //! was applied. A CRD shows in which versions its objects are stored.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomResourceDefinition;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
 
+use crate::components::component::server_address;
 use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
-use crate::host::facts::{self, Facts, NamedCommand};
+use crate::host::facts::{self, Facts};
 use crate::host::flags::SERVER_MANIFEST;
+use crate::host::quote::quoted_if_needed;
 use crate::host::try_together;
 use crate::preflight::removed_apis::{self, Removed};
 use crate::verb::*;
 
-/// Queries the apiserver on this node directly, regardless of the load balancer in admin.conf. Its
-/// counters are only reliable if the process has been running for some time.
-const METRICS: NamedCommand = (
-    "metrics",
-    "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 --tls-server-name=kubernetes get --raw=/metrics | grep \
-     '^apiserver_requested_deprecated_apis{\\|^process_start_time_seconds'",
-);
-
 /// The time after which the counters of an apiserver are reliable. Nightly jobs and some operators send requests only once a day.
 const RELIABLE_AFTER: f64 = 24.0 * 3600.0;
-
-/// The hint for an apiserver that does not show its metrics.
-const ASK_METRICS: &str = "ask there, as root: `kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 \
-    --tls-server-name=kubernetes get --raw=/metrics`";
 
 /// The hint for objects that are stored in a version that their CRD no longer has.
 const STORE_AGAIN: &str = "add the version to the CRD again (`served: false`), write each object once, and only then remove it: see `Upgrade existing \
@@ -59,18 +48,26 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.conclude(summary, "change these clients and manifests first")
 }
 
-/// Reads the metrics of the apiserver of a node. Its manifest can name another address and port than the usual ones.
+/// Reads the metrics of the apiserver of a node. Its counters are only reliable if the process has been running for some time.
 async fn metrics(cx: &Context, node: &Node) -> Result<Facts> {
     let mut facts = Facts::read(cx, node, facts::queries(&[SERVER_MANIFEST])).await?;
+    let line = format!(
+        "{} | grep '^apiserver_requested_deprecated_apis{{\\|^process_start_time_seconds'",
+        ask_metrics(&facts)
+    );
+    facts.add(cx, vec![("metrics".to_string(), line)]).await?;
+    Ok(facts)
+}
+
+/// Returns the command that asks the apiserver of a node where its manifest says, regardless of the load balancer in admin.conf.
+fn ask_metrics(facts: &Facts) -> String {
     let (component, _) = SERVER_MANIFEST;
     let pod = document::object(facts.of(component)).unwrap_or_default();
-    let flags = settings::flags_of(component, &pod);
-    let address = flags.get("bind-address").and_then(|address| address.parse::<IpAddr>().ok());
-    let address = address.filter(|address| !address.is_unspecified()).unwrap_or(Ipv4Addr::LOCALHOST.into());
-    let port = flags.get("secure-port").and_then(|port| port.parse().ok()).unwrap_or(6443);
-    let line = METRICS.1.replace("127.0.0.1:6443", &SocketAddr::new(address, port).to_string());
-    facts.add(cx, vec![(METRICS.0.to_string(), line)]).await?;
-    Ok(facts)
+    let address = server_address(&settings::flags_of(component, &pod));
+    format!(
+        "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server={} --tls-server-name=kubernetes get --raw=/metrics",
+        quoted_if_needed(&address)
+    )
 }
 
 /// Reads which deprecated APIs clients have requested since an apiserver started.
@@ -90,7 +87,8 @@ fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool),
     }
     let Some(started) = started else {
         let text = "the apiserver does not show its metrics, so kup cannot see who uses which API";
-        return findings.put(unseen, NO_METRICS.on(node, text).with_hint(ASK_METRICS));
+        let hint = format!("ask there, as root: `{}`", ask_metrics(facts));
+        return findings.put(unseen, NO_METRICS.on(node, text).with_hint(hint));
     };
     if now - started < RELIABLE_AFTER {
         let hours = ((now - started) / 3600.0).max(0.0);
@@ -201,9 +199,10 @@ mod tests {
     const STARTED: &str = "process_start_time_seconds 1.7e+09\n";
 
     fn fixture(metrics: &str) -> Fixture {
-        let (name, line) = METRICS;
+        let line = "kubectl --kubeconfig=/etc/kubernetes/admin.conf --server=https://127.0.0.1:6443 --tls-server-name=kubernetes \
+                    get --raw=/metrics | grep '^apiserver_requested_deprecated_apis{\\|^process_start_time_seconds'";
         Fixture::default()
-            .says(&format!("sh -c echo '== {name}'; {line}; true"), &format!("== metrics\n{metrics}"))
+            .says(&format!("sh -c echo '== metrics'; {line}; true"), &format!("== metrics\n{metrics}"))
     }
 
     async fn check(fixture: &Fixture, to: &str, used: &str) -> Result<String, String> {

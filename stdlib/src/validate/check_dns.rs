@@ -21,6 +21,13 @@ const NAME: &str = "kubernetes.default.svc";
 /// The default domain of a kubeadm cluster.
 const DOMAIN: &str = "cluster.local";
 
+/// The ConfigMaps that name the domain, each with its key and the text before the domain.
+const DOMAIN_PLACES: [(&str, &str, &str); 3] = [
+    ("kubelet-config", "kubelet", "clusterDomain:"),
+    ("coredns", "Corefile", "kubernetes "),
+    ("rke2-coredns-rke2-coredns", "Corefile", "kubernetes "),
+];
+
 /// The label of the Service for the cluster's DNS. kubeadm, k3s and RKE2 all set it
 /// (kubernetes/dns: docs/specification.md defines the name of the Service, but not its label).
 const LABEL: &str = "k8s-app=kube-dns";
@@ -65,14 +72,20 @@ async fn server(kube: &kube::Client) -> Result<Option<IpAddr>> {
     Ok(services.iter().find_map(|service| service.data["spec"]["clusterIP"].as_str()?.parse().ok()))
 }
 
-/// Returns the cluster's domain from the kubelet configuration that kubeadm stores.
+/// Returns the cluster's domain from the kubelet configuration that kubeadm stores, or else from the configuration of CoreDNS.
 async fn domain(kube: &kube::Client) -> Result<String> {
-    let what = "read the ConfigMap kubelet-config";
-    let map = api::find_in::<ConfigMap>(what, kube, api::SYSTEM, "kubelet-config").await?;
-    let text = map.and_then(|map| map.data?.remove("kubelet")).unwrap_or_default();
-    let line = text.lines().find_map(|line| line.strip_prefix("clusterDomain:"));
-    let domain = line.map(|domain| domain.trim().trim_matches('"').trim_end_matches('.'));
-    Ok(domain.filter(|domain| !domain.is_empty()).unwrap_or(DOMAIN).to_string())
+    for (name, key, setting) in DOMAIN_PLACES {
+        let what = format!("read the ConfigMap {name}");
+        let map = api::find_in::<ConfigMap>(&what, kube, api::SYSTEM, name).await?;
+        let text = map.and_then(|map| map.data?.remove(key)).unwrap_or_default();
+        let value =
+            text.lines().find_map(|line| line.trim().strip_prefix(setting)?.split_whitespace().next());
+        let domain = value.unwrap_or_default().trim_matches(['"', '{']).trim_end_matches('.');
+        if !domain.is_empty() {
+            return Ok(domain.to_string());
+        }
+    }
+    Ok(DOMAIN.to_string())
 }
 
 /// The result of the query on a node.
