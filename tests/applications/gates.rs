@@ -7,15 +7,20 @@ use super::*;
 const CRD: &str = "clusters.postgresql.cnpg.io";
 const HEALTHY: &str = "Cluster in healthy state";
 
-/// Adds a cluster of CloudNativePG, whose pods are those of the workload `db`.
-fn add_database(world: &mut World, phase: &str) {
-    let names = json!({ "kind": "Cluster", "plural": "clusters" });
-    let spec = json!({ "group": "postgresql.cnpg.io", "names": names, "scope": "Namespaced", "versions": [{ "name": "v1", "served": true }] });
+fn add_crd(world: &mut World, name: &str, kind: &str, version: &str) {
+    let (plural, group) = name.split_once('.').unwrap();
+    let names = json!({ "kind": kind, "plural": plural });
+    let spec = json!({ "group": group, "names": names, "scope": "Namespaced", "versions": [{ "name": version, "served": true }] });
     let status = json!({ "conditions": [{ "type": "Established", "status": "True" }] });
     world.store.insert(
         "customresourcedefinitions",
-        json!({ "metadata": { "name": CRD }, "spec": spec, "status": status }),
+        json!({ "metadata": { "name": name }, "spec": spec, "status": status }),
     );
+}
+
+/// Adds a cluster of CloudNativePG, whose pods are those of the workload `db`.
+fn add_database(world: &mut World, phase: &str) {
+    add_crd(world, CRD, "Cluster", "v1");
     let mut object =
         json!({ "apiVersion": "postgresql.cnpg.io/v1", "kind": "Cluster", "spec": { "instances": 3 } });
     object["metadata"] = json!({ "namespace": "shop", "name": "pg" });
@@ -53,6 +58,48 @@ async fn ready_pods_are_not_enough_while_the_operator_reports_a_problem() {
     ]);
     trial.world(|world| set_phase(world, HEALTHY));
     assert_eq!(trial.resume().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_gate_reads_a_crd_that_lacks_the_preferred_version_of_its_group() {
+    const POOLS: &str = "diskpools.openebs.io";
+    let trial = Trial::prepared(&shape(2, &[]), &[], |world| {
+        add_crd(world, "jivavolumes.openebs.io", "JivaVolume", "v1");
+        add_crd(world, POOLS, "DiskPool", "v1beta3");
+        let mut pool =
+            json!({ "apiVersion": "openebs.io/v1beta3", "kind": "DiskPool", "spec": { "node": "w1" } });
+        pool["metadata"] = json!({ "namespace": "default", "name": "a" });
+        pool["status"] = json!({ "pool_status": "Online" });
+        world.store.insert(POOLS, pool);
+    })
+    .await;
+    trial.at_cordon("w1", |world| {
+        patch(world, POOLS, "default/a", json!({ "status": { "pool_status": "Degraded" } }))
+    });
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["status.pool_status is `Degraded`"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pooler_of_a_database_is_not_one_of_its_instances() {
+    const DATABASES: &str = "postgresqls.acid.zalan.do";
+    let workloads =
+        [r#"name = "db", kind = "StatefulSet", replicas = 2"#, r#"name = "pooler", replicas = 3"#];
+    let trial = Trial::prepared(&shape(3, &workloads), &[], |world| {
+        add_crd(world, DATABASES, "postgresql", "v1");
+        let metadata = json!({ "namespace": "shop", "name": "pg" });
+        world.store.insert(DATABASES, json!({ "apiVersion": "acid.zalan.do/v1", "kind": "postgresql", "metadata": metadata }));
+        let status = json!({ "state": "running", "role": "replica", "replication_state": "streaming" });
+        for (kind, name, application, annotations) in [
+            ("statefulsets", "shop/db", "spilo", json!({ "status": status.to_string() })),
+            ("deployments", "shop/pooler", "db-connection-pooler", json!({})),
+        ] {
+            let metadata = json!({ "labels": { "cluster-name": "pg", "application": application }, "annotations": annotations });
+            patch(world, kind, name, json!({ "spec": { "template": { "metadata": metadata } } }));
+        }
+    })
+    .await;
+    assert_eq!(trial.begin().await, Outcome::Done);
 }
 
 #[tokio::test(start_paused = true)]

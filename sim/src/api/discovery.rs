@@ -1,7 +1,9 @@
 //! The discovery endpoints of the API, as far as clients use them.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
+use indexmap::IndexMap;
 use serde_json::{Value, json};
 
 use super::Server;
@@ -30,14 +32,24 @@ fn kinds(server: &Server) -> impl Iterator<Item = Arc<Kind>> {
     KINDS.iter().filter(move |kind| kind.since <= minor).cloned().chain(custom(&lock(&server.world)))
 }
 
+/// Lists each group with the versions of all its kinds. A server prefers a stable version to a beta, and that to an alpha.
 fn groups(server: &Server) -> Value {
-    let mut groups: Vec<Value> = Vec::new();
+    let mut versions: IndexMap<String, Vec<String>> = IndexMap::new();
     for kind in kinds(server).filter(|kind| !kind.group.is_empty()) {
-        let version = json!({"groupVersion": kind.api_version(), "version": kind.version});
-        let group = json!({"name": kind.group, "versions": [version], "preferredVersion": version});
-        if !groups.contains(&group) {
-            groups.push(group);
-        }
+        versions.entry(kind.group.clone()).or_default().push(kind.version.clone());
+    }
+
+    let mut groups = Vec::new();
+    for (name, mut all) in versions {
+        all.sort_by_key(|version| {
+            (version.contains("alpha"), version.contains("beta"), Reverse(version.clone()))
+        });
+        all.dedup();
+        let all: Vec<Value> = all
+            .iter()
+            .map(|version| json!({"groupVersion": format!("{name}/{version}"), "version": version}))
+            .collect();
+        groups.push(json!({"name": name, "versions": all, "preferredVersion": all[0]}));
     }
     json!({"kind": "APIGroupList", "apiVersion": "v1", "groups": groups})
 }

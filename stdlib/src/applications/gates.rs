@@ -17,7 +17,7 @@ use kube::api::ListParams;
 
 pub(crate) use self::found::Found;
 pub(crate) use self::table::TABLE;
-use self::table::{Evidence, own_rows, text};
+use self::table::{Evidence, text};
 pub use self::table::{Gate, check, rows};
 use super::controller::title;
 use super::waiting::Obstacle;
@@ -38,7 +38,7 @@ type Answer = (Arc<Vec<Json>>, Duration);
 pub(crate) struct Operators {
     /// The rows whose API group the cluster has.
     rows: Option<Arc<Vec<Gate>>>,
-    /// The preferred version of each API group.
+    /// The version of each CRD.
     versions: BTreeMap<String, String>,
     /// The last answer for each request.
     lists: BTreeMap<(String, String), Answer>,
@@ -140,9 +140,9 @@ impl Operators {
         now: Duration,
     ) -> Result<Arc<Vec<Json>>> {
         let reads_pods = gate.healthy.iter().any(|rule| rule.pod_annotation.is_some());
-        let Some((key, value)) = gate.label(object).filter(|_| reads_pods) else { return Ok(Arc::default()) };
+        let Some(selector) = gate.selector(object).filter(|_| reads_pods) else { return Ok(Arc::default()) };
         let path = format!("/api/v1/namespaces/{}/pods", text(object, "metadata.namespace"));
-        let params = ListParams::default().labels(&format!("{key}={value}"));
+        let params = ListParams::default().labels(&selector);
         Ok(self.list(kube, &path, params, now).await?.unwrap_or_default())
     }
 
@@ -156,11 +156,15 @@ impl Operators {
         now: Duration,
     ) -> Result<bool> {
         let namespace = text(object, "metadata.namespace");
-        if let Some((key, value)) = gate.label(object) {
+        if let Some(selector) = gate.selector(object) {
             let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
             let pods = self.list(kube, "/api/v1/pods", params, now).await?.unwrap_or_default();
             let is_near = |pod: &&Json| namespace.is_empty() || pod["metadata"]["namespace"] == *namespace;
-            return Ok(pods.iter().filter(is_near).any(|pod| pod["metadata"]["labels"][key] == *value));
+            let labels: Vec<(&str, &str)> =
+                selector.split(',').filter_map(|label| label.split_once('=')).collect();
+            let is_own =
+                |pod: &Json| labels.iter().all(|(key, value)| pod["metadata"]["labels"][*key] == *value);
+            return Ok(pods.iter().filter(is_near).any(is_own));
         }
         if let Some(parts) = &gate.parts {
             let name = text(object, "metadata.name");
@@ -177,29 +181,23 @@ impl Operators {
         let discovery = api::unless(&[403, 404], "list the API groups", api::get(kube, "/apis"))
             .await?
             .unwrap_or_default();
-        let groups = discovery["groups"].as_array().into_iter().flatten();
-        self.versions =
-            groups.map(|group| (text(group, "name"), text(group, "preferredVersion.version"))).collect();
         let mut rows = rows(own).map_err(Failure::last)?;
-        let own = own_rows(own).map_err(Failure::last)?;
         for gate in &mut rows {
-            if own.iter().any(|own| own.name == gate.name) {
-                gate.crd = discovery::plural(kube, &discovery, &gate.crd).await?;
-                if let Some(parts) = &mut gate.parts {
-                    parts.crd = discovery::plural(kube, &discovery, &parts.crd).await?;
+            for crd in std::iter::once(&mut gate.crd).chain(gate.parts.as_mut().map(|parts| &mut parts.crd)) {
+                if let Some((name, version)) = discovery::resource(kube, &discovery, crd).await? {
+                    crd.clone_from(&name);
+                    self.versions.insert(name, version);
                 }
             }
         }
-        rows.retain(|gate| {
-            gate.crd.split_once('.').is_some_and(|(_, group)| self.versions.contains_key(group))
-        });
+        rows.retain(|gate| self.versions.contains_key(&gate.crd));
         Ok(self.rows.insert(Arc::new(rows)).clone())
     }
 
     /// Lists the objects of a CRD. There are none if kup may not read them.
     async fn of_crd(&mut self, kube: &kube::Client, crd: &str, now: Duration) -> Result<Arc<Vec<Json>>> {
         let (plural, group) = crd.split_once('.').unwrap_or_default();
-        let Some(version) = self.versions.get(group) else { return Ok(Arc::default()) };
+        let Some(version) = self.versions.get(crd) else { return Ok(Arc::default()) };
         let objects =
             self.list(kube, &format!("/apis/{group}/{version}/{plural}"), ListParams::default(), now).await?;
         let warning =

@@ -1,13 +1,19 @@
-//! Finds the resource that a user's gate means. kubectl also accepts its singular, its kind and its short names.
+//! Finds the resource that a gate means, and its version. kubectl also accepts its singular, its kind and its short names.
 
 use super::table::text;
 use crate::verb::*;
 
-/// Returns `PLURAL.GROUP` for the name of a CRD, or the name itself if the cluster lists no such resource. `groups` is the answer for `/apis`.
-pub(super) async fn plural(kube: &kube::Client, groups: &Json, crd: &str) -> Result<String> {
+/// Returns `PLURAL.GROUP` and the version for the name of a CRD, or `None` if the cluster does not have its group. `groups` is the
+/// answer for `/apis`. Each CRD has its own versions, so it can lack the preferred one of its group.
+pub(super) async fn resource(
+    kube: &kube::Client,
+    groups: &Json,
+    crd: &str,
+) -> Result<Option<(String, String)>> {
     let (name, written) = crd.split_once('.').unwrap_or_default();
     for group in items(&groups["groups"]) {
         let own = text(group, "name");
+        // The preferred version is first.
         for version in items(&group["versions"]) {
             let version = text(version, "version");
             // kubectl also accepts `NAME.VERSION.GROUP`.
@@ -18,11 +24,14 @@ pub(super) async fn plural(kube: &kube::Client, groups: &Json, crd: &str) -> Res
             let listed = api::unless(&[403, 404], &format!("list {path}"), api::get(kube, &path)).await?;
             let listed = listed.unwrap_or_default();
             if let Some(resource) = items(&listed["resources"]).find(|resource| has_name(resource, name)) {
-                return Ok(format!("{}.{own}", text(resource, "name")));
+                return Ok(Some((format!("{}.{own}", text(resource, "name")), version)));
             }
         }
     }
-    Ok(crd.to_string())
+
+    // The CRD may be installed later, or kup may lack the right to see it.
+    let group = items(&groups["groups"]).find(|group| group["name"] == written);
+    Ok(group.map(|group| (crd.to_string(), text(group, "preferredVersion.version"))))
 }
 
 fn has_name(resource: &Json, name: &str) -> bool {

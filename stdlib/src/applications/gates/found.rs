@@ -76,12 +76,12 @@ impl Operators {
         let mut nodes = BTreeSet::new();
         if gate.pods.is_some() {
             for object in objects {
-                let Some((key, value)) = gate.label(object) else { continue };
+                let Some(selector) = gate.selector(object) else { continue };
                 let path = match text(object, "metadata.namespace").as_str() {
                     "" => "/api/v1/pods".to_string(),
                     namespace => format!("/api/v1/namespaces/{namespace}/pods"),
                 };
-                let params = ListParams::default().labels(&format!("{key}={value}"));
+                let params = ListParams::default().labels(&selector);
                 let pods = self.list(kube, &path, params, Duration::ZERO).await?.unwrap_or_default();
                 nodes.extend(pods.iter().map(|pod| text(pod, "spec.nodeName")));
             }
@@ -103,8 +103,8 @@ impl Operators {
 
 /// Says why an object depends on no node.
 fn no_node(gate: &Gate, object: &Json) -> String {
-    if let Some((key, value)) = gate.label(object) {
-        format!("finds no pod with the label `{key}={value}`")
+    if let Some(selector) = gate.selector(object) {
+        format!("finds no pod with the label `{selector}`")
     } else if let Some(parts) = &gate.parts {
         format!("finds no object of `{}` with `{}` and `{}`", parts.crd, parts.owner, parts.node)
     } else {

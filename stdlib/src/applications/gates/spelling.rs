@@ -71,9 +71,7 @@ pub(super) fn label_mistake(label: &str) -> Option<String> {
     let plain = label.replace("{name}", "").replace("{namespace}", "");
     let is_valid = plain.chars().all(|c| c.is_ascii_alphanumeric() || "-_./=,".contains(c));
     (!is_valid).then(|| {
-        format!(
-            "has `{label}` in `pods`; write one label, whose value can have `{{name}}` and `{{namespace}}`"
-        )
+        format!("has `{label}` in `pods`; write labels whose values can have `{{name}}` and `{{namespace}}`")
     })
 }
 

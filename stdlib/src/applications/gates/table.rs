@@ -27,7 +27,7 @@ pub struct Gate {
     pub(super) name: String,
     /// The name of the CRD: `PLURAL.GROUP`.
     pub(super) crd: String,
-    /// The label of an object's pods, with `{name}` and `{namespace}` for those of the object. It depends on their nodes.
+    /// The labels of an object's pods, with `{name}` and `{namespace}` for those of the object. It depends on their nodes.
     pub(super) pods: Option<String>,
     /// The field that names the only node of an object.
     pub(super) node: Option<String>,
@@ -187,8 +187,10 @@ impl Gate {
             (!self.off && !self.crd.contains('.'), "needs a `crd` such as `clusters.postgresql.cnpg.io`"),
             (!self.off && self.healthy.is_empty() && self.advice.is_empty(), "needs a rule in `healthy`"),
             (
-                self.pods.as_ref().is_some_and(|label| label.matches('=').count() != 1),
-                "needs one label in `pods`, such as `app={name}`",
+                self.pods
+                    .as_ref()
+                    .is_some_and(|labels| labels.split(',').any(|label| label.matches('=').count() != 1)),
+                "needs labels with their values in `pods`, such as `app={name}` or `app={name},role=db`",
             ),
             (needs_pods && self.pods.is_none(), "needs `pods`, because a rule has `pod_annotation`"),
             (
@@ -204,14 +206,15 @@ impl Gate {
         self.pods.is_some() || self.node.is_some() || self.parts.is_some()
     }
 
-    /// Returns the key and the value of the label of an object's pods.
-    pub(super) fn label(&self, object: &Json) -> Option<(&str, String)> {
-        let (key, value) = self.pods.as_ref()?.split_once('=')?;
+    /// Returns the labels of an object's pods: `KEY=VALUE,KEY=VALUE`.
+    pub(super) fn selector(&self, object: &Json) -> Option<String> {
         let own = |field| text(object, field);
-        Some((
-            key,
-            value.replace("{name}", &own("metadata.name")).replace("{namespace}", &own("metadata.namespace")),
-        ))
+        Some(
+            self.pods
+                .as_ref()?
+                .replace("{name}", &own("metadata.name"))
+                .replace("{namespace}", &own("metadata.namespace")),
+        )
     }
 
     /// Returns the problems of an object.
@@ -283,10 +286,19 @@ impl Rule {
             } else {
                 self.problems_in(&state, None)
             };
-            let name = text(pod, "metadata.name");
+            // A pod of a Deployment gets another name when it moves, and its problem is still the old one.
+            let name = match pod["metadata"]["ownerReferences"][0]["kind"] == "ReplicaSet" {
+                true => format!("{}*", text(pod, "metadata.generateName")),
+                false => text(pod, "metadata.name"),
+            };
             problems.into_iter().map(move |(problem, size)| (format!("{problem} in pod {name}"), size))
         };
-        evidence.pods.iter().flat_map(of_pod).collect()
+
+        let mut all = Problems::new();
+        for (problem, size) in evidence.pods.iter().flat_map(of_pod) {
+            *all.entry(problem).or_default() += size;
+        }
+        Vec::from_iter(all)
     }
 
     fn problems_in(&self, object: &Json, returned: Option<Timestamp>) -> Vec<(String, u64)> {

@@ -82,6 +82,17 @@ fn each_replica_of_patroni_must_stream() {
 }
 
 #[test]
+fn a_pod_of_a_deployment_keeps_its_problem_when_it_moves() {
+    let found = |name: &str| {
+        let metadata =
+            json!({ "name": name, "generateName": "pg-7d-", "ownerReferences": [{ "kind": "ReplicaSet" }] });
+        problems_with("Zalando's Postgres operator", &json!({}), &[json!({ "metadata": metadata })], &[])
+    };
+    assert_eq!(found("pg-7d-a").len(), 2);
+    assert_eq!(found("pg-7d-a"), found("pg-7d-b"));
+}
+
+#[test]
 fn the_agent_of_cilium_must_have_removed_its_taint() {
     let found = |taint: &str| problems_with("Cilium", &json!({}), &[], &[taint.to_string()]).len();
     assert_eq!((found("node.cilium.io/agent-not-ready"), found("other")), (1, 0));
@@ -112,7 +123,7 @@ fn a_row_that_could_never_find_a_problem_is_refused() {
         ("crd = \"a.b\"\nhealthy = [{ field = \"a\" }]", "has a rule without"),
         (
             "crd = \"a.b\"\npods = \"app\"\nhealthy = [{ field = \"a\", is = [\"b\"] }]",
-            "needs one label in `pods`",
+            "needs labels with their values in `pods`",
         ),
     ] {
         let error = rows(&format!("[[gate]]\nname = \"own\"\n{keys}\n")).unwrap_err();

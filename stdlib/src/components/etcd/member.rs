@@ -318,6 +318,8 @@ mod tests {
             "--cert-file=/ssl/s.crt", "--key-file=/ssl/s.key", "--trusted-ca-file=/ssl/ca.crt"] }"#;
         let wanted = "--endpoints=https://[::1]:2479 --cacert=/ssl/ca.crt --cert=/ssl/s.crt --key=/ssl/s.key";
         assert_eq!(options(&ipv6.replace('\n', "")), wanted);
+        let probe = "spec:\n  containers:\n  - command:\n    - --listen-client-urls=http://[::1]:2379\n    livenessProbe:\n      httpGet:\n        host: ::1\n";
+        assert_eq!(pod_options(probe), ["--endpoints=http://[::1]:2379"]);
         let all = r#"{ args: ["--listen-client-urls=http://0.0.0.0:2379"], env: [{ name: ETCD_ADVERTISE_CLIENT_URLS, value: "http://e1:2379" }] }"#;
         assert_eq!(options(all), "--endpoints=http://e1:2379");
     }
