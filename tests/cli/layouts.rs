@@ -104,7 +104,8 @@ fn certificates_are_renewed_with_kubeadm_v1_28_which_has_no_json_output() {
 
 #[test]
 fn a_cluster_with_ipv6_another_port_and_another_folder_of_certificates_is_upgraded() {
-    let layout = "ipv6 = true\napi_port = 8443\ncertificates_dir = \"/srv/pki\"";
+    let layout =
+        "ipv6 = true\nvirtual_address = \"keepalived\"\napi_port = 8443\ncertificates_dir = \"/srv/pki\"";
     let kup = kup(&format!("control_plane = 3\n{layout}\n[[pool]]\nname = \"w\"\ncount = 2\n"));
     let all = changes(&kup.run(RUN).exits(0));
     assert!(all.iter().any(|one| one == "etcd snapshot on cp1"), "{all:?}");

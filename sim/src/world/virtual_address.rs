@@ -1,16 +1,19 @@
 //! The virtual address of the API. keepalived or kube-vip runs on each control plane node, and gives the address to one of them.
 
 use super::World;
+use super::layout::Layout;
 use super::manifests::manifest_path;
 use super::node::Node;
 use super::service::Service;
 use crate::shape::VirtualAddress;
 
-/// The address, which no node has by itself.
-const ADDRESS: &str = "10.77.255.10";
+/// The name in the `controlPlaneEndpoint`.
+const ENDPOINT: &str = "api.sim";
 
-/// The name in the `controlPlaneEndpoint`, and its address if it leads to a load balancer outside the cluster.
-const ENDPOINT: (&str, &str) = ("api.sim", "10.77.255.1");
+/// Returns the address of this name, which no node has by itself. It is virtual, or leads to a load balancer outside the cluster.
+fn endpoint_address(world: &World) -> String {
+    Layout::of(&world.shape).address(255, if world.shape.virtual_address.is_some() { 10 } else { 1 })
+}
 
 impl World {
     /// Returns the node that has the virtual address. The first node has the highest priority.
@@ -23,22 +26,22 @@ impl World {
 
 /// Prints the addresses of a node, as `ip -o address show scope global` does.
 pub(crate) fn addresses(world: &World, name: &str) -> String {
+    let (family, network, single) = if world.shape.ipv6 { ("inet6", 64, 128) } else { ("inet", 16, 32) };
     let line = |address: &str, length: u8| {
         format!(
-            "2: eth0    inet {address}/{length} scope global eth0\\       valid_lft forever preferred_lft forever\n"
+            "2: eth0    {family} {address}/{length} scope global eth0\\       valid_lft forever preferred_lft forever\n"
         )
     };
-    let moving = (world.address_holder() == Some(name)).then(|| line(ADDRESS, 32));
-    line(&world.nodes[name].address, 16) + &moving.unwrap_or_default()
+    let moving = (world.address_holder() == Some(name)).then(|| line(&endpoint_address(world), single));
+    line(&world.nodes[name].address, network) + &moving.unwrap_or_default()
 }
 
 /// Prints the addresses of a name, as `getent ahosts` does. Returns `None` for an unknown name.
 pub(crate) fn resolve(world: &World, name: &str) -> Option<String> {
     let address = match name {
-        "localhost" => "127.0.0.1",
-        _ if name == ENDPOINT.0 && world.shape.virtual_address.is_some() => ADDRESS,
-        _ if name == ENDPOINT.0 => ENDPOINT.1,
-        _ => world.nodes.get(name)?.address.as_str(),
+        "localhost" => "127.0.0.1".to_string(),
+        ENDPOINT => endpoint_address(world),
+        _ => world.nodes.get(name)?.address.clone(),
     };
     Some(format!("{address:<15} STREAM {name}\n{address:<15} DGRAM  \n{address:<15} RAW    \n"))
 }
