@@ -1,26 +1,20 @@
 #!/usr/bin/env bash
-# by-hand-and-kup.sh [KUP]: upgrades the lab by the documented commands, and then a new lab by kup. Prints
-# both durations, their ratio, and the results of the probes. Takes 30 minutes.
+# by-hand-and-kup.sh OLD NEW: upgrades three new clusters by hand, and three with the default settings of kup, as rows of the
+# matrix. Fails unless kup needs at most 0.75 of the time for the control plane, no request takes more than 2 s, and a frozen
+# member of etcd does no more harm afterwards. Takes 90 minutes, and needs a machine that does nothing else.
 set -euo pipefail
-. "$(dirname "$0")/env.sh"
-cd "$HERE/../.."
-kup=${1:-target/release/kup}; kup=$(realpath "$kup")
-work=$(mktemp -d)
-fresh() { "$HERE/down.sh" > /dev/null 2>&1 || true; "$HERE/up.sh"; }
+[ $# = 2 ] || { echo "usage: by-hand-and-kup.sh OLD NEW" >&2; exit 2; }
+matrix=$(dirname "$0")/matrix
+export WORKERS=${WORKERS-w1}
 
-fresh
-by_hand=$("$HERE/upgrade-by-hand.sh" 2>&1 | tee >(cat >&2) | sed -n 's/.*upgraded in \([0-9]*\) s/\1/p')
+for _ in 1 2 3; do
+  "$matrix/run" by-hand "$1" "$2"
+  "$matrix/run" hop "$1" "$2" --frozen
+done
 
-fresh
-pids=()
-rm -f "$LAB/probe.stop"
-for t in web nodeport api; do "$HERE/probe.sh" $t 1800 "$work/$t.json" > /dev/null & pids+=($!); done
-trap 'touch "$LAB/probe.stop"' EXIT
-sleep 2; t0=$SECONDS
-op "$kup" run playbooks/kubeadm-minor.kup --set target="v$TO" --set snapshots="$work" --ssh-config "$SSH_CONFIG" --state-dir "$work/state" --yes --plain
-by_kup=$((SECONDS-t0))
-sleep 5; touch "$LAB/probe.stop"; wait "${pids[@]}" || true
-
-for t in web nodeport api; do jq -c --arg t $t '{probe: $t, requests, failed}' "$work/$t.json"; done
-awk -v hand="$by_hand" -v kup="$by_kup" 'BEGIN { printf "by hand %d s, kup %d s: %.3f\n", hand, kup, kup / hand }'
-rm -rf "$work"
+figures=$(tail -n 6 "$matrix/results.jsonl" | jq --slurp '
+  def runs(row): map(select(.row == row));
+  def ratio(field): (runs("hop") | map(field) | sort[1]) / (runs("by-hand") | map(field) | sort[1]);
+  {control_plane: ratio(.control_plane_seconds), all_nodes: ratio(.seconds), longest_request: (runs("hop") | map(.longest_api_request) | max)}')
+echo "$figures"
+jq --exit-status '.control_plane <= 0.75 and .longest_request <= 2' <<< "$figures" > /dev/null

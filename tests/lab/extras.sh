@@ -2,6 +2,7 @@
 # extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository of its own
 #           kernel         the same, and unpacks User-mode Linux
 #           keepalived     downloads the packages of keepalived that the nodes lack
+#           tutorial       builds flannel and the real crictl, and downloads needrestart and unattended-upgrades
 # Only some clusters need these parts. Each one is built once.
 set -euo pipefail
 . "$(dirname "$0")/env.sh"
@@ -26,15 +27,24 @@ kernel() {
   [ -e "$LAB/uml" ] || ( cd "$W" && apt-get -qq -o APT::Sandbox::User=root download user-mode-linux && dpkg -x ./*.deb uml && mv uml "$LAB/" )
 }
 
-keepalived() {
-  [ ! -e "$LAB/keepalived" ] || return 0
+download() { # download FOLDER PACKAGE...: downloads these packages, with the dependencies that the nodes lack
+  [ ! -e "$LAB/$1" ] || return 0
   mkdir -p "$W/debs/partial"
   apt-get -qq -o APT::Sandbox::User=root -o "Dir::State::status=$LAB/rootfs.base/var/lib/dpkg/status" -o "Dir::Cache::archives=$W/debs" \
-    install --download-only --no-install-recommends keepalived
-  mv "$W/debs" "$LAB/keepalived"
+    install --download-only --no-install-recommends "${@:2}"
+  mv "$W/debs" "$LAB/$1"
+}
+
+keepalived() { download keepalived keepalived; }
+
+tutorial() {
+  download tutorial needrestart unattended-upgrades
+  "$HERE/go.sh" flannel "$FLANNEL" "$LAB/bin/flanneld-$FLANNEL"
+  LINK="-X sigs.k8s.io/cri-tools/pkg/version.Version=v$CRICTL" \
+    "$HERE/go.sh" install "$LAB/bin/crictl-$CRICTL" "sigs.k8s.io/cri-tools/cmd/crictl@v$CRICTL"
 }
 
 case ${1:-} in
-  containerd | kernel | keepalived) "$@";;
-  *) die "usage: extras.sh containerd|kernel|keepalived";;
+  containerd | kernel | keepalived | tutorial) "$@";;
+  *) die "usage: extras.sh containerd|kernel|keepalived|tutorial";;
 esac

@@ -2,6 +2,7 @@
 # go.sh k8s VERSION OUTDIR CMD...               commands of Kubernetes
 #       etcd VERSION OUTDIR [server]            etcd, and without "server" etcdctl and etcdutl
 #       prometheus MODULE_VERSION OUTFILE       Prometheus without service discovery
+#       flannel VERSION OUTFILE                 flanneld
 #       install OUTFILE PACKAGE@VERSION         one command with `go install`; LINK has further flags for the linker
 # Builds commands, unless they exist. `go install` refuses the first three, because their modules have `replace` or
 # `exclude` lines, so a small module of ours depends on them. Kubernetes and etcd binaries of the right version are
@@ -62,6 +63,15 @@ prometheus)
   mkdir -p "$(dirname "$out")"
   build -tags remove_all_sd -ldflags "-s -w" -o "$out" github.com/prometheus/prometheus/cmd/prometheus
   ;;
+flannel)
+  # Not each proxy has the release of this library that flannel names. Only its backend for one cloud uses it.
+  v=$1 out=$2 module=github.com/flannel-io/flannel
+  [ -x "$out" ] && exit 0
+  cd "$work"
+  go mod init lab
+  go mod edit -require "$module@v$v" -require github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common@v1.3.218
+  build -ldflags "-s -w -X $module/pkg/version.Version=v$v" -o "$out" "$module"
+  ;;
 install)
   out=$1 package=$2
   [ -x "$out" ] && exit 0
@@ -69,5 +79,5 @@ install)
   mkdir -p "$(dirname "$out")"
   mv "$work"/* "$out"
   ;;
-*) echo "usage: go.sh k8s|etcd|prometheus|install ..." >&2; exit 2;;
+*) echo "usage: go.sh k8s|etcd|prometheus|flannel|install ..." >&2; exit 2;;
 esac

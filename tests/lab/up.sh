@@ -32,7 +32,9 @@ shared() {
 }
 { flock 9; [ -e "/run/netns/${P}net" ] || shared 9>&-; } 9> "$LAB/run/lock"
 
-# 2. the load balancer
+# 2. the load balancer. The example in the documentation of kubeadm checks /healthz, with the defaults of HAProxy.
+health=/readyz checks="inter 1s fall 2 rise 2 on-marked-down shutdown-sessions"
+[ "$LAYOUT" != tutorial ] || health=/healthz checks=
 { cat <<E
 global
   maxconn 4000
@@ -49,9 +51,9 @@ frontend api
   default_backend api
 backend api
   option httpchk
-  http-check send meth GET uri /readyz hdr Host $API
+  http-check send meth GET uri $health hdr Host $API
   http-check expect status 200
-  default-server check check-ssl verify none inter 1s fall 2 rise 2 on-marked-down shutdown-sessions
+  default-server check check-ssl verify none $checks
 E
   for n in $CPS; do echo "  server $n $(node_ip "$n"):6443"; done
   cat <<E
@@ -84,17 +86,23 @@ download() { # download NODE PROGRAM...: installs programs of Kubernetes as file
 }
 has_pod_network() { [ -n "$(op kubectl get node "$1" -o jsonpath='{.spec.podCIDR}' 2> /dev/null)" ]; }
 cni() { # cni NODE...: the pod network of these nodes, and the routes to it
-  local n m c
+  local n m c via ranges routes
   for n in "$@"; do
     await 120 "$n gets no pod network" has_pod_network "$n"
-    c=$(op kubectl get node "$n" -o jsonpath='{.spec.podCIDR}')
+    ranges= routes=
+    for c in $(op kubectl get node "$n" -o jsonpath='{.spec.podCIDRs[*]}'); do
+      ranges+=", [{\"subnet\": \"$c\"}]"
+      case $c in
+        *:*) via=$(node_ip6 "$n") routes+=', {"dst": "::/0"}';;
+        *) via=$(node_ip "$n") routes+=', {"dst": "0.0.0.0/0"}'; ip -n "${P}net" route replace "$c" via "$via";;
+      esac
+      for m in $NODES; do [ "$m" = "$n" ] || has_own_kernel "$m" || ip -n "$P$m" route replace "$c" via "$via"; done
+    done
     put "$n" /etc/cni/net.d/10-lab.conflist <<E
 {"cniVersion": "0.4.0", "name": "lab", "plugins": [
-  {"type": "ptp", "ipMasq": false, "mtu": 1500, "ipam": {"type": "host-local", "dataDir": "/run/cni-ipam", "ranges": [[{"subnet": "$c"}]], "routes": [{"dst": "0.0.0.0/0"}]}},
+  {"type": "ptp", "ipMasq": false, "mtu": 1500, "ipam": {"type": "host-local", "dataDir": "/run/cni-ipam", "ranges": [${ranges#, }], "routes": [${routes#, }]}},
   {"type": "portmap", "capabilities": {"portMappings": true}}]}
 E
-    ip -n "${P}net" route replace "$c" via "$(node_ip "$n")"
-    for m in $NODES; do [ "$m" = "$n" ] || has_own_kernel "$m" || ip -n "$P$m" route replace "$c" via "$(node_ip "$n")"; done
   done
 }
 . "$HERE/layouts/$LAYOUT.sh"

@@ -26,15 +26,15 @@ E
 # kubeadm_config NODE ENDPOINT [LINES]: prints the configuration for `kubeadm init` or `kubeadm join`. LINES are further
 # settings of the cluster.
 kubeadm_config() {
-  local n=$1 endpoint=$2 ip registration; ip=$(node_ip "$n")
+  local n=$1 endpoint=$2 ip ips registration; ips=$(node_ips "$n") ip=${ips%,*}
   # From v1.35 on, kubeadm refuses the cgroups v1 of this machine.
-  registration="{kubeletExtraArgs: [{name: node-ip, value: $ip}], ignorePreflightErrors: [SystemVerification${IGNORE:+, $IGNORE}]}"
+  registration="{kubeletExtraArgs: [{name: node-ip, value: '$ips'}], ignorePreflightErrors: [SystemVerification${IGNORE:+, $IGNORE}]}"
   if [ "$n" = "$first" ]; then cat <<E
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: InitConfiguration
 bootstrapTokens: [{token: $TOKEN, ttl: 24h0m0s}]
 certificateKey: $KEY
-localAPIEndpoint: {advertiseAddress: $ip, bindPort: 6443}
+localAPIEndpoint: {advertiseAddress: '$ip', bindPort: 6443}
 nodeRegistration: $registration
 ---
 apiVersion: kubeadm.k8s.io/v1beta4
@@ -42,7 +42,7 @@ kind: ClusterConfiguration
 clusterName: lab${CLUSTER#1}
 kubernetesVersion: v$FROM
 controlPlaneEndpoint: $endpoint
-networking: {podSubnet: $POD_CIDR, serviceSubnet: $SVC_CIDR}
+networking: {podSubnet: '$POD_CIDR', serviceSubnet: '$SVC_CIDR'}
 apiServer:
   certSANs: [$API, $LB, localhost, 127.0.0.1]
 ${3:-}
@@ -58,7 +58,7 @@ discovery:
   bootstrapToken: {apiServerEndpoint: "$endpoint", token: $TOKEN, unsafeSkipCAVerification: true}
 nodeRegistration: $registration
 E
-    case " $CPS " in *" $n "*) printf 'controlPlane:\n  certificateKey: %s\n  localAPIEndpoint: {advertiseAddress: %s, bindPort: 6443}\n' "$KEY" "$ip";; esac
+    case " $CPS " in *" $n "*) printf 'controlPlane:\n  certificateKey: %s\n  localAPIEndpoint: {advertiseAddress: "%s", bindPort: 6443}\n' "$KEY" "$ip";; esac
   fi
 }
 
@@ -81,6 +81,11 @@ debian_packages() { # debian_packages NODE
   on "$1" "echo 'deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/core:/stable:/v${FROM%.*}/deb/ /' > /etc/apt/sources.list.d/kubernetes.list
     apt-get update && apt-get install -y cri-tools {kubeadm,kubelet,kubectl}=$FROM-1.1 && apt-mark hold kubeadm kubelet kubectl && systemctl enable kubelet" \
     > "$LAB/log/packages-$1.log" 2>&1 || die "no packages on $1, see $LAB/log/packages-$1.log"
+}
+
+install_debs() { # install_debs NODE FOLDER: installs the packages that extras.sh has downloaded
+  tar -C "$LAB/$2" -c . | on "$1" 'mkdir /root/debs && tar -C /root/debs -x && DEBIAN_FRONTEND=noninteractive apt-get install -y /root/debs/*.deb' \
+    > "$LAB/log/$2-$1.log" 2>&1 || die "the packages of $2 fail on $1, see $LAB/log/$2-$1.log"
 }
 
 kubeadm_cluster() { # kubeadm_cluster [LINES]: creates the cluster on nodes that have their packages. LINES are further settings.

@@ -15,8 +15,8 @@ vrrp_instance api {
   }
 }
 END
-  tar -C "$LAB/keepalived" -c . | on "$1" 'mkdir /root/debs && tar -C /root/debs -x && dpkg -i /root/debs/*.deb && systemctl enable --now keepalived' \
-    > "$LAB/log/keepalived-$1.log" 2>&1 || die "no keepalived on $1, see $LAB/log/keepalived-$1.log"
+  install_debs "$1" keepalived
+  on "$1" systemctl enable --quiet --now keepalived
 }
 
 "$HERE/extras.sh" keepalived

@@ -17,7 +17,8 @@ class Cluster:
     def __init__(self, kup: Path, **settings: str) -> None:
         self.program = kup
         self.env = {**os.environ, **settings}
-        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS", "CONTAINERD"]
+        names = ["CPS", "WORKERS", "LB", "REPO", "LAB", "CLUSTER", "SSH_CONFIG", "ADMIN_CONF", "PROBE_STOP", "LAYOUT", "ETCDS"]
+        names += ["API", "RUN", "CONTAINERD", "CRICTL"]
         line = f'. {HERE}/env.sh; printf "%s\\n" ' + " ".join(f'"${name}"' for name in names)
         self.vars = dict(zip(names, self.call("bash", "-c", line).splitlines()))
         self.planes, self.workers = self.vars["CPS"].split(), self.vars["WORKERS"].split()
@@ -52,8 +53,11 @@ class Cluster:
     def kup(self, *words: str) -> subprocess.Popen:
         """Starts kup, which prints JSON."""
         options = ["--json"]
+        access = {"--ssh-config": self.vars["SSH_CONFIG"], "--state-dir": "state"}
+        if self.vars["LAYOUT"] == "tutorial":
+            access |= {"--ssh-config": f"{self.vars['RUN']}/ssh_config", "--sudo-password": f"file({self.vars['RUN']}/sudo-password)"}
         # A command that kup has printed has these already.
-        for name, value in [("--ssh-config", self.vars["SSH_CONFIG"]), ("--state-dir", "state")]:
+        for name, value in access.items():
             options += [] if name in words else [name, value]
         if words[0] == "run" and self.vars["ETCDS"]:
             (self.folder / "hosts.toml").write_text("".join(f'[[host]]\nname = "{name}"\nroles = ["etcd"]\n' for name in self.vars["ETCDS"].split()))

@@ -13,7 +13,7 @@ RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
 PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
-LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "ipv6": "kubeadm with IPv6 first", "tutorial": "kubeadm as from a tutorial", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -22,6 +22,15 @@ WAYS_OUT = {
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
     "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),
+}
+
+# The same for the rows on other kinds of clusters.
+OTHER_CLUSTERS = {
+    "single-node": ("a single node, with a local volume", "The upgrade ends, and the data are there."),
+    "two-servers": ("two nodes with etcd, one with a kubelet that fails", "At the pause, the API accepts a write. After the repair, the upgrade ends."),
+    "ipv6": ("IPv6 as the first family", "The upgrade ends."),
+    "broken-failover": ("keepalived whose failover is broken", "kup gives the address back, and pauses. The API was away for {pause[longest_api_gap]} s."),
+    "tutorial": ("flannel, the real crictl, a sudo password and no root login, needrestart, unattended-upgrades, a balancer that checks `/healthz`", "The upgrade ends without any `--accept`."),
 }
 
 
@@ -39,7 +48,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back", *WAYS_OUT):
+        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back", *WAYS_OUT, *OTHER_CLUSTERS):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -152,6 +161,29 @@ def ways_out(passed: list[dict]) -> list[str]:
     return [*lines, ""]
 
 
+def other_clusters(results: list[dict]) -> list[str]:
+    """Returns the last run on each other kind of cluster, also if it has failed."""
+    runs = {run["row"]: run for run in results if run.get("row") in OTHER_CLUSTERS}
+    lines = ["### Other kinds of clusters in the lab", "", "kup had its default settings. The clients of the API did not retry.", ""]
+    lines += ["| cluster | nodes | result | failed API requests | command in `tests/lab` |", "| --- | --- | --- | --- | --- |"]
+    for row, (cluster, result) in OTHER_CLUSTERS.items():
+        if run := runs.get(row):
+            result = result.format(**run.get("figures", {})) if run["passed"] else "It [failed](#runs-that-failed)."
+            lines.append(f"| {cluster} | {run['nodes']} | {result} | {share([run], 'failed_api_requests', 'api_requests')} | `{run['command']}` |")
+        else:
+            lines.append(f"| {cluster} | | It has not run yet. | | |")
+    return [*lines, ""]
+
+
+def frozen_member(passed: list[dict]) -> list[str]:
+    """Returns the last comparison of a frozen member before and after an upgrade."""
+    runs = [run for run in passed if "frozen" in run]
+    if not runs:
+        return []
+    before, after = (f"{seen['answered']:,} answers and {seen['failed']} failures" for seen in runs[-1]["frozen"].values())
+    return [f"While a member of etcd was frozen for 60 s, six clients got {before} before an upgrade, and {after} after it: `{runs[-1]['command']}`.", ""]
+
+
 def control_plane(passed: list[dict]) -> list[str]:
     """Returns the time of the control plane and what API clients saw, for the newest hop that was also upgraded by hand."""
     is_plain = lambda run: run.get("row") in ("hop", "by-hand") and "fault" not in run and run["nodes"].startswith("3+")
@@ -198,9 +230,10 @@ def way(run: dict) -> str:
     """Describes how a run has upgraded the control plane."""
     if run["row"] == "by-hand":
         return "by hand, as in the Kubernetes documentation"
-    parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else "without flags"]
+    parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else "default settings"]
     parts += ["with `api_leave`"] * ("--balancer" in run["command"]) + ["with keepalived"] * (run["layout"] == "keepalived")
-    return "kup, " + ", ".join(parts)
+    # The results of 0.4.0 do not name their kup.
+    return f"kup {run.get('kup', '0.4.0')}, " + ", ".join(parts)
 
 
 def measured(results: list[dict]) -> str:
@@ -208,7 +241,7 @@ def measured(results: list[dict]) -> str:
     playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
     lines = [f"The nodes had these systems: {systems_of(passed, False)}. These upgrades have passed:", "", *upgrades(passed), ""]
     lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", ""]
-    lines += control_plane(passed) + applications(passed) + ways_out(passed) + faults(results) + failures(results)
+    lines += other_clusters(results) + control_plane(passed) + frozen_member(passed) + applications(passed) + ways_out(passed) + faults(results) + failures(results)
     return "\n".join(lines)
 
 

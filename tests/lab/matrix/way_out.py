@@ -90,8 +90,21 @@ class Sampler:
 def get(cluster, path: str) -> dict | None:
     """Reads from the API with the certificate of the probes. Returns `None` if it does not answer."""
     files = [word for name in ["cacert", "cert", "key"] for word in [f"--{name}", cluster.folder / name]]
-    answer = cluster.call(HERE / "op", "curl", "-sfm2", *files, f"https://{cluster.vars['LB']}:6443{path}", check=False)
+    answer = cluster.call(HERE / "op", "curl", "-sfm2", "--connect-timeout", "1", *files, f"https://{cluster.vars['API']}:6443{path}", check=False)
     return json.loads(answer) if answer.rstrip().endswith("}") else None
+
+
+def longest_gap(api: Sampler) -> float:
+    """Returns the most seconds without an answer, also at the start and at the end."""
+    times = [api.values[0][0], *(at for at, answer in api.values if answer), api.values[-1][0]]
+    return round(max(later - earlier for earlier, later in pairwise(times)), 1)
+
+
+def repair_and_resume(trial, node: str) -> None:
+    trial.cluster.on(node, f"rm {DROP_IN} && systemctl daemon-reload")
+    assert enter(trial, printed(trial, "kup resume")) == 0, "the run does not end after the repair"
+    trial.passed.append("std/kubeadm-minor")
+    trial.expect(trial.new)
 
 
 def bad_server(trial) -> None:
@@ -101,18 +114,13 @@ def bad_server(trial) -> None:
     with Sampler(lambda: get(cluster, "/api/v1/namespaces/default")) as api:
         expect_pause_at(trial, start_upgrade(trial), node)
 
-    answered = [at for at, answer in api.values if answer]
-    gap = max(later - earlier for earlier, later in pairwise(answered))
-    trial.figures["pause"] = {"healthy_members": healthy_members(cluster), "longest_api_gap": round(gap, 1)}
+    gap = longest_gap(api)
+    trial.figures["pause"] = {"healthy_members": healthy_members(cluster), "longest_api_gap": gap}
     assert trial.figures["pause"]["healthy_members"] == len(cluster.planes), "a member of etcd is not healthy at the pause"
     assert gap < 15, f"the API did not answer for {gap:.0f} s"
     assert kubelet_of(cluster, node) == trial.old, f"{node} does not run its old kubelet"
     cluster.on(node, "curl -skf https://127.0.0.1:6443/readyz")
-
-    cluster.on(node, f"rm {DROP_IN} && systemctl daemon-reload")
-    assert enter(trial, printed(trial, "kup resume")) == 0, "the run does not end after the repair"
-    trial.passed.append("std/kubeadm-minor")
-    trial.expect(trial.new)
+    repair_and_resume(trial, node)
 
 
 def bad_worker(trial) -> None:
