@@ -1,7 +1,7 @@
 //! The one forecast of a run: its duration, its impact on each application, and its dangers. The plan, the change request, the
 //! rehearsal and the time left of a run all read it from [`Planned`].
 
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 use engine::event::Failure;
@@ -18,6 +18,8 @@ use crate::plan::timetable::Timetable;
 /// Adds the forecast to a plan. An application that a batch stops blocks the run, unless a person has accepted this.
 pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     planned.drains = drains_of(planned, &planned.session.ports).await;
+    play_through(planned, Durations::of_last_run(cx, args, ""));
+
     for (key, finding) in &planned.drains.stopped {
         match planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name()) {
             Some(place) => Arc::make_mut(&mut planned.plan).accepted[place].found = true,
@@ -27,7 +29,7 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
             }
         }
     }
-    play_through(planned, Durations::of_last_run(cx, args, ""));
+
     let losses = planned.drains.dangers.iter().filter(|danger| danger.accepted).filter_map(Danger::finding);
     for name in losses.chain(planned.drains.given_up.iter().cloned()) {
         let all = Arc::make_mut(&mut planned.plan).accepted.iter_mut();
@@ -45,7 +47,7 @@ pub async fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut P
     play_through(planned, Durations::of_last_run(cx, &RunOptions { sim: None, ..args.clone() }, ""));
 }
 
-/// Reads the cluster, and finds out whether each drain can finish, in the order in which the scheduler would start them.
+/// Reads the cluster whose drains are played through.
 async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
     let Planned { plan, session, .. } = planned;
     if !plan.steps.iter().any(|step| step.changes() && step.drains()) {
@@ -56,10 +58,10 @@ async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
         let unknown = vec!["the order of the steps is unknown".into()];
         return PlanForecast { unknown, ..PlanForecast::default() };
     };
-    drain_forecast::of_plan(&read_only(ports.clone()), inventory, plan, &estimate.changes).await
+    drain_forecast::of_plan(&read_only(ports.clone()), plan, &estimate.changes).await
 }
 
-/// Plays the run through at each pace, and adds its times, its impact and its dangers to the plan.
+/// Plays the run through at each pace, and adds its times, its drains, its impact and its dangers to the plan.
 fn play_through(planned: &mut Planned, durations: Durations) {
     planned.durations = durations;
     if !planned.plan.has_work() {
@@ -80,11 +82,6 @@ fn play_through(planned: &mut Planned, durations: Durations) {
     let seen: Vec<&Seen> = [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
     planned.drains.conclude(&planned.plan, &planned.session.inventory, &seen);
     let key = |id| planned.plan.step(id).key.as_str();
-    let drains = usual.changes.iter().filter(|(_, id)| planned.plan.step(*id).drains());
-    let starts: HashMap<&str, u64> = drains.map(|(at, id)| (key(*id), *at)).collect();
-    for drain in &mut planned.drains.drains {
-        drain.at = starts.get(drain.step.as_str()).copied().unwrap_or(drain.at);
-    }
     planned.durations.delays = usual.delays.iter().map(|(id, time)| (key(*id).to_string(), *time)).collect();
     planned.times = Some(Timetable::new(planned, &usual, &others));
 }

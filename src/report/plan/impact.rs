@@ -22,13 +22,17 @@ pub(super) const COLUMNS: [&str; 4] = ["application", "fewest ready pods", "in t
 
 /// Describes the impact on an application.
 pub(super) fn row(impact: &Impact) -> [String; 4] {
-    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest } = impact;
+    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest, until_back } = impact;
     let ready = match (at_worst, at_best) {
         (0, 0) => format!("0 of {before}: down"),
         _ if at_worst == at_best => format!("{at_worst} of {before}"),
         _ => format!("{at_worst} to {at_best} of {before}, likely {lowest}"),
     };
-    let time = if *stays { "longer than the run".to_string() } else { about(*ms) };
+    let time = match (stays, until_back) {
+        (true, _) => "longer than the run".to_string(),
+        (false, true) => format!("{}, until its node is back", about(*ms)),
+        (false, false) => about(*ms),
+    };
     [one_line(application), ready, time, format!("{}, after {}", one_line(node), rounded(*at))]
 }
 
@@ -105,6 +109,12 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         found.push(format!(
             "two pods run for a moment instead of one in {}",
             planned.drains.surged.join(", ")
+        ));
+    }
+    if !planned.drains.starting.is_empty() {
+        let starting = first_of(&planned.drains.starting);
+        found.push(format!(
+            "pods of {starting} are still starting; the forecast assumes that they become Ready"
         ));
     }
     if !drained.is_empty() {

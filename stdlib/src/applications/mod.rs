@@ -7,6 +7,8 @@
 //!   at the end          baseline.rs  `wait workloads` compares all workloads with their numbers before the run
 //!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
 //! ```
+//!
+//! `rules.rs` has the decisions, which the forecast also uses.
 
 pub(crate) mod annotations;
 pub(crate) mod baseline;
@@ -19,6 +21,7 @@ mod node;
 mod pods;
 pub(crate) mod recovery;
 pub(crate) mod rounds;
+pub(crate) mod rules;
 mod turn;
 mod waiting;
 mod workloads;
@@ -39,7 +42,6 @@ use self::pods::Pods;
 pub(crate) use self::pods::SETTLE;
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
-pub(crate) use self::workloads::allowance;
 use crate::verb::*;
 
 /// How far the time of the watch is ahead of the run's clock. That clock begins with the process, and most pods are older.
@@ -69,6 +71,8 @@ struct State {
     sight: follow::Sight,
     /// Whether this process has listed the pods.
     has_listed: bool,
+    /// Whether this process has listed the disruption budgets.
+    has_budgets: bool,
     /// The nodes whose lane is open, and whose drain has not begun.
     expected: BTreeSet<String>,
     /// Since when each noted node is in service again.

@@ -91,6 +91,10 @@ pub(super) struct Workload {
     pub(super) has_ignored_pods: bool,
     /// Whether a disruption budget selects its pods.
     pub(super) has_budget: bool,
+    /// How many pods this budget lets be missing, unless an operator manages it.
+    pub(super) spare: Option<u32>,
+    /// Whether its pods must be near other pods.
+    pub(super) needs_neighbours: bool,
     /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
     pub(super) start_allowed: Duration,
     /// Its controller, and when kup read it.
@@ -369,6 +373,7 @@ impl Pods {
             let workload = entry.or_default();
             if workload.api_version.is_empty() {
                 workload.role = role;
+                workload.needs_neighbours = spec.needs_neighbours();
                 workload.api_version = found.api_version.to_string();
                 workload.labels = labels;
             }
@@ -427,6 +432,17 @@ struct Spec<'a> {
     #[serde(borrow)]
     node_name: Cow<'a, str>,
     restart_policy: Option<String>,
+    #[serde(borrow)]
+    affinity: Option<&'a RawValue>,
+}
+
+impl Spec<'_> {
+    fn needs_neighbours(&self) -> bool {
+        let affinity: Option<Json> = self.affinity.and_then(|text| serde_json::from_str(text.get()).ok());
+        affinity.is_some_and(|all| {
+            !all["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0].is_null()
+        })
+    }
 }
 
 #[derive(Default, Deserialize)]

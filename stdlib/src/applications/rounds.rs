@@ -1,19 +1,16 @@
 //! Decides when a drain may evict a pod. A workload with several pods on the node loses them in rounds, as if it had a disruption
 //! budget, and its last ready pod stays until another one is ready.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use super::controller::parts;
 use super::follow::Sight;
 use super::pods::Role;
+use super::rules::{Decision, Missing, PodFacts};
 use super::waiting::Obstacle;
 use super::workloads::Moment;
 use super::{State, Watch};
 use crate::verb::*;
-
-/// How long the last pod stays although its replacement finds no node. The scheduler may only need another try.
-pub(crate) const NO_NODE: Duration = Duration::from_secs(30);
-
-/// How long a pod stays, other than the last one, if the controller creates no replacement. An operator may wait for the node.
-const NO_POD: Duration = Duration::from_secs(60);
 
 /// What a drain does with a pod now.
 pub(crate) enum Round {
@@ -27,12 +24,20 @@ pub(crate) enum Round {
     NoNode(Reason, Box<k8s_openapi::api::core::v1::Pod>),
 }
 
+/// The pods that leave a node before the others, because a budget may keep them for ever.
+#[derive(Default)]
+pub(crate) struct Order {
+    /// The UIDs of the ready pods that go first.
+    pub(crate) first: BTreeSet<String>,
+    /// The UIDs of the ready pods that wait for them.
+    pub(crate) later: BTreeSet<String>,
+}
+
 /// A decision that still needs requests.
-enum Decision {
+enum Answer {
     Evict,
     Surge,
-    /// The timeout of the drain limits this wait.
-    Delay(Reason),
+    Delay,
     Wait(Obstacle),
     NoNode(Obstacle),
 }
@@ -47,59 +52,93 @@ impl State {
         }
     }
 
-    fn decide(&mut self, uid: &str, surges: bool, now: Duration) -> Decision {
+    /// Returns whether a workload has a pod on a node that is not Ready.
+    fn is_starting(&self, index: usize) -> bool {
+        self.pods.unready(index).any(|pod| !pod.is_homeless)
+    }
+
+    fn decide(&mut self, uid: &str, setting: bool, now: Duration) -> Answer {
         self.pods.set_leaving(uid, false);
-        let Some(pod) = self.pods.get(uid).cloned() else { return Decision::Evict };
+        let Some(pod) = self.pods.get(uid) else { return Answer::Evict };
         let index = pod.workload;
-        let workload = &self.pods.workloads[pod.workload];
+        let workload = &self.pods.workloads[index];
         if pod.ready_since.is_none() || workload.role != Role::Moves {
-            return Decision::Evict;
+            return Answer::Evict;
         }
 
         let (_, kind, _) = parts(self.pods.name(index));
-        let others = workload.steady(now) - u32::from(pod.is_steady(workload.settle(), now));
-        let controller =
-            workload.controller.as_ref().filter(|_| kind == "Deployment" && workload.living == 1);
-        let may_stop = self.count(index).may_stop;
-        if !pod.is_replaced
-            && !may_stop
-            && controller.is_some_and(|(controller, _)| controller.surges(surges))
-        {
-            return Decision::Surge;
+        let surges = kind == "Deployment"
+            && workload.living == 1
+            && workload.controller.as_ref().is_some_and(|(controller, _)| controller.surges(setting));
+        let facts = PodFacts {
+            is_steady: pod.is_steady(workload.settle(), now),
+            surges,
+            is_replaced: pod.is_replaced,
+        };
+        let decision = self.counts(index, now).round(facts, || Missing {
+            is_ending: workload.ending > 0 || workload.available() < workload.ready,
+            is_starting: self.is_starting(index),
+            is_homeless: self.pods.unready(index).any(|pod| pod.is_homeless),
+            is_drained: workload.taken.values().sum::<u32>() > workload.reserved,
+            quiet: now.saturating_sub(workload.changed_at),
+        });
+
+        match decision {
+            Decision::Evict => Answer::Evict,
+            Decision::Surge => Answer::Surge,
+            Decision::Delay => Answer::Delay,
+            Decision::Wait(_) => Answer::Wait(self.shortage(index, now)),
+            Decision::NoNode => Answer::NoNode(self.shortage(index, now)),
         }
-        let is_kept = self.keeps_last_pod(index) || (pod.is_replaced && !may_stop);
-        if (self.need(index) < 2 && !is_kept) || others >= self.floor(index) {
-            return Decision::Evict;
+    }
+
+    /// Returns the order of the pods that a drain has not evicted yet.
+    fn order(&self, uids: &[&str], now: Duration) -> Order {
+        let mut ready: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+        for uid in uids {
+            if let Some(pod) = self.pods.get(uid)
+                && pod.ready_since.is_some()
+                && !pod.is_leaving
+            {
+                ready.entry(pod.workload).or_default().push(uid);
+            }
         }
 
-        let is_last = workload.available() == 1;
-        let quiet = now.saturating_sub(workload.changed_at);
-        if workload.ending > 0 || workload.available() < workload.ready {
-            return Decision::Delay("another pod of its workload must be replaced first".into());
+        let mut order = Order::default();
+        let mut others = Vec::new();
+        for (index, own) in ready {
+            let workload = &self.pods.workloads[index];
+            if let Some(spare) = workload.spare
+                && !workload.needs_neighbours
+                && self.counts(index, now).goes_first(own.len() as u32, spare, || self.is_starting(index))
+            {
+                order.first.extend(own.into_iter().map(str::to_string));
+            } else {
+                others.extend(own);
+            }
         }
-        let is_starting =
-            workload.available() > others + 1 || self.pods.unready(index).any(|pod| !pod.is_homeless);
-        let has_homeless = self.pods.unready(index).any(|pod| pod.is_homeless);
-        let has_budget = workload.has_budget;
-        // If no drain has taken the other pods, even one that finds no node is no reason to give this one up.
-        let has_lost_to_drains =
-            self.need(index) > 1 && workload.taken.values().sum::<u32>() > workload.reserved;
-        let is_only_one = is_last && !has_lost_to_drains && !pod.is_replaced;
-        let obstacle = self.shortage(index, now);
 
-        match (has_homeless, is_last) {
-            _ if is_starting || is_only_one => Decision::Wait(obstacle),
-            (true, true) if has_budget => Decision::Evict,
-            (true, true) if quiet < NO_NODE => Decision::Wait(obstacle),
-            (true, true) => Decision::NoNode(obstacle),
-            (true, false) => Decision::Evict,
-            (false, false) if quiet >= NO_POD => Decision::Evict,
-            (false, _) => Decision::Wait(obstacle),
+        if !order.first.is_empty() {
+            order.later.extend(others.into_iter().map(str::to_string));
         }
+        order
     }
 }
 
 impl Watch {
+    /// Returns the order of the pods that a drain has not evicted yet.
+    pub(crate) async fn order(&self, uids: &[&str]) -> Result<Order> {
+        if self.settings.only_warns || !matches!(self.state().sight, Sight::Watching | Sight::Listed(_)) {
+            return Ok(Order::default());
+        }
+
+        // A resumed drain has had its turn in another process.
+        if !self.state().has_budgets {
+            self.read_budgets().await?;
+        }
+        Ok(self.state().order(uids, self.now()))
+    }
+
     /// Decides about a pod on a node. `surges` is the setting of the drain. Fails if its workload has stopped making progress.
     pub(crate) async fn round(&self, node: &str, uid: &str, surges: bool) -> Result<Round> {
         self.wait_of(node);
@@ -116,7 +155,6 @@ impl Watch {
         };
 
         if let Some(index) = workload {
-            // A resumed drain has had its turn in another process.
             if self.state().pods.workloads[index].controller.is_none() {
                 self.read_budgets().await?;
             }
@@ -129,23 +167,23 @@ impl Watch {
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
             let decision = match state.decide(uid, surges, now) {
-                Decision::Surge => Decision::Surge,
+                Answer::Surge => Answer::Surge,
                 decision if is_replaced || !self.settings.only_warns => decision,
-                _ => Decision::Evict,
+                _ => Answer::Evict,
             };
             // No other drain may decide before it sees that this pod leaves.
-            if let Decision::Evict = decision {
+            if let Answer::Evict = decision {
                 state.evict(uid, now);
             }
             decision
         };
 
         Ok(match decision {
-            Decision::Evict => Round::Evict,
-            Decision::Surge => Round::Surge,
-            Decision::Delay(reason) => Round::Wait(reason),
-            Decision::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
-            Decision::NoNode(obstacle) => {
+            Answer::Evict => Round::Evict,
+            Answer::Surge => Round::Surge,
+            Answer::Delay => Round::Wait("another pod of its workload must be replaced first".into()),
+            Answer::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
+            Answer::NoNode(obstacle) => {
                 let name = obstacle.pod.as_ref().map_or("", |(name, _)| name);
                 let homeless = self.read_pod(parts(&obstacle.place).0, name).await;
                 let reason = self.explain(node, obstacle).await?;

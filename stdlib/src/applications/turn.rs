@@ -10,11 +10,13 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use super::controller::{parts, title};
 use super::gates::Operators;
 use super::pods::Role;
+use super::rules::OwnPods;
 use super::waiting::{Look, Obstacle, Subject};
-use super::workloads::{Moment, OwnPods};
+use super::workloads::Moment;
 use super::{State, Watch, marks};
 use crate::scheduling::budget_index::BudgetIndex;
-use crate::scheduling::selects;
+use crate::scheduling::budgets::spare;
+use crate::scheduling::{budget_operators, selects};
 use crate::verb::*;
 
 /// How long kup uses its list of the disruption budgets.
@@ -33,23 +35,12 @@ impl State {
     /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
     fn can_spare(&self, index: usize, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
         let workload = &self.pods.workloads[index];
-        let need = self.need(index);
-        if need == 1 && own.ready == 1 && workload.available() == 1 && self.keeps_last_pod(index) {
-            // Its eviction would wait, so the node stays in service.
-            return false;
-        }
-        if need == 0 || workload.has_budget {
-            return true;
-        }
-        if own.ready == 0 {
-            // A broken pod can leave, and this may repair it. But one that replaces the pod of another drain gets its time.
-            return workload.taken.keys().all(|other| other == node || !self.is_active(other));
-        }
-        let reserved = soon + workload.reserved - if self.pods.is_reserved(node) { own.ready } else { 0 };
-        let steady = workload.steady(now);
-        let is_own_shortage =
-            steady + workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready)) >= need;
-        (reserved == 0 && is_own_shortage) || steady >= self.floor(index) + reserved + own.steady
+        let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
+        let own_reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
+        let reserved = soon + workload.reserved.saturating_sub(own_reserved);
+        let is_recovering = || workload.taken.keys().any(|other| other != node && self.is_active(other));
+
+        self.counts(index, now).can_spare(OwnPods { gone, ..own }, reserved, is_recovering)
     }
 
     /// Returns whether the applications of a noted node can still recover without another step of the run.
@@ -207,8 +198,15 @@ impl Watch {
             let is_own = |budget: &usize| {
                 api::budget_selector(&budgets[*budget]).is_some_and(|own| selects(own, labels))
             };
-            workload.has_budget = index.candidates(parts(name).0, labels).iter().any(is_own);
+            let own = index.candidates(parts(name).0, labels).into_iter().filter(is_own);
+            let own: Vec<&PodDisruptionBudget> = own.map(|budget| &budgets[budget]).collect();
+            workload.has_budget = !own.is_empty();
+
+            // An operator such as Longhorn lifts its budget only after the other pods have left.
+            let is_managed = own.iter().any(|budget| budget_operators::owner_of(budget).is_some());
+            workload.spare = if is_managed { None } else { own.into_iter().map(spare).min() };
         }
+        self.state().has_budgets = true;
         shared.budgets_at = Some(self.now());
         Ok(())
     }

@@ -7,9 +7,11 @@ use futures::{StreamExt, TryStreamExt};
 
 use super::controller::{self, Controller, Found, parts, title};
 use super::pods::Role;
+use super::rules::{Counts, OwnPods};
 use super::waiting::{Obstacle, Subject};
 use super::{State, Watch};
 use crate::verb::*;
+use crate::workload::has_equal_pods;
 
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;
@@ -20,12 +22,6 @@ const FEWER_PODS: Duration = Duration::from_secs(10);
 /// The same for a workload whose pods exist. A user may have exempted it.
 const UNREADY_PODS: Duration = Duration::from_secs(60);
 
-/// Returns how many pods of a workload without a disruption budget may be missing at the same time. A rolling update of a
-/// Deployment also takes a quarter. The pods of other kinds often need a majority.
-pub(crate) fn allowance(has_equal_pods: bool, need: u32) -> u32 {
-    if has_equal_pods { (need / 4).max(1) } else { 1 }
-}
-
 /// The moment at which kup needs a controller. It decides how old the last answer may be.
 #[derive(Clone, Copy)]
 pub(super) enum Moment {
@@ -35,14 +31,6 @@ pub(super) enum Moment {
     Eviction,
     /// A step waits for the workload.
     Wait,
-}
-
-/// The pods of a workload on one node.
-#[derive(Clone, Copy, Default)]
-pub(super) struct OwnPods {
-    pub(super) ready: u32,
-    /// The number of those that have been Ready for long enough.
-    pub(super) steady: u32,
 }
 
 impl State {
@@ -86,29 +74,27 @@ impl State {
             && workload.controller.as_ref().is_none_or(|(controller, _)| !controller.is_deleted)
     }
 
-    /// Returns whether the last ready pod of a workload stays until another one is ready. This depends on the pods that it
-    /// wants, and not on those that it had: an earlier run may have broken the others.
-    pub(super) fn keeps_last_pod(&self, index: usize) -> bool {
+    /// Returns the numbers of a workload for the rules.
+    pub(super) fn counts(&self, index: usize, now: Duration) -> Counts {
+        let workload = &self.pods.workloads[index];
+        let (_, kind, _) = parts(self.pods.name(index));
         let count = self.count(index);
-        let has_several = self.pods.workloads[index].size().max(count.ready) > 1;
-        self.is_protected(index) && has_several && !count.may_stop
+        let is_protected = self.is_protected(index);
+        Counts {
+            size: workload.size(),
+            need: if is_protected { count.ready } else { 0 },
+            available: workload.available(),
+            steady: workload.steady(now),
+            has_budget: workload.has_budget,
+            has_equal_pods: has_equal_pods(kind),
+            is_protected,
+            may_stop: count.may_stop,
+        }
     }
 
     /// Returns whether only its last ready pod is in the way. A user who accepts the workload then gives this pod up.
     fn is_about_last_pod(&self, index: usize) -> bool {
         self.pods.workloads[index].available() == 1 && self.need(index) < 2
-    }
-
-    /// Returns how many ready pods a workload must keep during drains.
-    pub(super) fn floor(&self, index: usize) -> u32 {
-        let (_, kind, _) = parts(self.pods.name(index));
-        let has_equal_pods = crate::workload::has_equal_pods(kind);
-        let need = self.need(index);
-        match self.pods.workloads[index].has_budget {
-            // The API enforces the budget.
-            true => 1,
-            false => need.saturating_sub(allowance(has_equal_pods, need)).max(1),
-        }
     }
 
     /// Returns how many pods other nodes have taken from a workload so far. `own` are its reserved pods on this node.

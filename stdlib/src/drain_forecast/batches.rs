@@ -24,7 +24,7 @@ pub(crate) fn stopped_by_batches(
     if stopped.is_empty() {
         return Vec::new();
     }
-    let alone = cluster.clone().forecast(&one_at_a_time(turns));
+    let alone = cluster.play(&one_at_a_time(turns)).drains;
     let anyway = self::stopped(cluster, &alone);
     let because_of_batch = stopped.into_iter().filter(|(name, _)| !anyway.contains_key(name));
     let finding = |(name, (drain, short)): (&str, (&DrainForecast, &Shortage))| {

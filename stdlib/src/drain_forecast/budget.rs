@@ -16,7 +16,7 @@ use crate::{api, health};
 const COUNTED: &str = "kup.dev/counted";
 
 /// The change of a budget that a person must make, so that it blocks no drain of the plan.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct BudgetChange {
     /// Whether the budget is deleted.
     pub(super) is_deleted: bool,
@@ -27,6 +27,16 @@ pub(super) struct BudgetChange {
     needed: Option<i32>,
     /// Whether pods that are not Ready can always be evicted.
     frees_unready: bool,
+}
+
+/// The change with which a budget releases the pods of one drain.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Loosening {
+    pub(super) budget: usize,
+    /// How many pods must stay healthy instead.
+    pub(super) needed: Option<i32>,
+    /// Whether pods that are not Ready can always be evicted.
+    pub(super) frees_unready: bool,
 }
 
 /// A disruption budget and the number of its pods.
@@ -84,11 +94,11 @@ impl BudgetState {
     }
 
     /// Adds a pod that the budget selects.
-    pub(super) fn add(&mut self, app: usize, pod: &Pod) {
+    pub(super) fn add(&mut self, app: usize, pod: &Pod, is_ready: bool) {
         self.apps.insert(app);
         self.pods += 1;
         self.has_controller |= api::controller(&pod.metadata).is_some();
-        if self.sick.is_none() && !api::is_ready(pod) {
+        if self.sick.is_none() && !is_ready {
             self.sick = health::pod::not_ready_anywhere(pod);
         }
     }
@@ -137,6 +147,16 @@ impl BudgetState {
         self.healthy > needed || (!is_ready && (is_met || always))
     }
 
+    /// Returns whether the API evicts a ready pod after one more pod has become Ready.
+    pub(super) fn allows_with_second_pod(&self) -> bool {
+        self.healthy >= self.change.needed.unwrap_or(self.needed)
+    }
+
+    /// Returns how many of its pods may be missing.
+    pub(super) fn spare(&self) -> u32 {
+        u32::try_from(self.expected.saturating_sub(self.change.needed.unwrap_or(self.needed))).unwrap_or(0)
+    }
+
     /// Returns whether an operator manages it.
     pub(super) fn is_managed(&self) -> bool {
         self.owner.is_some()
@@ -177,14 +197,14 @@ impl BudgetState {
         Reason::from(format!("budget {self} needs {has}")).because(why).to_string()
     }
 
-    /// Changes it, so that only `needed` pods must stay healthy, and so that it also releases pods that are not Ready.
-    pub(super) fn loosen(&mut self, needed: Option<i32>, frees_unready: bool) {
+    /// Adds the change that one drain needs to those of the others.
+    pub(super) fn loosen(&mut self, Loosening { needed, frees_unready, .. }: Loosening) {
         if self.is_managed() {
             // Only its operator can free the pods, and the forecast continues as if it had.
             self.change.is_deleted = true;
             return;
         }
-        self.change.needed = needed.or(self.change.needed);
+        self.change.needed = needed.into_iter().chain(self.change.needed).min();
         self.change.frees_unready |= frees_unready;
     }
 

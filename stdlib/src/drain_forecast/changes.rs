@@ -1,58 +1,138 @@
-//! Finds the smallest changes of budgets after which no drain of a plan is blocked. A budget has the same change for all drains.
+//! Finds the smallest changes after which no drain of a plan is blocked. kup plays the run through with its changes, and proposes
+//! only those with which the drains finish. A budget has the same change for all drains.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::budget::BudgetState;
+use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
-use super::drains::{BlockedPods, Progress};
+use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainVerdict, Shortage, Turn};
 
 /// The fix for pods that find no room after their node has left.
 const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
 
-/// Adds to the forecasts of blocked drains what blocks them, what helps, and which applications are short of pods then.
-/// `cluster` has the state before the first drain.
-pub(super) fn propose(
-    mut cluster: Cluster,
-    turns: &[Turn],
-    drains: &mut [DrainForecast],
-    mut blocked: Vec<BlockedPods>,
-) {
-    ignore_webhooks(&mut cluster, &blocked);
-    // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
-    let changed = loop {
-        delete_surplus(&mut cluster.budgets, &blocked);
-        let Progress { cluster: after, blocked: more, drains, .. } =
-            Progress::new(cluster.clone(), turns, true);
-        if more.is_empty() {
-            break drains;
-        }
-        if !ignore_webhooks(&mut cluster, &more) {
-            for (budget, changed) in cluster.budgets.iter_mut().zip(after.budgets) {
-                budget.change = changed.change;
-            }
-        }
-        let mut known: BTreeSet<(usize, Vec<usize>)> =
-            blocked.iter().map(|pods| (pods.drain, pods.budgets.clone())).collect();
-        blocked.extend(more.into_iter().filter(|pods| known.insert((pods.drain, pods.budgets.clone()))));
+/// The fix for the only pod of a Deployment.
+const SURGE: &str = "`--set surge=true` starts a second pod first, and the budget can stay as it is. \
+    Use it only if each Deployment with one replica may run two pods for a moment";
+
+/// The fix for pods that are still blocked after all changes.
+const NO_CHANGE: &str = "no change of the budget helps; move these pods by hand, or leave their node out";
+
+/// Some changes, and the run that follows from them.
+struct Trial {
+    /// The cluster before the run, with the changed budgets.
+    cluster: Cluster,
+    turns: Vec<Turn>,
+    seen: Seen,
+    /// The budgets that the setting `surge` frees.
+    surged: BTreeSet<Vec<usize>>,
+}
+
+/// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which applications are short of pods
+/// then. `cluster` has the state before the first drain.
+pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
+    let mut drains = seen.drains.clone();
+    if seen.blocked.is_empty() {
+        return drains;
+    }
+
+    let mut trial = Trial {
+        cluster: cluster.clone(),
+        turns: seen.turns.clone(),
+        seen: seen.clone(),
+        surged: BTreeSet::new(),
     };
-    for BlockedPods { drain, budgets, text, webhook, lacks_room, pods } in blocked {
-        let forecast = &mut drains[drain];
+    trial.try_surge();
+
+    // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
+    let mut blocked = seen.blocked.clone();
+    let mut known: BTreeSet<(usize, Vec<usize>)> =
+        blocked.iter().map(|pods| (pods.drain, pods.budgets.clone())).collect();
+    loop {
+        let new = trial.seen.blocked.iter().filter(|pods| known.insert((pods.drain, pods.budgets.clone())));
+        blocked.extend(new.cloned());
+        if !trial.change_budgets() {
+            break;
+        }
+        trial.seen = trial.cluster.play(&trial.turns);
+    }
+
+    for pods in blocked {
+        let forecast = &mut drains[pods.drain];
         if forecast.verdict != DrainVerdict::Blocked {
             // They say why the drain is slow.
             forecast.causes.clear();
         }
         forecast.verdict = DrainVerdict::Blocked;
         forecast.ms = 0;
-        // With a lower budget, the application would lose these pods for good.
-        let (fix, then) = if forecast.leaves && lacks_room {
-            (ADD_NODES.to_string(), Vec::new())
+        let cause = trial.cause(pods, forecast.leaves);
+        forecast.causes.push(cause);
+    }
+    drains
+}
+
+impl Trial {
+    /// Turns `surge` on if it frees a budget. It comes first, because the application then loses no pod at all.
+    fn try_surge(&mut self) {
+        let candidates = self.seen.blocked.iter().filter(|pods| pods.could_surge);
+        let mut freed: BTreeSet<Vec<usize>> = candidates.map(|pods| pods.budgets.clone()).collect();
+        if freed.is_empty() {
+            return;
+        }
+
+        let mut turns = self.turns.clone();
+        for drain in turns.iter_mut().filter_map(|turn| turn.drain.as_mut()) {
+            drain.surge = true;
+        }
+        let seen = self.cluster.play(&turns);
+        for pods in &seen.blocked {
+            freed.remove(&pods.budgets);
+        }
+
+        if !freed.is_empty() {
+            self.turns = turns;
+            self.seen = seen;
+            self.surged = freed;
+        }
+    }
+
+    /// Changes what blocks the drains. Returns false if nothing blocks them, or if no further change is known.
+    fn change_budgets(&mut self) -> bool {
+        let blocked = &self.seen.blocked;
+        if ignore_webhooks(&mut self.cluster, blocked) {
+            return true;
+        }
+
+        let budgets = &mut self.cluster.budgets;
+        let before: Vec<BudgetChange> = budgets.iter().map(|budget| budget.change.clone()).collect();
+        delete_surplus(budgets, blocked);
+        for loosening in blocked.iter().filter_map(|pods| pods.loosening) {
+            budgets[loosening.budget].loosen(loosening);
+        }
+        budgets.iter().zip(&before).any(|(budget, before)| budget.change != *before)
+    }
+
+    /// Describes some blocked pods with their fix. `leaves` says whether the plan deletes their node.
+    fn cause(&self, blocked: BlockedPods, leaves: bool) -> Cause {
+        let BlockedPods { drain, budgets, text, webhook, lacks_room, pods, .. } = blocked;
+        let mut then = Vec::new();
+        let fix = if leaves && lacks_room {
+            // With a lower budget, the application would lose these pods for good.
+            ADD_NODES.to_string()
+        } else if self.seen.blocked.iter().any(|other| other.budgets == budgets) {
+            NO_CHANGE.to_string()
+        } else if self.surged.contains(&budgets) && !self.is_changed(&budgets) {
+            SURGE.to_string()
         } else {
-            let then = shortages(&cluster, &budgets, &changed[drain]);
-            (fix(&cluster.budgets, &budgets, webhook.as_deref()), then)
+            then = shortages(&self.cluster, &budgets, &self.seen.drains[drain]);
+            fix(&self.cluster.budgets, &budgets, webhook.as_deref())
         };
-        forecast.causes.push(Cause { text, pods, fix, then });
+        Cause { text, pods, fix, then }
+    }
+
+    fn is_changed(&self, budgets: &[usize]) -> bool {
+        budgets.iter().any(|budget| self.cluster.budgets[*budget].change != BudgetChange::default())
     }
 }
 

@@ -3,26 +3,33 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
+use std::time::Duration;
 
+use engine::plan::Plan;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{Node, NodeSelector, ObjectReference, Pod, PodSpec, VolumeNodeAffinity};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::api::ObjectMeta;
 use serde::Deserialize;
 
+use super::application::App;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
-use crate::api;
-use crate::applications::{annotations, startup_allowance};
+use crate::applications::{Controller, annotations, startup_allowance};
 use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
+use crate::node::drain::kubevirt::Migration;
 use crate::node::drain::pods::DrainedPod;
 use crate::scheduling::budget_index::BudgetIndex;
 use crate::scheduling::webhooks::Webhook;
+use crate::workload::{Workload, has_equal_pods};
+use crate::{api, health};
 
 /// The longest start of a pod that is believed, in seconds.
 const LONGEST_START: u64 = 7200;
+
+/// For how many seconds a new pod counts as starting, besides the time that its probes allow.
+const USUAL_START: u64 = 300;
 
 /// The objects that a forecast needs besides the pods.
 #[derive(Default)]
@@ -36,6 +43,8 @@ pub(super) struct Objects {
     pub(super) webhooks: Vec<(Webhook, Vec<String>)>,
     /// The names of all webhooks, if kup may read them.
     pub(super) webhook_names: Option<Vec<String>>,
+    /// When they were read, as the time since the Unix epoch.
+    pub(super) read_at: Duration,
 }
 
 /// The parts of a PersistentVolume that a forecast needs.
@@ -54,8 +63,13 @@ pub struct Cluster {
     pub(super) pods: Vec<PodState>,
     pub(super) budgets: Vec<BudgetState>,
     budget_index: BudgetIndex,
-    /// The applications by the UID of their controller.
+    /// The applications by their namespace, their kind and their stable name.
     pub(super) apps: IndexMap<String, App>,
+    /// The application of each controller, by its UID.
+    owners: HashMap<String, usize>,
+    /// Whether the run waits for applications.
+    pub(super) waits: bool,
+    read_at: Duration,
     daemon_sets: BTreeSet<String>,
     volumes: HashMap<(String, String), Volume>,
     webhooks: Vec<(Webhook, Vec<String>)>,
@@ -78,7 +92,7 @@ pub(super) struct PodState {
     pub(super) demand: Demand,
     /// The budgets that select it.
     pub(super) budgets: Vec<usize>,
-    /// Whether it is Ready while it has a node, after its start.
+    /// Whether it is Ready while it has a node, after its start. A pod that is still starting will be Ready before the run.
     pub(super) is_ready: bool,
     /// Whether it has just moved to its node, and is not Ready yet.
     is_starting: bool,
@@ -94,52 +108,12 @@ pub(super) struct PodState {
     pub(super) refusals: [Option<String>; 2],
     /// The grace period in seconds.
     pub(super) grace: u64,
+    /// What an eviction does to its virtual machine, unless it shuts the machine down.
+    pub(super) migration: Option<Migration>,
 }
 
 /// The labels of a pod. Most pods of a controller share them.
-type Labels = Arc<BTreeMap<String, String>>;
-
-/// The pods of one controller.
-#[derive(Clone, Default)]
-pub(super) struct App {
-    /// The namespace and the name of the workload.
-    pub(super) name: String,
-    /// The name that a run has for the workload: `NAMESPACE/KIND/NAME`. Empty for a pod without a controller.
-    pub(super) workload: String,
-    /// How many pods its controller wants, if kup knows this.
-    pub(super) wanted: Option<usize>,
-    /// Whether it wants several pods and has only one that is Ready, which a run does not evict.
-    pub(super) has_last_pod: bool,
-    /// Whether its pods end by themselves.
-    pub(super) is_job: bool,
-    /// Whether its pods have an identity: they belong to a StatefulSet or to an operator.
-    pub(super) is_stateful: bool,
-    pub(super) pods: usize,
-    pub(super) ready: usize,
-    /// How many pods were Ready when the cluster was read.
-    pub(super) need: usize,
-    /// Whether its controller starts its pods again on other nodes.
-    pub(super) moves: bool,
-    /// Whether its pods have the annotation with which a run does not wait for them.
-    pub(super) is_ignored: bool,
-    /// Whether a run waits for its pods.
-    pub(super) is_awaited: bool,
-    pub(super) has_budget: bool,
-    /// Whether a new pod starts before its only one is evicted.
-    pub(super) surges: bool,
-    /// How many seconds a pod needs until it is Ready, as measured with the fastest one.
-    pub(super) start: Option<u64>,
-    /// How long its startup probes let a pod start, in milliseconds.
-    pub(super) start_allowed: u64,
-    /// Its `minReadySeconds`, in milliseconds.
-    pub(super) min_ready: u64,
-    /// The longest grace period of its pods, in seconds.
-    pub(super) grace: u64,
-    /// Whether a rule, a volume or their size keeps its pods from meeting on a node.
-    pub(super) is_apart: bool,
-    /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
-    selected: Option<(Labels, Vec<usize>)>,
-}
+pub(super) type Labels = Arc<BTreeMap<String, String>>;
 
 /// The volume of a claim.
 #[derive(Clone)]
@@ -165,13 +139,14 @@ impl PodState {
 impl Cluster {
     /// Creates a cluster without pods.
     pub(super) fn new(objects: Objects) -> Cluster {
-        let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names } = objects;
+        let Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at } = objects;
         Cluster {
             placement: Placement::new(nodes),
             daemon_sets,
             volumes: volumes.into_iter().filter_map(volume).collect(),
             webhooks,
             webhook_names,
+            read_at,
             budget_index: BudgetIndex::new(&budgets),
             budgets: budgets.into_iter().map(BudgetState::new).collect(),
             ..Cluster::default()
@@ -179,64 +154,91 @@ impl Cluster {
     }
 
     /// Adds a pod. A finished pod needs nothing, and can always be evicted.
-    pub(super) fn add(&mut self, pod: Pod) {
-        let Some(spec) = pod.spec.as_ref().filter(|_| !api::is_finished(&pod)) else { return };
-        let name = api::full_name(&pod.metadata);
-        let namespace = api::namespace(&pod.metadata).to_string();
-        let owner = api::controller(&pod.metadata);
-        let is_ending = pod.metadata.deletion_timestamp.is_some();
-        let app = self.app(&name, &pod.metadata, owner);
-        let state = &mut self.apps[app];
-        state.pods += usize::from(!is_ending);
-        state.start = state.start.into_iter().chain(start_time(&pod)).min();
+    pub(super) fn add(&mut self, pod: &Pod, drained: &DrainedPod) {
+        let Some(spec) = &pod.spec else { return };
+        if drained.is_finished {
+            return;
+        }
+
+        let namespace = drained.target.namespace.clone();
+        let owner = drained.owner.as_ref();
+        let is_ending = drained.end.is_some();
+        let node = spec.node_name.as_deref().and_then(|node| self.placement.node(node));
+        let is_young = !api::is_ready(pod) && node.is_some_and(|node| self.is_still_starting(pod, node));
+        let is_ready = api::is_ready(pod) || is_young;
+
+        let app = self.app(&pod.metadata, drained);
         let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
         if is_ending {
             budgets.clear();
         }
         for budget in &budgets {
-            self.budgets[*budget].add(app, &pod);
+            self.budgets[*budget].add(app, pod, is_ready);
         }
-        self.describe_app(app, &pod, spec, !budgets.is_empty());
-        let drained = DrainedPod::from(&pod);
-        let claims = claims(&drained);
+        self.describe_app(app, pod, spec, !budgets.is_empty());
+        self.apps[app].has_young_pod |= is_young;
+
+        let claims = claims(drained);
         let volumes: Vec<&Volume> = claims.iter().filter_map(|claim| self.volumes.get(claim)).collect();
         let reachable: Vec<&NodeSelector> =
             volumes.iter().filter_map(|volume| volume.nodes.as_ref()).collect();
         let is_alone = volumes.iter().any(|volume| !volume.is_shared);
         let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
+
         let verdict = |emptydir, unmanaged| {
-            verdict(&drained, &self.daemon_sets, AllowedEvictions { emptydir, unmanaged })
+            verdict(drained, &self.daemon_sets, AllowedEvictions { emptydir, unmanaged })
         };
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
-        let node = spec.node_name.as_deref().and_then(|node| self.placement.node(node));
         self.pods.push(PodState {
+            name: api::full_name(&pod.metadata),
+            namespace,
+            labels,
             app,
             node,
             demand,
             budgets,
-            is_ready: api::is_ready(&pod),
+            is_ready,
             is_starting: false,
-            is_free: is_ending || phase == Some("Pending"),
+            is_free: is_ending || (phase == Some("Pending") && !is_young),
             is_replaced: owner.is_some() && !is_ending,
             is_followed: is_alone || owner.is_some_and(|owner| owner.kind == "StatefulSet"),
             stays: matches!(verdict(true, true), PodAction::Stay),
             refusals: [verdict(false, true).refusal(), verdict(true, false).refusal()],
             grace: spec.termination_grace_period_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(30),
-            name,
-            namespace,
-            labels,
+            migration: drained.migration.clone(),
         });
+    }
+
+    /// Returns whether a pod that is not Ready is young, and shows no sign of a failure.
+    fn is_still_starting(&self, pod: &Pod, node: usize) -> bool {
+        let Some(created) = &pod.metadata.creation_timestamp else { return false };
+        let age = self.read_at.as_secs().saturating_sub(created.0.as_second().unsigned_abs());
+
+        let containers = pod.spec.iter().flat_map(|spec| &spec.containers);
+        let delays =
+            containers.filter_map(|container| container.readiness_probe.as_ref()?.initial_delay_seconds);
+        let delay = u64::try_from(delays.max().unwrap_or(0)).unwrap_or(0);
+        let allowed = delay.max(startup_allowance(pod).as_secs());
+
+        allowed <= LONGEST_START
+            && age < allowed + USUAL_START
+            && pod.metadata.deletion_timestamp.is_none()
+            && !health::pod::has_failed(pod)
+            && api::is_node_ready(&self.placement.nodes[node].object)
     }
 
     /// Adds what a pod shows about its application.
     fn describe_app(&mut self, app: usize, pod: &Pod, spec: &PodSpec, has_budget: bool) {
         let owner = api::controller(&pod.metadata);
         let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
+
         let state = &mut self.apps[app];
+        state.pods += usize::from(pod.metadata.deletion_timestamp.is_none());
+        state.start = state.start.into_iter().chain(start_time(pod)).min();
         state.has_budget |= has_budget;
         state.start_allowed = startup_allowance(pod).as_millis() as u64;
         state.is_ignored |= annotations::ignores(api::annotation(&pod.metadata, annotations::HEALTH));
-        state.moves =
+        state.moves |=
             !ends && owner.is_some_and(|owner| !matches!(owner.kind.as_str(), "DaemonSet" | "Node" | "Job"));
     }
 
@@ -256,27 +258,44 @@ impl Cluster {
 
     /// Returns how many pods a drain of this node evicts now.
     pub(super) fn leaving(&self, node: &str) -> usize {
-        let node = self.placement.node(node);
-        self.pods.iter().filter(|pod| node.is_some() && pod.node == node && !pod.stays).count()
+        let Some(node) = self.placement.node(node) else { return 0 };
+        self.placement.nodes[node].pods.iter().filter(|pod| !self.pods[**pod].stays).count()
     }
 
     /// Returns the application of a pod.
-    fn app(&mut self, pod: &str, metadata: &ObjectMeta, owner: Option<&OwnerReference>) -> usize {
-        let known = owner.map_or(pod, |owner| owner.uid.as_str());
-        if let Some(app) = self.apps.get_index_of(known) {
-            return app;
+    fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> usize {
+        // The static pods of a node have the same owner, and a replaced pod can still have its ReplicaSet.
+        let owner = pod.owner.as_ref().filter(|_| !pod.is_static && pod.replaced.is_none());
+        if let Some(app) = owner.and_then(|owner| self.owners.get(&owner.uid)) {
+            return *app;
         }
-        let hash = api::label(metadata, "pod-template-hash").unwrap_or_default();
-        let name = owner.map_or(pod.to_string(), |owner| {
-            // The ReplicaSet of a Deployment has the hash in its name.
-            let deployment = owner.name.strip_suffix(&format!("-{hash}")).filter(|_| !hash.is_empty());
-            format!("{}/{}", api::namespace(metadata), deployment.unwrap_or(&owner.name))
+
+        let workload = Workload::of(metadata);
+        let Workload { namespace, kind, stable_name, .. } = workload;
+        let entry = self.apps.entry(format!("{namespace}/{kind}/{stable_name}"));
+        let index = entry.index();
+        let app = entry.or_insert_with(|| App {
+            name: workload.application(),
+            workload: workload.to_string(),
+            is_job: kind == "Job",
+            is_stateful: kind != "Pod" && !has_equal_pods(kind),
+            ..App::default()
         });
-        let kind = owner.map(|owner| owner.kind.as_str());
-        let is_stateful = !matches!(kind, None | Some("ReplicaSet" | "ReplicationController"));
-        let workload = crate::workload::Workload::of(metadata).to_string();
-        let app = App { name, workload, is_job: kind == Some("Job"), is_stateful, ..App::default() };
-        self.apps.insert_full(known.to_string(), app).0
+
+        let own_name = owner.map_or(&pod.target.name, |owner| &owner.name);
+        if kind != "Deployment" && own_name != stable_name {
+            app.former_names.push(format!("{namespace}/{own_name}"));
+        }
+        if let Some(owner) = owner {
+            self.owners.insert(owner.uid.clone(), index);
+        }
+        index
+    }
+
+    /// Returns the names that kup 0.4.0 had for the pods of an application: those of their Jobs, or their own.
+    pub fn former_names(&self, application: &str) -> Vec<&str> {
+        let own = self.apps.values().filter(|app| app.name == application);
+        own.flat_map(|app| &app.former_names).map(String::as_str).collect()
     }
 
     /// Connects the pods with their nodes, budgets and webhooks. All pods must have been added.
@@ -312,10 +331,44 @@ impl Cluster {
         }
     }
 
+    /// Lets the forecast wait for applications if `waits`, as a run with `health=wait` does. `controllers` has the Deployments and
+    /// StatefulSets by `NAMESPACE/KIND/NAME`.
+    pub(super) fn expect_waits(&mut self, waits: bool, mut controllers: HashMap<String, Controller>) {
+        self.waits = waits;
+        for app in self.apps.values_mut().filter(|app| app.moves) {
+            app.controller = controllers.remove(&app.workload).unwrap_or_default();
+            app.is_awaited = waits && !app.is_ignored && !app.controller.is_ignored;
+            // A rollout has more pods than it needs.
+            app.need = app.ready.min(app.size());
+        }
+    }
+
+    /// Lets the drains evict the last ready pods that a plan gives up. Returns the accepted findings with which it does so.
+    pub(super) fn give_up_last_pods(&mut self, plan: &Plan) -> Vec<String> {
+        let mut accepted = Vec::new();
+        for app in self.apps.values_mut() {
+            if app.has_last_pod() && plan.acceptance(&app.finding()).is_some() {
+                app.may_stop = true;
+                accepted.push(app.finding());
+            }
+        }
+        accepted
+    }
+
+    /// Counts the ready pods of each application among some pods.
+    pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
+        let mut counts = BTreeMap::new();
+        for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
+            *counts.entry(pod.app).or_default() += 1;
+        }
+        counts
+    }
+
     /// Puts a pod on a node.
     pub(super) fn join(&mut self, id: usize, node: usize) {
         let pod = &mut self.pods[id];
         pod.node = Some(node);
+        self.apps[pod.app].broken += usize::from(pod.is_replaced && !pod.is_ready);
         self.placement.put(id, &pod.demand, node);
         self.count(id, 1);
     }
@@ -328,7 +381,9 @@ impl Cluster {
 
     /// Lets a pod be Ready that has started, if it is still on a node.
     pub(super) fn end_start(&mut self, id: usize) {
-        if std::mem::take(&mut self.pods[id].is_starting) {
+        let pod = &mut self.pods[id];
+        if std::mem::take(&mut pod.is_starting) {
+            pod.is_free &= !pod.is_ready;
             self.count(id, 1);
         }
     }
@@ -354,30 +409,52 @@ impl Cluster {
     pub(super) fn move_away(&mut self, id: usize) {
         let pod = &mut self.pods[id];
         if let Some(node) = pod.node.take() {
+            self.apps[pod.app].broken -= usize::from(pod.is_replaced && !pod.is_ready);
             self.placement.take(id, &pod.demand, node);
         }
     }
 
-    /// Evicts a pod if the API allows it now. `asks` is true if no drain can continue otherwise. Operators then lift their budgets,
-    /// and a pod that waits for its round leaves, because its replacement cannot start.
-    pub(super) fn evict(&mut self, id: usize, asks: bool) -> bool {
-        let is_allowed = self.allows(&self.pods[id], asks) && (asks || !self.awaits_round(id));
-        if is_allowed {
-            self.leave(id);
-        }
-        is_allowed
+    /// Returns whether the API evicts a pod now. With `is_lifted`, operators have lifted their budgets.
+    pub(super) fn allows(&self, pod: &PodState, is_lifted: bool) -> bool {
+        self.asks_budget(pod, |budget| {
+            budget.allows(pod.is_healthy()) || (is_lifted && budget.operator.is_some())
+        })
     }
 
-    pub(super) fn allows(&self, pod: &PodState, asks: bool) -> bool {
-        match existing(&self.budgets, &pod.budgets)[..] {
+    /// Returns whether the API evicts a ready pod after its successor has become Ready.
+    pub(super) fn allows_with_second_pod(&self, pod: usize) -> bool {
+        self.asks_budget(&self.pods[pod], BudgetState::allows_with_second_pod)
+    }
+
+    /// Returns the answer of a pod's budget. The API evicts no pod that has several.
+    fn asks_budget(&self, pod: &PodState, allows: impl FnOnce(&BudgetState) -> bool) -> bool {
+        let mut budgets = self.budgets_of(pod);
+        match (budgets.next(), budgets.next()) {
             _ if pod.is_free => true,
-            [] => true,
-            [budget] => {
-                let budget = &self.budgets[budget];
-                budget.allows(pod.is_healthy()) || (asks && budget.operator.is_some())
-            }
-            _ => false,
+            (None, _) => true,
+            (Some(budget), None) => allows(budget),
+            (Some(_), Some(_)) => false,
         }
+    }
+
+    fn budgets_of<'c>(&'c self, pod: &'c PodState) -> impl Iterator<Item = &'c BudgetState> {
+        pod.budgets.iter().map(|budget| &self.budgets[*budget]).filter(|budget| !budget.change.is_deleted)
+    }
+
+    /// Returns how many pods the budget of a pod can spare. `None` if it has no budget, or if it may have to wait for other pods:
+    /// because an operator manages its budget, or because it must be near them.
+    pub(super) fn spare(&self, pod: &PodState) -> Option<u32> {
+        let spare = self.budgets_of(pod).map(BudgetState::spare).min()?;
+        let follows_others =
+            pod.demand.needs_neighbours() || self.budgets_of(pod).any(BudgetState::is_managed);
+        (!follows_others).then_some(spare)
+    }
+
+    /// Returns whether a new pod starts before this one is evicted. `setting` is that of the drain.
+    pub(super) fn surges(&self, pod: usize, setting: bool) -> bool {
+        let pod = &self.pods[pod];
+        let app = &self.apps[pod.app];
+        app.pods == 1 && !app.is_stateful && !pod.is_followed && app.controller.surges(setting)
     }
 
     /// Returns which webhooks answer now.

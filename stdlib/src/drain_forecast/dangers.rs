@@ -7,7 +7,8 @@ use engine::inventory::Inventory;
 use engine::plan::{self, Plan};
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{App, Cluster};
+use super::application::App;
+use super::cluster::Cluster;
 use super::timeline::{Pause, Seen, Timeout};
 use super::{DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;

@@ -4,7 +4,8 @@ use std::cmp::Reverse;
 
 use serde::{Deserialize, Serialize};
 
-use super::cluster::{App, Cluster};
+use super::application::App;
+use super::cluster::Cluster;
 use super::timeline::Seen;
 
 /// The worst moment of an application in a run without faults.
@@ -29,6 +30,9 @@ pub struct Impact {
     /// Whether the pods are still missing when the run ends.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub stays: bool,
+    /// Whether a pod cannot move, for example because of a local volume, and is down until its node is back.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub until_back: bool,
 }
 
 impl App {
@@ -41,7 +45,8 @@ impl App {
 impl Cluster {
     /// Returns how many ready pods each application keeps as long as its new pods find nodes: by kup's rounds, or by its budget.
     pub(super) fn floors(&self) -> Vec<usize> {
-        let of_rounds = |app: &App| app.floor().filter(|_| app.need > 1).unwrap_or(0);
+        let of_rounds =
+            |app: &App| if app.is_awaited && app.need > 1 { app.counts().floor() as usize } else { 0 };
         let mut floors: Vec<usize> = self.apps.values().map(of_rounds).collect();
         for budget in &self.budgets {
             let (_, needed) = budget.size();
@@ -80,6 +85,7 @@ pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
             at,
             ms: usual.lasts,
             stays: usual.stays_short,
+            until_back: usual.until_back,
         })
     };
     let mut found: Vec<Impact> =

@@ -1,17 +1,17 @@
 //! Forecasts the drains of a plan. The forecast only reads the cluster once. It then evicts the pods in a model, with the rules of
-//! the API server and the scheduler, and answers two questions:
+//! the API server, of the scheduler and of a run:
 //!
 //! ```text
-//!   drains.rs   Can each drain finish, and which change of a budget helps?   -> DrainForecast for each drain
-//!   timeline/   What happens when, if the run takes its course?              -> durations, Impact, Danger
+//!   timeline/    What happens when, and can each drain finish?      -> durations, DrainForecast, Impact, Danger
+//!   changes.rs   Which change lets a blocked drain finish?          -> Cause
 //! ```
 
+mod application;
 mod batches;
 mod budget;
 mod changes;
 mod cluster;
 mod dangers;
-mod drains;
 mod impact;
 mod order;
 mod owners;
@@ -20,12 +20,12 @@ mod placement;
 #[cfg(test)]
 mod tests;
 mod timeline;
-mod waits;
 mod warnings;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
+use dsl::program::Kind;
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
@@ -37,7 +37,8 @@ use serde::Serialize;
 
 use self::cluster::Objects;
 use crate::applications::Controller;
-use crate::node::drain;
+use crate::node::drain::pods::DrainedPod;
+use crate::node::drain::{self, kubevirt};
 use crate::scheduling::budget_operators;
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::verb::*;
@@ -58,7 +59,7 @@ const EARLY: &str = "early";
 /// A change of a node's availability: it is drained, or it returns to service.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Turn {
-    /// The time since the start of the run, in milliseconds. Drains that start at the same time share the budgets.
+    /// The time since the start of the run, in milliseconds. A drain begins later if the nodes that return before it need longer.
     pub at: u64,
     /// The name of the node.
     pub node: String,
@@ -77,6 +78,10 @@ pub struct DrainStep {
     pub emptydir: bool,
     /// Whether it evicts pods without a controller.
     pub unmanaged: bool,
+    /// Whether kup evicts the pods in rounds. A command of the user evicts all at once.
+    pub has_rounds: bool,
+    /// The setting `surge`.
+    pub surge: bool,
     /// The grace period in seconds, if the playbook overrides those of the pods.
     pub grace: Option<u64>,
     /// How long the drain may take, in milliseconds.
@@ -96,6 +101,8 @@ impl DrainStep {
             step: step.key.clone(),
             emptydir: deletes("emptydir"),
             unmanaged: deletes("unmanaged"),
+            has_rounds: step.kind == Kind::Drain,
+            surge: step.args.get("surge") == Some(&Value::Bool(true)),
             grace: drain::grace(&step.args),
             timeout: step.timeout,
             leaves: false,
@@ -106,12 +113,14 @@ impl DrainStep {
 /// The forecast for all drains of a plan.
 #[derive(Clone, Default)]
 pub struct PlanForecast {
-    /// The cluster before the run, with connected pods. `None` if the plan drains no node, or if kup cannot read the pods.
+    /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
     pub cluster: Option<Arc<Cluster>>,
     /// The applications that lose pods, the worst one first.
     pub applications: Vec<Impact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
     pub surged: Vec<String>,
+    /// The applications with a pod that is still starting. The forecast assumes that it becomes Ready.
+    pub starting: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
     pub dangers: Vec<Danger>,
     /// The drains in the order of the run.
@@ -134,13 +143,28 @@ impl PlanForecast {
         Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
     }
 
-    /// Adds the applications and the dangers. `all` has a timeline for each pace, the usual one first.
+    /// Adds the drains, the applications and the dangers. `all` has a timeline for each pace, the usual one first.
     pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, all: &[&Seen]) {
-        let Some(cluster) = &self.cluster else { return };
+        let (Some(cluster), Some(usual)) = (&self.cluster, all.first()) else { return };
+        self.drains = changes::propose(cluster, usual);
+        self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
+        let can_choose = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
+        if can_choose && self.drains.len() <= order::MOST_DRAINS {
+            self.order = order::better(cluster, inventory, &usual.turns, &self.drains);
+        }
+
         self.applications = impact::of_all(cluster, all);
         let surged: BTreeSet<&usize> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
         self.dangers = dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers();
+    }
+}
+
+impl Cluster {
+    /// Forecasts some drains. After a blocked drain, the forecast continues as if a person had moved the blocked pods to a node
+    /// that is not drained.
+    pub fn forecast(&self, turns: &[Turn]) -> Vec<DrainForecast> {
+        changes::propose(self, &self.play(turns))
     }
 }
 
@@ -230,13 +254,8 @@ pub struct Shortage {
     pub cordoned: String,
 }
 
-/// Forecasts the drains of a plan. `started` has the steps that change something, with the times at which they start.
-pub async fn of_plan(
-    ports: &Ports,
-    inventory: &Inventory,
-    plan: &Plan,
-    started: &[(u64, StepId)],
-) -> PlanForecast {
+/// Reads the cluster for the timelines of a plan. `started` has the steps that change something, in the order in which they start.
+pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> PlanForecast {
     let turns = turns(plan, started);
     let replaced = replaced(plan, started, &turns);
     let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced).await {
@@ -249,51 +268,42 @@ pub async fn of_plan(
             "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
         ));
     }
-    let is_set = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
-    let has_choice = is_set && turns.len() <= 2 * order::MOST_DRAINS;
+    for turn in turns.iter().filter(|turn| turn.drain.as_ref().is_some_and(|drain| drain.leaves)) {
+        if let Some(node) = cluster.placement.nodes.get_mut(&turn.node) {
+            node.leaves = true;
+        }
+    }
+
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
     let waits = plan.applications.as_ref().is_some_and(|settings| !settings.only_warns);
-    let surge =
-        plan.steps.iter().any(|step| step.drains() && step.args.get("surge") == Some(&Value::Bool(true)));
-    expect_waits(kube, &mut cluster, waits, surge).await;
-    let given_up = cluster.find_last_pods(plan);
-    let drains = cluster.clone().forecast(&turns);
-    let stopped = stopped_by_batches(&cluster, &turns, &drains);
-    let warnings = warnings::all(kube, plan, &cluster, &drains).await;
-    let order = has_choice.then(|| order::better(&cluster, inventory, &turns, &drains)).flatten();
-    cluster.connect();
+    expect_waits(kube, &mut cluster, waits).await;
+    let given_up = cluster.give_up_last_pods(plan);
+    let warnings = warnings::all(kube, plan, &cluster, &turns).await;
+    let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
+    let starting = starting.map(|app| app.name.clone()).collect();
+
     let cluster = Some(Arc::new(cluster));
-    PlanForecast { cluster, drains, order, stopped, given_up, unknown, warnings, ..PlanForecast::default() }
+    PlanForecast { cluster, starting, given_up, unknown, warnings, ..PlanForecast::default() }
 }
 
-/// Lets the forecast of a cluster follow the settings `health` and `surge`, and the annotations of its controllers.
-pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool, surge: bool) {
+/// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
+pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) {
     let mut controllers = HashMap::new();
-    let mut add = |object: Json| {
+    let mut add = |kind: &str, object: Json| {
         let [namespace, name] =
             ["namespace", "name"].map(|field| object["metadata"][field].as_str().unwrap_or_default());
-        controllers.insert(format!("{namespace}/{name}"), Controller::new(&object));
+        controllers.insert(format!("{namespace}/{kind}/{name}"), Controller::new(&object));
     };
+
     // If kup may not read them, a run does not see their annotations either, and says so.
-    drop(
-        api::pages(
-            "list the Deployments",
-            &Api::<Deployment>::all(kube.clone()),
-            ListParams::default(),
-            &mut add,
-        )
-        .await,
-    );
-    drop(
-        api::pages(
-            "list the StatefulSets",
-            &Api::<StatefulSet>::all(kube.clone()),
-            ListParams::default(),
-            &mut add,
-        )
-        .await,
-    );
-    cluster.expect_waits(waits, &controllers, surge);
+    let deployments = Api::<Deployment>::all(kube.clone());
+    let add_deployment = |object: Json| add("Deployment", object);
+    drop(api::pages("list the Deployments", &deployments, ListParams::default(), add_deployment).await);
+    let sets = Api::<StatefulSet>::all(kube.clone());
+    let add_set = |object: Json| add("StatefulSet", object);
+    drop(api::pages("list the StatefulSets", &sets, ListParams::default(), add_set).await);
+
+    cluster.expect_waits(waits, controllers);
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
@@ -333,12 +343,42 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
     let webhooks = async { required_webhooks(&kube, all?).await }.await;
     let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
-    let unread = unread.map(|failure| failure.message.clone()).collect();
+    let mut unread: Vec<String> = unread.map(|failure| failure.message.clone()).collect();
     let volumes = volumes.unwrap_or_default();
     let webhooks = webhooks.unwrap_or_default();
-    let mut cluster = Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names });
-    api::each("list the pods", &kube, |pod: Pod| cluster.add(pod)).await?;
+    let read_at = ports.clock.wall();
+    let mut cluster =
+        Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
+
+    unread.extend(add_pods(&kube, &mut cluster).await?);
+    cluster.connect();
     Ok((cluster, unread))
+}
+
+/// Adds all pods to a cluster. Returns why it does not know their virtual machines, if so.
+async fn add_pods(kube: &kube::Client, cluster: &mut Cluster) -> Result<Option<String>> {
+    // The pods of virtual machines need another request.
+    let mut launchers: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
+    api::each("list the pods", kube, |pod: Pod| {
+        let drained = DrainedPod::from(&pod);
+        if kubevirt::machine_of(&drained).is_some() {
+            launchers.0.push(pod);
+            launchers.1.push(drained);
+        } else {
+            cluster.add(&pod, &drained);
+        }
+    })
+    .await?;
+
+    let (pods, mut drained) = launchers;
+    let is_allowed = kubevirt::describe(kube, &mut drained).await?;
+    for (pod, drained) in pods.iter().zip(&drained) {
+        cluster.add(pod, drained);
+    }
+
+    let right = kubevirt::RIGHT;
+    Ok((!is_allowed)
+        .then(|| format!("kup lacks the right `{right}`, so it assumes that no virtual machine migrates")))
 }
 
 /// Returns a new node like this one.

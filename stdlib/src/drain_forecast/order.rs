@@ -55,7 +55,6 @@ pub(super) fn better(
     turns: &[Turn],
     planned: &[DrainForecast],
 ) -> Option<BetterOrder> {
-    let before = Disruption::of(planned);
     let mut seen = HashSet::new();
     let is_worker = |name: &&str| inventory.nodes.get(*name).is_some_and(|node| node.role() == "worker");
     let drained = planned.iter().map(|drain| drain.node.as_str()).filter(is_worker);
@@ -82,7 +81,9 @@ pub(super) fn better(
         let node = others.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
         Turn { node, ..turn.clone() }
     });
-    let then = Disruption::of(&cluster.clone().forecast(&moved.collect::<Vec<Turn>>()));
+    // Both orders are played in the same way, so that only the order makes a difference.
+    let before = Disruption::of(&cluster.play(turns).drains);
+    let then = Disruption::of(&cluster.play(&moved.collect::<Vec<Turn>>()).drains);
     let first = first.into_iter().map(str::to_string).collect();
     (then < before).then_some(BetterOrder { first, planned: before, then })
 }

@@ -57,6 +57,8 @@ pub(super) struct NodeState {
     pub(super) is_out: bool,
     /// Whether kup makes it schedulable again. A node that someone else has cordoned stays cordoned.
     pub(super) comes_back: bool,
+    /// Whether the plan deletes it, and no node with its name joins.
+    pub(super) leaves: bool,
     free: Vec<i64>,
 }
 
@@ -98,6 +100,13 @@ pub(super) struct Demand {
     terms: Vec<usize>,
 }
 
+impl Demand {
+    /// Returns whether the pod must be near other pods.
+    pub(super) fn needs_neighbours(&self) -> bool {
+        self.rules.iter().any(|rule| matches!(rule.kind, RuleKind::Near))
+    }
+}
+
 #[derive(Clone)]
 struct Rule {
     term: usize,
@@ -137,9 +146,12 @@ impl Placement {
         let fills = |node: usize| {
             demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
         };
+        self.is_pinned(demand) || demand.rules.iter().any(repels) || node.is_some_and(fills)
+    }
+
+    /// Returns whether volumes, node affinity or taints leave a pod no second node.
+    pub(super) fn is_pinned(&self, demand: &Demand) -> bool {
         self.node_sets[demand.node_set].len() < 2
-            || demand.rules.iter().any(repels)
-            || node.is_some_and(fills)
     }
 
     /// Returns whether a pod may use a node, whether it has room or not.
@@ -278,7 +290,7 @@ impl Placement {
     /// Returns why no node can take a pod.
     pub(super) fn why_none(&self, demand: &Demand) -> String {
         let nodes = &self.node_sets[demand.node_set];
-        if nodes.len() < 2 {
+        if self.is_pinned(demand) {
             return "no other node may run it because of taints, node selectors or volumes".to_string();
         }
         let open: Vec<&usize> = nodes.iter().filter(|node| !self.nodes[**node].is_out).collect();

@@ -68,8 +68,15 @@ impl Table {
         let nodes = read(&self.nodes);
         let budgets = read(&self.budgets);
         let volumes = read(&self.volumes);
-        let mut cluster = Cluster::new(Objects { nodes, budgets, volumes, ..Objects::default() });
-        read(&self.pods).into_iter().for_each(|pod| cluster.add(pod));
+        self.with_pods(Objects { nodes, budgets, volumes, ..Objects::default() })
+    }
+
+    fn with_pods(&self, objects: Objects) -> Cluster {
+        let mut cluster = Cluster::new(objects);
+        for pod in read::<Pod>(&self.pods) {
+            cluster.add(&pod, &DrainedPod::from(&pod));
+        }
+        cluster.connect();
         cluster
     }
 
@@ -155,7 +162,7 @@ fn a_budget_releases_its_pods_in_rounds() {
     let mut table = Table::new();
     let forecast = table.drains(&[&["w1"]]).remove(0);
     assert_eq!((forecast.verdict, forecast.pods, forecast.rounds), (DrainVerdict::Slow, 2, 2));
-    assert_eq!(forecast.ms, 35_000, "a retry after 5 seconds, and the grace period of 30 seconds");
+    assert_eq!(forecast.ms, 33_000, "a start of 3 seconds, and the grace period of 30 seconds");
     assert_eq!(forecast.causes[0].text, "budget shop/web needs 2 of its 3 pods");
     table.budgets.clear();
     assert_eq!(verdicts(&table.drains(&[&["w1"]])), [(DrainVerdict::Ok, 1)]);
@@ -373,11 +380,12 @@ fn a_sick_pod_uses_up_the_budget() {
     assert_eq!(verdicts(&table.drains(&[&["w1"]])), [(DrainVerdict::Ok, 1)]);
 }
 
-/// Returns a shortage of the application with three pods.
+/// Returns a shortage of the application with three pods. It lasts 5 seconds until the drain ends, and 3 more for the start.
 fn web(ready: usize, why: &str, cordoned: &str) -> Shortage {
     let why = why.to_string();
+    let lasts_ms = if cordoned.is_empty() { 8000 } else { 0 };
     let cordoned = cordoned.to_string();
-    Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms: 0, cordoned }
+    Shortage { application: "shop/web".to_string(), ready, wanted: 3, why, ms: 0, lasts_ms, cordoned }
 }
 
 #[test]
@@ -433,7 +441,7 @@ fn nodes_that_are_drained_together_share_budgets_and_room() {
     assert_eq!(both(&table), [(DrainVerdict::Slow, 1), (DrainVerdict::Slow, 2)]);
     let short = table.drains(&[&["w1", "w2"]]).remove(0).short;
     let without_room = web(2, "every other node has its maximum number of pods", "");
-    assert_eq!(short, [Shortage { lasts_ms: 5000, ..without_room }]);
+    assert_eq!(short, [without_room]);
 }
 
 #[test]
@@ -481,7 +489,7 @@ fn a_drain_refuses_some_pods_unless_the_playbook_allows_it() {
         grace: Some(5),
         timeout: u64::MAX,
         step: "w1/drain".into(),
-        leaves: false,
+        ..DrainStep::default()
     };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
     assert_eq!((forecast.verdict, forecast.ms, forecast.step.as_str()), (DrainVerdict::Ok, 5000, "w1/drain"));
@@ -492,7 +500,7 @@ fn names_applications_without_pods() {
     let mut table = Table::new();
     table.pods.push(pod("cache-1", "w1"));
     let short = table.drains(&[&["w1"]]).remove(0).short;
-    let cache = Shortage { application: "shop/cache".into(), wanted: 1, ..web(0, "", "") };
+    let cache = Shortage { application: "shop/cache".into(), wanted: 1, lasts_ms: 3000, ..web(0, "", "") };
     assert_eq!(short, [cache]);
 }
 
@@ -544,7 +552,7 @@ fn a_slow_start_can_exceed_the_timeout_of_a_drain() {
     }
     let drain = DrainStep { timeout: 45 * 60_000, ..DrainStep::default() };
     let forecast = table.cluster().forecast(&turns_of(&[&["w1"]], &drain)).remove(0);
-    assert_eq!((forecast.verdict, forecast.ms), (DrainVerdict::Slow, 3_630_000));
+    assert_eq!((forecast.verdict, forecast.ms), (DrainVerdict::Slow, 3_633_000));
     assert!(forecast.causes[1].text.contains("its timeout of 45m"), "{forecast:?}");
 }
 
@@ -619,7 +627,9 @@ fn time_of_a_forecast(size: usize) -> f64 {
             let mut pod = template.clone();
             let labels = pod.metadata.labels.as_mut().unwrap();
             labels.insert("app".to_string(), format!("a{app}"));
-            pod.metadata.owner_references.as_mut().unwrap()[0].uid = format!("a{app}");
+            let owner = &mut pod.metadata.owner_references.as_mut().unwrap()[0];
+            owner.uid = format!("a{app}");
+            owner.name = format!("a{app}-5d4f");
             pod.metadata.namespace = Some(format!("team{}", app % 100));
             pod.metadata.name = Some(format!("a{app}-{index}"));
             pod.spec.as_mut().unwrap().node_name = Some(names[(index / 30 + index * 7) % size].clone());
@@ -627,12 +637,13 @@ fn time_of_a_forecast(size: usize) -> f64 {
         });
         let pods: Vec<Pod> = pods.collect();
         start = used();
-        pods.into_iter().for_each(|pod| cluster.add(pod));
+        pods.iter().for_each(|pod| cluster.add(pod, &DrainedPod::from(pod)));
         time += used() - start;
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     let batches: Vec<&[&str]> = names.chunks(size / 10).collect();
     start = used();
+    cluster.connect();
     let forecasts =
         cluster.forecast(&turns_of(&batches, &DrainStep { timeout: u64::MAX, ..DrainStep::default() }));
     time += used() - start;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::plan::Plan;
 use kube::api::ListParams;
 
-use super::DrainForecast;
+use super::Turn;
 use super::cluster::Cluster;
 use crate::applications::gates::Operators;
 use crate::checks::MOST_NAMED;
@@ -22,12 +22,7 @@ const KEEPS_LAST_REPLICA: [&str; 2] = [DEFAULT_POLICY, "allow-if-replica-is-stop
 const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 
 /// Returns the warnings for the drains of a plan, without those of a check that the plan has.
-pub(super) async fn all(
-    kube: &kube::Client,
-    plan: &Plan,
-    cluster: &Cluster,
-    drains: &[DrainForecast],
-) -> Vec<String> {
+pub(super) async fn all(kube: &kube::Client, plan: &Plan, cluster: &Cluster, turns: &[Turn]) -> Vec<String> {
     let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
     let mut findings = Vec::new();
     if !has_check("check addons") {
@@ -43,7 +38,7 @@ pub(super) async fn all(
     let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
     warnings.extend(broken_before(cluster));
     let gates = plan.applications.as_ref().map_or("", |settings| &settings.gates);
-    let nodes = drains.iter().map(|drain| drain.node.as_str()).collect();
+    let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
     for read in [
         Operators::for_plan(kube, gates).await.map(|found| found.warnings),
         last_replicas(kube, &nodes).await,
@@ -55,13 +50,13 @@ pub(super) async fn all(
 
 /// Names the applications that have pods which are not Ready now.
 fn broken_before(cluster: &Cluster) -> Option<String> {
-    let mut ready: BTreeMap<usize, usize> = BTreeMap::new();
-    cluster.pods.iter().filter(|pod| pod.is_ready).for_each(|pod| *ready.entry(pod.app).or_default() += 1);
-    let apps =
-        cluster.apps.values().enumerate().map(|(index, app)| (app, ready.get(&index).copied().unwrap_or(0)));
-    let broken = apps.filter(|(app, ready)| app.is_awaited && !app.has_last_pod && *ready < app.pods);
-    let broken: Vec<String> =
-        broken.map(|(app, ready)| format!("{} has {ready} of {}", app.name, app.pods)).collect();
+    let mut broken = Vec::new();
+    for app in cluster.apps.values().filter(|app| app.is_awaited && !app.has_last_pod()) {
+        let pods = app.pods.min(app.size());
+        if app.ready < pods {
+            broken.push(format!("{} has {} of {pods}", app.name, app.ready));
+        }
+    }
     (!broken.is_empty()).then(|| {
         format!("kup will not wait for pods that are not Ready now: {}", first_of(&broken, MOST_NAMED))
     })

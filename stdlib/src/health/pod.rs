@@ -104,6 +104,12 @@ pub(crate) fn waiting(pod: &Pod) -> Option<&str> {
     waiting_container(pod).map(|(reason, _)| reason)
 }
 
+/// Returns whether a container of the pod has been restarted, or waits for anything else than its creation.
+pub(crate) fn has_failed(pod: &Pod) -> bool {
+    containers(pod).any(|container| container.restart_count > 0)
+        || waiting(pod).is_some_and(|reason| !STARTING.contains(&reason))
+}
+
 /// Returns the first container that waits, with the reason.
 pub(super) fn waiting_container(pod: &Pod) -> Option<(&str, &ContainerStatus)> {
     containers(pod).find_map(|container| {

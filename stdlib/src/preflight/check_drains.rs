@@ -48,15 +48,10 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
 /// Implements `check drains`.
 pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     let (mut cluster, unknown) = drain_forecast::read(&cx.ports).await?;
-    drain_forecast::expect_waits(
-        &api::client(&cx.ports)?,
-        &mut cluster,
-        args::is(cx, "health", "wait"),
-        false,
-    )
-    .await;
+    let waits = args::is(cx, "health", "wait");
+    drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await;
     let turns = turns(cx);
-    let drains = cluster.clone().forecast(&turns);
+    let drains = cluster.forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);
     let mut findings = Findings::default();
     stopped.into_iter().for_each(|(_, finding)| findings.refuse(finding));
@@ -136,7 +131,16 @@ fn batches<'n>(inventory: &Inventory, mut workers: Vec<&'n Node>, sizes: &[Batch
 fn drain_of(cx: &Context, node: &Node) -> DrainStep {
     let timeout = if node.gpu > 0 { GPU_TIMEOUT } else { TIMEOUT };
     let grace = drain::grace(&cx.args);
-    DrainStep { emptydir: true, unmanaged: true, grace, timeout, ..DrainStep::default() }
+    let surge = args::is_true(cx, "surge");
+    DrainStep {
+        emptydir: true,
+        unmanaged: true,
+        has_rounds: true,
+        surge,
+        grace,
+        timeout,
+        ..DrainStep::default()
+    }
 }
 
 /// Adds a warning for each cause that blocks drains.

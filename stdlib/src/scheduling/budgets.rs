@@ -12,6 +12,12 @@ pub(crate) fn expected(budget: &PodDisruptionBudget) -> i32 {
     status.and_then(|status| status.expected_pods).unwrap_or_default()
 }
 
+/// Returns how many pods of a budget may be missing; 0 if the disruption controller has not counted them.
+pub(crate) fn spare(budget: &PodDisruptionBudget) -> u32 {
+    let needed = budget.status.as_ref().and_then(|status| status.desired_healthy).unwrap_or_default();
+    u32::try_from(expected(budget) - needed).unwrap_or(0)
+}
+
 /// Returns why the limit of a budget can never be met, or `None` if it can. `expected` is the number of its pods.
 pub(crate) fn never(spec: &PodDisruptionBudgetSpec, expected: i32) -> Option<String> {
     if let Some(most) = &spec.max_unavailable {

@@ -22,8 +22,7 @@ fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
     let webhooks = vec![(webhook, servers.iter().map(|server| server.to_string()).collect())];
     let nodes = read(&table.nodes);
     let budgets = read(&table.budgets);
-    let mut cluster = Cluster::new(Objects { nodes, budgets, webhooks, ..Objects::default() });
-    read(&table.pods).into_iter().for_each(|pod| cluster.add(pod));
+    let cluster = table.with_pods(Objects { nodes, budgets, webhooks, ..Objects::default() });
     let drain = DrainStep { timeout: u64::MAX, ..DrainStep::default() };
     cluster.forecast(&turns_of(&[&["w1"]], &drain)).remove(0)
 }

@@ -1,20 +1,30 @@
 //! The pods of a cluster in the course of a run. The estimate of a plan gives it each step when that step begins, and learns when
 //! a drain or a wait for applications ends. So the duration of a run and its impact come from the same events.
 //!
-//! `rules.rs` has what kup does, and `pods.rs` what the cluster does. All times are in milliseconds since the start of the run.
+//! ```text
+//!   drains.rs    what kup does                 stalls.rs    what blocks a drain, and how the timeline continues
+//!   pods.rs      what the cluster does         records.rs   the forecast of each drain
+//!   turns.rs     a run without a plan
+//! ```
+//!
+//! All times are in milliseconds since the start of the run.
 
+mod drains;
 mod pods;
-mod rules;
+mod records;
+mod stalls;
+mod turns;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use dsl::program::Kind;
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::plan::{Step, StepId};
 
+use self::records::Record;
+pub(super) use self::stalls::BlockedPods;
 use super::cluster::Cluster;
-use super::{DrainStep, Pace, returned_node};
+use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
 const PROXY_PER_NODE: u64 = 5_000;
@@ -31,14 +41,26 @@ pub struct Timeline {
     apps: Vec<AppState>,
     /// The pods that have replaced evicted ones.
     new_pods: HashMap<usize, NewPod>,
+    /// The new pods that get their nodes at the end of this moment.
+    created: Vec<usize>,
     /// The new pods for which no node has room.
     homeless: Vec<usize>,
     /// The new pods that a webhook refuses, because it does not answer.
     refused: Vec<usize>,
     /// The steps that wait for pods, by their node.
     tasks: BTreeMap<usize, Task>,
+    /// The step of the plan for each of these tasks.
+    steps: HashMap<usize, StepId>,
     /// The nodes whose step may be able to continue now.
     due: BTreeSet<usize>,
+    /// The nodes whose step looks again when another node is back.
+    awaiting_room: BTreeSet<usize>,
+    /// One record for each drain, in the order in which they have begun.
+    records: Vec<Record>,
+    /// The record of each node whose applications have not recovered yet.
+    last_records: HashMap<usize, usize>,
+    /// The evicted pods, each after its time.
+    evictions: Vec<(u64, usize)>,
     /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by application.
     expected: HashMap<usize, BTreeMap<usize, usize>>,
     /// The pods that were on each drained node, until its applications have recovered.
@@ -47,13 +69,19 @@ pub struct Timeline {
     proxies_at: u64,
     /// When the last pod that is starting will be Ready, of those for which a run waits.
     all_ready_at: u64,
-    ended: Vec<StepId>,
+    /// The nodes whose task has just ended.
+    ended: Vec<usize>,
     seen: Seen,
 }
 
 /// The effects of a timeline on the applications.
 #[derive(Clone, Debug, Default)]
 pub struct Seen {
+    /// The drains in the order in which they have begun. The pods that budgets block are only in `blocked`.
+    pub(super) drains: Vec<DrainForecast>,
+    pub(super) blocked: Vec<BlockedPods>,
+    /// What the run has done with its nodes.
+    pub(super) turns: Vec<Turn>,
     /// One entry for each application of the cluster.
     pub(super) apps: Vec<AppSeen>,
     /// The nodes at which the run pauses, by application and cause.
@@ -77,6 +105,8 @@ pub(super) struct AppSeen {
     pub(super) lasts: u64,
     /// Whether it still lacks pods that find no node when the run ends.
     pub(super) stays_short: bool,
+    /// Whether one of its pods could only start again after the return of its own node.
+    pub(super) until_back: bool,
     /// The most ready pods that it had on a node at its cordon.
     pub(super) most_on_node: usize,
     /// The same without pods that had moved there. Chance decides where they go.
@@ -111,6 +141,8 @@ pub(super) enum Pause {
 enum Change {
     /// The controller creates the pod that replaces an evicted one.
     Created(usize),
+    /// The scheduler looks for nodes for the pods that have just been created.
+    Scheduled,
     Ready(usize),
     /// The pod has been Ready for long enough to count.
     Steady(usize),
@@ -126,6 +158,7 @@ struct AppState {
     /// The pods that are Ready, but not yet for long enough.
     settling: usize,
     starting: usize,
+    homeless: usize,
     ending: usize,
     /// The ready pods on cordoned nodes.
     reserved: usize,
@@ -150,11 +183,19 @@ struct NewPod {
     ready_at: Option<u64>,
     /// When it counts, while it is settling.
     steady_at: Option<u64>,
+    /// The eviction of the pod that it replaces.
+    eviction: Option<Eviction>,
+}
+
+#[derive(Clone, Copy)]
+struct Eviction {
+    at: u64,
+    record: usize,
 }
 
 /// A step that waits for pods.
 struct Task {
-    step: StepId,
+    began: u64,
     /// `None` for the wait after the return of the node.
     drain: Option<Drain>,
     /// The application for which it waits.
@@ -164,32 +205,48 @@ struct Task {
 #[derive(Default)]
 struct Drain {
     options: DrainStep,
-    /// Whether kup evicts the pods in rounds. A command of the user evicts all at once.
-    has_rounds: bool,
+    /// The index of its record.
+    record: usize,
     is_cordoned: bool,
     /// The pods that it has not evicted yet.
     pods: Vec<usize>,
+    wait: Option<Wait>,
+    /// When its last round was.
+    last_round: Option<u64>,
     /// When the last evicted pod has ended, and its application.
-    last_end: (u64, usize),
+    last_end: Option<(u64, usize)>,
     /// Since when its timeout runs. It does not run while kup itself waits for new pods.
     timed_since: Option<u64>,
     /// The node that must be back before this drain starts again, after it has given way.
     follows: Option<usize>,
 }
 
+/// What keeps a drain from evicting its next pod.
+#[derive(Clone, Copy)]
+enum Wait {
+    Budget { since: u64 },
+    Applications { since: u64 },
+}
+
 impl Timeline {
-    /// Begins a run. The pods of the cluster must be connected.
+    /// Begins a run.
     pub(super) fn new(cluster: Cluster, pace: Pace) -> Timeline {
-        let waits = |pod: &usize| cluster.pods[*pod].node.is_none() && cluster.pods[*pod].is_replaced;
         let seen = cluster.apps.values().map(|app| AppSeen { lowest: app.need, ..AppSeen::default() });
-        Timeline {
-            homeless: (0..cluster.pods.len()).filter(waits).collect(),
+        let mut timeline = Timeline {
             apps: vec![AppState::default(); cluster.apps.len()],
             seen: Seen { apps: seen.collect(), ..Seen::default() },
             cluster,
             pace,
             ..Timeline::default()
+        };
+
+        for id in 0..timeline.cluster.pods.len() {
+            let pod = &timeline.cluster.pods[id];
+            if pod.node.is_none() && pod.is_replaced {
+                timeline.add_homeless(id);
+            }
         }
+        timeline
     }
 
     /// Notes that the lane of a node has opened or closed.
@@ -214,11 +271,54 @@ impl Timeline {
         let drained = Name::Drained.subject_in(&step.ensures).filter(|_| step.changes());
         let node = drained.or(step.recovered_node()).and_then(|node| self.cluster.placement.node(node));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
-        let has_rounds = step.kind == Kind::Drain;
-        let drain = drained.map(|_| Drain { options: DrainStep::of(step), has_rounds, ..Drain::default() });
-        self.tasks.insert(node, Task { step: id, drain, awaited: None });
-        self.due.insert(node);
+
+        self.steps.insert(node, id);
+        if drained.is_some() {
+            let leaves = self.cluster.placement.nodes[node].leaves;
+            self.begin_drain(node, DrainStep { leaves, ..DrainStep::of(step) });
+        } else {
+            self.begin_recovery(node);
+        }
         true
+    }
+
+    fn begin_drain(&mut self, node: usize, options: DrainStep) {
+        let name = self.cluster.placement.name(node).to_string();
+        let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };
+        self.seen.turns.push(turn);
+
+        let record = self.records.len();
+        self.last_records.insert(node, record);
+        self.records.push(Record {
+            forecast: DrainForecast {
+                step: options.step.clone(),
+                node: name,
+                at: self.now,
+                leaves: options.leaves,
+                ..DrainForecast::default()
+            },
+            node,
+            comes_back: self.cluster.placement.nodes[node].comes_back && !options.leaves,
+            timeout: options.timeout,
+            ..Record::default()
+        });
+
+        let drain = Some(Drain { options, record, ..Drain::default() });
+        self.tasks.insert(node, Task { began: self.now, drain, awaited: None });
+        self.due.insert(node);
+    }
+
+    fn begin_recovery(&mut self, node: usize) {
+        self.tasks.insert(node, Task { began: self.now, drain: None, awaited: None });
+        self.due.insert(node);
+    }
+
+    /// Returns a node to service. A new node with the same name is not cordoned.
+    fn return_node(&mut self, node: usize, is_new: bool) {
+        let name = self.cluster.placement.name(node).to_string();
+        self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
+        self.cluster.placement.nodes[node].comes_back |= is_new;
+        self.reopen(node);
     }
 
     /// Returns how long any other step waits for pods from now on.
@@ -246,8 +346,7 @@ impl Timeline {
         }
         let Some((name, is_new)) = returned_node(step) else { return };
         if let Some(node) = self.cluster.placement.node(name) {
-            self.cluster.placement.nodes[node].comes_back |= is_new;
-            self.reopen(node);
+            self.return_node(node, is_new);
         }
     }
 
@@ -259,6 +358,11 @@ impl Timeline {
 
     /// Lets the time pass. Returns the steps that have ended.
     pub fn advance(&mut self, now: u64) -> Vec<StepId> {
+        self.pass_until(now).iter().filter_map(|node| self.steps.remove(node)).collect()
+    }
+
+    /// Lets the time pass. Returns the nodes whose task has ended.
+    fn pass_until(&mut self, now: u64) -> Vec<usize> {
         while let Some(entry) = self.changes.first_entry().filter(|entry| entry.key().0 <= now) {
             let ((at, _), change) = entry.remove_entry();
             self.now = at;
@@ -274,8 +378,10 @@ impl Timeline {
     /// Ends the run, and lets the last pods start.
     pub fn finish(mut self) -> Seen {
         while let Some(at) = self.next_change() {
-            self.advance(at);
+            self.pass_until(at);
         }
+
+        self.seen.drains = self.conclude_drains();
         for (app, seen) in self.apps.iter().zip(&mut self.seen.apps) {
             seen.lasts += app.lowest_since.map_or(0, |since| self.now - since);
             seen.stays_short = app.lowest_since.is_some();

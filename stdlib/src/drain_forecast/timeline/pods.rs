@@ -1,39 +1,83 @@
 //! The part of the cluster in a timeline: an evicted pod ends, and its controller creates a new one, which needs a node and some time.
 
-use super::{Change, Drain, Timeline};
+use super::{Change, Drain, Eviction, NewPod, Timeline};
+use crate::drain_forecast::DrainVerdict;
 
 impl Timeline {
-    /// Evicts a pod from a node. `answering` are the webhooks that answered before this round of evictions.
-    pub(super) fn evict(&mut self, pod: usize, node: usize, drain: &mut Drain, answering: &[bool]) {
+    /// Evicts a pod from a node. `successor` is the node of a new pod that takes over before this one ends. `answering` are the
+    /// webhooks that answered before this round of evictions.
+    pub(super) fn evict(
+        &mut self,
+        pod: usize,
+        node: usize,
+        successor: Option<usize>,
+        drain: &mut Drain,
+        answering: &[bool],
+    ) {
         let state = &self.cluster.pods[pod];
         let app = state.app;
         let is_replaced = state.is_replaced;
         let is_followed = state.is_followed;
-        let surges = drain.has_rounds && self.cluster.apps[app].surges && !is_followed;
-        let mut stop = self.pace.of_stop(drain.options.grace.unwrap_or(state.grace) * 1000);
-        let new = self.new_pods.insert(pod, Default::default()).unwrap_or_default();
-        self.apps[app].starting -= usize::from(new.ready_at.is_some());
-        self.apps[app].settling -= usize::from(new.steady_at.is_some());
+        let migrates = state.migration.is_some();
+        let grace = drain.options.grace.unwrap_or(state.grace);
+        let mut stop = self.pace.of_stop(grace * 1000);
+
+        let eviction = Some(Eviction { at: self.now, record: drain.record });
+        let old = self.new_pods.insert(pod, NewPod { eviction, ..NewPod::default() }).unwrap_or_default();
+        self.apps[app].starting -= usize::from(old.ready_at.is_some());
+        self.apps[app].settling -= usize::from(old.steady_at.is_some());
+        self.evictions.push((self.now, pod));
         self.release(pod);
         self.cluster.leave(pod);
-        let other = surges.then(|| self.cluster.placement.find(&self.cluster.pods[pod].demand)).flatten();
-        if let Some(other) = other {
+
+        let record = &mut self.records[drain.record];
+        record.grace = record.grace.max(grace);
+        if let Some(other) = successor {
             // The old pod serves until the new one counts.
             self.cluster.join(pod, other);
-            self.seen.surged.insert(app);
             let start = self.start_time(app) + self.cluster.apps[app].settle();
-            drain.timed_since = Some(self.now + start);
             stop += start;
-        } else if is_replaced && is_followed {
-            self.schedule(stop, Change::Created(pod));
-        } else if is_replaced {
-            self.create(pod, answering);
+            if !migrates {
+                self.seen.surged.insert(app);
+                drain.timed_since = Some(self.now + start);
+                let record = &mut self.records[drain.record];
+                record.surge_ms = record.surge_ms.max(start);
+            }
+        } else {
+            self.note_eviction(pod, drain.record);
+            if is_replaced && is_followed {
+                self.schedule(stop, Change::Created(pod));
+            } else if is_replaced {
+                // A ReplicaSet creates the new pod while the old one still answers.
+                self.create(pod, answering);
+            }
         }
+
         self.apps[app].ending += 1;
         self.schedule(stop, Change::Ended(app));
-        drain.last_end = drain.last_end.max((self.now + stop, app));
+        drain.last_end = drain.last_end.max(Some((self.now + stop, app)));
         self.note_loss(app, node);
         self.app_changed(app);
+    }
+
+    /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its application short.
+    fn note_eviction(&mut self, pod: usize, record: usize) {
+        let state = &self.cluster.pods[pod];
+        let app = state.app;
+        let counts = &self.cluster.apps[app];
+        let [_, refused_as_unmanaged] = &state.refusals;
+
+        if !state.is_replaced && refused_as_unmanaged.is_some() {
+            let forecast = &mut self.records[record].forecast;
+            // A blocked drain refuses the pod, so it stays.
+            if forecast.verdict != DrainVerdict::Blocked {
+                forecast.deleted.push(state.name.clone());
+            }
+        } else if (state.is_ready && counts.ready == 0 && !counts.is_job)
+            || self.records[record].short.contains_key(&app)
+        {
+            self.note_shortage(record, app);
+        }
     }
 
     /// Notes that a pod is not on a cordoned node any more.
@@ -47,10 +91,13 @@ impl Timeline {
     pub(super) fn reopen(&mut self, node: usize) {
         let state = &mut self.cluster.placement.nodes[node];
         state.is_out = !state.comes_back;
-        for pod in std::mem::take(&mut self.homeless) {
-            match self.cluster.placement.fits(&self.cluster.pods[pod].demand, node) {
-                true => self.start(pod, node),
-                false => self.homeless.push(pod),
+        self.due.append(&mut self.awaiting_room);
+
+        for pod in self.take_homeless() {
+            if self.cluster.placement.fits(&self.cluster.pods[pod].demand, node) {
+                self.start(pod, node);
+            } else {
+                self.add_homeless(pod);
             }
         }
     }
@@ -58,6 +105,7 @@ impl Timeline {
     pub(super) fn apply(&mut self, change: Change) {
         match change {
             Change::Created(pod) => self.create(pod, &self.cluster.answering()),
+            Change::Scheduled => self.place_created(),
             Change::Ready(pod) => self.become_ready(pod),
             Change::Steady(pod) => {
                 if self.new_pods.entry(pod).or_default().steady_at.take_if(|at| *at == self.now).is_some() {
@@ -74,13 +122,76 @@ impl Timeline {
         }
     }
 
-    pub(super) fn create(&mut self, pod: usize, answering: &[bool]) {
+    /// Creates a new pod, unless a webhook refuses it. It gets its node after all evictions of this moment.
+    fn create(&mut self, pod: usize, answering: &[bool]) {
         if self.cluster.silent_webhook(pod, answering).is_some() {
-            return self.refused.push(pod);
+            self.refused.push(pod);
+            return self.note_waiting(pod);
         }
-        match self.cluster.placement.find(&self.cluster.pods[pod].demand) {
+
+        if self.created.is_empty() {
+            self.schedule(0, Change::Scheduled);
+        }
+        self.created.push(pod);
+    }
+
+    fn place_created(&mut self) {
+        let mut created = std::mem::take(&mut self.created);
+        // If there is too little room, it is uncertain who gets it. So the pods of budgets come last.
+        created.sort_by_key(|pod| !self.cluster.pods[*pod].budgets.is_empty());
+
+        for pod in created {
+            if !self.place(pod) {
+                self.note_waiting(pod);
+                self.app_changed(self.cluster.pods[pod].app);
+            }
+        }
+    }
+
+    /// Starts a new pod on a node. Returns false if no node has room.
+    pub(super) fn place(&mut self, pod: usize) -> bool {
+        let node = self.cluster.placement.find(&self.cluster.pods[pod].demand);
+        match node {
             Some(node) => self.start(pod, node),
-            None => self.homeless.push(pod),
+            None => self.add_homeless(pod),
+        }
+        node.is_some()
+    }
+
+    pub(super) fn add_homeless(&mut self, pod: usize) {
+        self.homeless.push(pod);
+        self.apps[self.cluster.pods[pod].app].homeless += 1;
+    }
+
+    pub(super) fn take_homeless(&mut self) -> Vec<usize> {
+        for pod in &self.homeless {
+            self.apps[self.cluster.pods[*pod].app].homeless -= 1;
+        }
+        std::mem::take(&mut self.homeless)
+    }
+
+    /// Adds why a new pod cannot start to the record of the drain that has evicted the old one.
+    fn note_waiting(&mut self, pod: usize) {
+        let Some(Eviction { record, .. }) = self.new_pods.get(&pod).and_then(|new| new.eviction) else {
+            return;
+        };
+        let app = self.cluster.pods[pod].app;
+
+        if self.records[record].comes_back && self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand)
+        {
+            self.seen.apps[app].until_back = true;
+        }
+        if self.note_shortage(record, app).why.is_empty() {
+            let why = self.why_waiting(pod);
+            self.note_shortage(record, app).why = why;
+        }
+    }
+
+    /// Returns why a new pod cannot start.
+    pub(super) fn why_waiting(&self, pod: usize) -> String {
+        match self.cluster.silent_webhook(pod, &self.cluster.answering()) {
+            Some(webhook) => no_answer(webhook),
+            None => self.cluster.placement.why_none(&self.cluster.pods[pod].demand),
         }
     }
 
@@ -96,6 +207,7 @@ impl Timeline {
         if self.cluster.apps[app].is_awaited {
             self.all_ready_at = self.all_ready_at.max(self.now + time);
         }
+
         self.apps[app].starting += 1;
         self.schedule(time, Change::Ready(pod));
         self.app_changed(app);
@@ -107,6 +219,7 @@ impl Timeline {
         if new.ready_at.take_if(|at| *at == self.now).is_none() {
             return;
         }
+
         self.cluster.end_start(pod);
         let state = &self.cluster.pods[pod];
         let app = state.app;
@@ -115,22 +228,26 @@ impl Timeline {
             let settle = self.cluster.apps[app].settle();
             let is_cordoned = state.node.is_some_and(|node| self.cluster.placement.nodes[node].is_out);
             new.steady_at = Some(self.now + settle);
+            if let Some(Eviction { at, record }) = new.eviction
+                && let Some(shortage) = self.records[record].short.get_mut(&app)
+            {
+                shortage.lasts_ms = shortage.lasts_ms.max(self.now - at);
+            }
+
             self.apps[app].reserved += usize::from(is_cordoned);
             self.apps[app].settling += 1;
             self.seen.apps[app].lasts +=
                 self.apps[app].lowest_since.take().map_or(0, |since| self.now - since);
             self.schedule(settle, Change::Steady(pod));
-
-            let counts = &mut self.cluster.apps[app];
-            if counts.has_last_pod && counts.ready > 1 {
-                counts.has_last_pod = false;
-                counts.need = counts.ready;
-            }
+            self.cluster.apps[app].note_healing();
         }
         self.app_changed(app);
+
         if !self.refused.is_empty() {
             let answering = self.cluster.answering();
-            std::mem::take(&mut self.refused).into_iter().for_each(|pod| self.create(pod, &answering));
+            for pod in std::mem::take(&mut self.refused) {
+                self.create(pod, &answering);
+            }
         }
     }
 
@@ -158,4 +275,8 @@ impl Timeline {
         state.changed_at = self.now;
         self.due.extend(std::mem::take(&mut state.waiting));
     }
+}
+
+pub(super) fn no_answer(webhook: &str) -> String {
+    format!("the webhook {webhook} does not answer, and no pod can be created without it")
 }

@@ -1,5 +1,6 @@
 //! `drain`: cordons a node and evicts the same pods as `kubectl drain --ignore-daemonsets`. Then it waits until the pods are
-//! gone and their volumes are detached. A pod that waits for a disruption budget or for its round does not delay the others.
+//! gone and their volumes are detached. A pod that waits for its round does not delay the others. Neither does one that waits for a
+//! disruption budget, as soon as a new pod for this budget has a node.
 //!
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
@@ -28,6 +29,7 @@ mod budget;
 pub(crate) mod eviction;
 pub(crate) mod filters;
 mod kubelet;
+pub(crate) mod kubevirt;
 pub(crate) mod left_out;
 pub(crate) mod pods;
 pub(crate) mod remaining;
@@ -123,6 +125,7 @@ impl Action for Drain {
 async fn begin_drain(cx: &Context, kube: &kube::Client, node: &str) -> Result<DrainState> {
     let ours = cordon::cordon(kube, node, &cx.run_id).await?;
     let sorted = sort_pods(kube, node, Source::Etcd, allow(cx), pod::uid().as_deref()).await?.whole();
+    let sorted = sorted.and_then(|sorted| kubevirt::refuse_denied(&sorted.evict).map(|()| sorted));
     if sorted.is_err() && ours {
         // Nothing was evicted, so restore the previous state of the node.
         cordon::uncordon(kube, node).await?;
@@ -201,8 +204,14 @@ async fn evict_round(
     now: Duration,
 ) -> Result<()> {
     let grace = grace(&cx.args);
+    let postponed = rounds::postpone(cx, work, pods, own).await?;
     let waits = waits_for_others(work, pods, own);
-    let is_due = |victim: &PodToEvict| victim.is_kept(pods) && victim.retry <= now && !waits(victim);
+    let is_due = |victim: &PodToEvict| {
+        victim.is_kept(pods)
+            && victim.retry <= now
+            && !waits(victim)
+            && !postponed.contains(&victim.target.uid)
+    };
     let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
     let mut in_round = Vec::new();
     let mut blocked_by = Vec::new();
@@ -446,6 +455,7 @@ pub(crate) async fn sort_pods(
     for pod in pods.iter_mut().filter(|pod| own == Some(pod.target.uid.as_str())) {
         pod.volumes.retain(|volume| volume.empty_dir.is_none());
     }
+    kubevirt::describe(kube, &mut pods).await?;
     Ok(SortedPods::new(pods, &daemon_sets, allow))
 }
 

@@ -10,6 +10,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
 
 use super::eviction::Target;
+use super::kubevirt::Migration;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
 use crate::verb::*;
@@ -41,6 +42,8 @@ pub(crate) struct DrainedPod {
     pub(crate) replaced: Option<String>,
     /// Whether its operator keeps only temporary files in its emptyDirs.
     pub(crate) has_only_scratch: bool,
+    /// What an eviction does to its virtual machine, unless it shuts the machine down. The pod itself does not show this.
+    pub(crate) migration: Option<Migration>,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
     pub(crate) tolerates_cordon: bool,
 }
@@ -92,6 +95,7 @@ impl From<&Pod> for DrainedPod {
             grace: spec.and_then(|spec| spec.termination_grace_period_seconds),
             replaced: api::annotation(meta, REPLACED).map(str::to_string),
             has_only_scratch: api::controller(meta).is_some_and(budget_operators::has_only_scratch),
+            migration: None,
             tolerates_cordon: tolerates_cordon(spec.and_then(|spec| spec.tolerations.as_deref())),
         }
     }
@@ -149,6 +153,7 @@ impl From<Object> for DrainedPod {
             owner,
             is_static: annotations.contains_key(api::MIRROR),
             replaced: annotations.remove(REPLACED),
+            migration: None,
             tolerates_cordon: tolerates_cordon(spec.tolerations.as_deref()),
             is_finished: api::has_ended(status.and_then(|status| status.phase).as_deref()),
             end: metadata.deletion_timestamp,

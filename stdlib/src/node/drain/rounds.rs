@@ -1,7 +1,11 @@
 //! Asks the watch of the applications which pods a drain may evict now. The others wait for their round.
 
+use std::collections::BTreeSet;
+
+use engine::reason::Awaited;
+
 use super::pods::DrainedPod;
-use super::work::PodToEvict;
+use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
 use crate::applications::Watch;
 use crate::applications::rounds::Round;
@@ -12,6 +16,33 @@ pub(super) enum Turn {
     Now,
     /// The reason, and the cordoned nodes that the pod waits for.
     Later(Reason, Vec<String>),
+}
+
+/// Returns the UIDs of the pods that stay until a disruption budget has released other ones. If it never does, the drain has
+/// stopped no other application. The pods of the budget move to the front, so that the drain reports them.
+pub(super) async fn postpone(
+    cx: &Context,
+    work: &mut DrainState,
+    pods: &[DrainedPod],
+    own: Option<&str>,
+) -> Result<BTreeSet<String>> {
+    let Some(watch) = Watch::of(cx) else { return Ok(BTreeSet::new()) };
+    let mut kept: Vec<&str> = Vec::new();
+    for victim in &work.pods {
+        // The pod of kup itself always leaves last.
+        if victim.is_kept(pods) && own != Some(victim.target.uid.as_str()) {
+            kept.push(&victim.target.uid);
+        }
+    }
+    let order = watch.order(&kept).await?;
+
+    work.pods.sort_by_key(|victim| !order.first.contains(&victim.target.uid));
+    for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
+        // The pods that go first decide whether the timeout of the drain runs.
+        victim.why =
+            Reason::from("the pods of a disruption budget leave first").awaiting(Awaited::Applications);
+    }
+    Ok(order.later)
 }
 
 /// Decides whether a drain evicts a pod now. A run of an older version evicts all pods at once.

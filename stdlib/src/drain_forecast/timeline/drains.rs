@@ -1,0 +1,433 @@
+//! The part of kup in a timeline: the turn of a node, the rounds of its drain, and the recovery after it. The decisions come from
+//! `applications/rules.rs`, as in a run.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use super::{Change, Drain, Pause, Timeline, Timeout, Wait};
+use crate::applications::rules::{Counts, Decision, Missing, OwnPods, PodFacts};
+use crate::drain_forecast::Pace;
+use crate::node::drain::kubevirt::{self, Migration};
+
+/// The result of a look.
+enum Next {
+    End,
+    /// It waits for this application.
+    Await(usize),
+    /// It waits for a time, or for another node.
+    Sleep,
+}
+
+/// The result of an attempt to evict a pod.
+enum Attempt {
+    Evicted,
+    /// kup keeps it until more pods of its application are ready.
+    Kept,
+    /// The API refuses the eviction.
+    Held,
+}
+
+impl Timeline {
+    /// Returns the place of the first node for which the fewest applications would have to wait.
+    pub fn choose(&self, nodes: &[&str]) -> usize {
+        let mut best: Option<(usize, usize)> = None;
+        for (place, name) in nodes.iter().enumerate() {
+            let node = self.cluster.placement.node(name);
+            let obstacles = node.map_or(0, |node| self.obstacles_to_turn(node, true).count());
+            if obstacles == 0 {
+                return place;
+            }
+            if best.is_none_or(|(fewest, _)| obstacles < fewest) {
+                best = Some((obstacles, place));
+            }
+        }
+        best.map_or(0, |(_, place)| place)
+    }
+
+    /// Lets the step of a node continue as far as it can.
+    pub(super) fn look(&mut self, node: usize) {
+        let Some(mut task) = self.tasks.remove(&node) else { return };
+        let next = match &mut task.drain {
+            Some(drain) => self.continue_drain(node, drain),
+            None => self.continue_recovery(node, task.began),
+        };
+
+        task.awaited = match next {
+            Next::End => return self.ended.push(node),
+            Next::Await(app) => {
+                self.apps[app].waiting.insert(node);
+                Some(app)
+            }
+            Next::Sleep => None,
+        };
+        self.tasks.insert(node, task);
+    }
+
+    fn pods_on(&self, node: usize) -> impl Iterator<Item = usize> {
+        self.cluster.placement.nodes[node].pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays)
+    }
+
+    /// Returns the numbers of an application for the rules.
+    pub(super) fn counts(&self, app: usize) -> Counts {
+        let counts = self.cluster.apps[app].counts();
+        Counts { steady: counts.available.saturating_sub(self.apps[app].settling as u32), ..counts }
+    }
+
+    /// Returns whether a ready pod has been Ready for long enough.
+    fn is_steady(&self, pod: usize) -> bool {
+        let is_any_settling = self.apps[self.cluster.pods[pod].app].settling > 0;
+        !is_any_settling || self.new_pods.get(&pod).is_none_or(|new| new.steady_at.is_none())
+    }
+
+    /// Returns whether an application has a pod on a node that is not Ready.
+    fn is_starting(&self, app: usize) -> bool {
+        self.apps[app].starting > 0 || self.cluster.apps[app].broken > 0
+    }
+
+    /// Returns the applications that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
+    fn obstacles_to_turn(&self, node: usize, is_last: bool) -> impl Iterator<Item = usize> {
+        let mut all: BTreeMap<usize, OwnPods> = BTreeMap::new();
+        for id in self.pods_on(node) {
+            let pod = &self.cluster.pods[id];
+            let own = all.entry(pod.app).or_default();
+            if pod.is_healthy() {
+                own.ready += 1;
+                own.steady += u32::from(self.is_steady(id));
+            }
+        }
+
+        let must_wait = move |(app, own): &(usize, OwnPods)| {
+            let state = &self.apps[*app];
+            let reserved = state.reserved + if is_last { state.expected } else { 0 };
+            let is_recovering = |node: &usize| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
+            !self.counts(*app).can_spare(*own, reserved as u32, || state.taken.keys().any(is_recovering))
+        };
+        all.into_iter().filter(must_wait).map(|(app, _)| app)
+    }
+
+    fn continue_drain(&mut self, node: usize, drain: &mut Drain) -> Next {
+        if drain.follows.is_some() {
+            return Next::Sleep;
+        }
+
+        let forecast = &mut self.records[drain.record].forecast;
+        match drain.wait.take() {
+            Some(Wait::Budget { since }) => forecast.ms += self.now - since,
+            Some(Wait::Applications { since }) => forecast.waits_ms += self.now - since,
+            None => {}
+        }
+
+        if !drain.is_cordoned {
+            let obstacle = self.obstacles_to_turn(node, false).next();
+            if let Some(app) = obstacle {
+                drain.wait = Some(Wait::Applications { since: self.now });
+                self.records[drain.record].awaited = Some(app);
+                return Next::Await(app);
+            }
+            self.cordon(node, drain);
+        }
+
+        self.evict_round(node, drain);
+        if let Some(pod) = drain.pods.first() {
+            return Next::Await(self.cluster.pods[*pod].app);
+        }
+
+        let Some((end, app)) = drain.last_end else { return Next::End };
+        if end > self.now {
+            self.schedule(end - self.now, Change::Look(node));
+            return Next::Sleep;
+        }
+        self.check_timeout(node, drain, app, Pause::SlowStop);
+        Next::End
+    }
+
+    pub(super) fn cordon(&mut self, node: usize, drain: &mut Drain) {
+        self.cluster.placement.nodes[node].is_out = true;
+        self.stop_expecting(node);
+        drain.is_cordoned = true;
+        drain.timed_since = Some(self.now);
+        drain.pods = self.pods_on(node).collect();
+
+        let record = &mut self.records[drain.record];
+        record.forecast.pods += drain.pods.len();
+        if record.forecast.rounds == 0 {
+            record.note_refusals(&self.cluster, &drain.pods, &drain.options);
+        }
+        self.refuse_machines(drain);
+
+        let timeout = Timeout { ms: drain.options.timeout, node };
+        for app in drain.pods.iter().map(|pod| self.cluster.pods[*pod].app) {
+            let known = &mut self.seen.apps[app].timeout;
+            *known = Some(known.map_or(timeout, |known| known.min(timeout)));
+        }
+        let deletes = [drain.options.emptydir, drain.options.unmanaged];
+        for pod in &drain.pods {
+            let mut refusals = self.cluster.pods[*pod].refusals.iter().zip(deletes);
+            if refusals.any(|(refusal, deletes)| refusal.is_some() && deletes) {
+                self.seen.wiped.entry(*pod).or_insert(node);
+            }
+        }
+
+        let unmoved = drain.pods.iter().copied().filter(|pod| !self.new_pods.contains_key(pod));
+        let unmoved = self.cluster.ready_by_app(unmoved);
+        for (app, ready) in self.cluster.ready_by_app(drain.pods.iter().copied()) {
+            self.apps[app].reserved += ready;
+            if self.cluster.apps[app].is_awaited {
+                self.apps[app].taken.insert(node, ready);
+            }
+            let seen = &mut self.seen.apps[app];
+            seen.most_on_node = seen.most_on_node.max(ready);
+            seen.most_unmoved = seen.most_unmoved.max(unmoved.get(&app).copied().unwrap_or(0));
+        }
+
+        self.drained.entry(node).or_default().extend(&drain.pods);
+        self.seen.most_nodes = self.seen.most_nodes.max(self.drained.len());
+    }
+
+    /// Records the virtual machines whose eviction KubeVirt denies, and continues as if a person had moved them.
+    fn refuse_machines(&mut self, drain: &mut Drain) {
+        drain.pods.retain(|id| {
+            let pod = &self.cluster.pods[*id];
+            let Some(Migration::Denied(why)) = &pod.migration else { return true };
+            self.records[drain.record].block(&pod.name, why, kubevirt::FIX);
+            self.cluster.move_away(*id);
+            false
+        });
+    }
+
+    /// Returns the applications whose pods leave a drained node before the others.
+    pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<usize> {
+        // By application, its ready pods on the node, and how many pods its budget can spare.
+        let mut budgeted: BTreeMap<usize, (u32, u32)> = BTreeMap::new();
+        if drain.options.has_rounds && self.cluster.waits {
+            for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
+                if pod.is_healthy()
+                    && let Some(spare) = self.cluster.spare(pod)
+                {
+                    budgeted.entry(pod.app).or_insert((0, spare)).0 += 1;
+                }
+            }
+        }
+
+        let mut first = BTreeSet::new();
+        for (app, (own, spare)) in budgeted {
+            if self.counts(app).goes_first(own, spare, || self.is_starting(app)) {
+                first.insert(app);
+            }
+        }
+        first
+    }
+
+    /// Returns whether a pod waits because the applications in `first` go before it.
+    pub(super) fn yields(&self, pod: usize, first: &BTreeSet<usize>) -> bool {
+        let pod = &self.cluster.pods[pod];
+        !first.is_empty() && !first.contains(&pod.app) && pod.is_healthy()
+    }
+
+    /// Evicts the pods that can leave now.
+    fn evict_round(&mut self, node: usize, drain: &mut Drain) {
+        let apps: Vec<usize> = drain.pods.iter().map(|pod| self.cluster.pods[*pod].app).collect();
+        for app in &apps {
+            if self.apps[*app].held_on.remove(&node) {
+                self.check_timeout(node, drain, *app, Pause::Budget);
+            }
+        }
+        drain.timed_since.get_or_insert(self.now);
+
+        let answering = self.cluster.answering();
+        let first = self.first_to_go(drain);
+        let mut has_round_wait = false;
+        let mut has_budget_wait = false;
+        for (pod, app) in std::mem::take(&mut drain.pods).into_iter().zip(&apps) {
+            if !self.yields(pod, &first) {
+                match self.try_to_evict(pod, node, drain, &answering) {
+                    Attempt::Evicted => continue,
+                    Attempt::Kept => {
+                        has_round_wait = true;
+                        self.records[drain.record].awaited = Some(*app);
+                    }
+                    Attempt::Held => {
+                        has_budget_wait = true;
+                        self.apps[*app].held_on.insert(node);
+                    }
+                }
+            }
+            drain.pods.push(pod);
+        }
+
+        let has_evicted = drain.pods.len() < apps.len();
+        if drain.last_round.is_none_or(|at| has_evicted && at < self.now) {
+            drain.last_round = Some(self.now);
+            self.records[drain.record].forecast.rounds += 1;
+        }
+        if has_evicted && !first.is_empty() {
+            // The other pods may be free to follow.
+            self.due.insert(node);
+        }
+
+        for app in apps {
+            let state = &mut self.apps[app];
+            state.held_since =
+                if state.held_on.is_empty() { None } else { state.held_since.or(Some(self.now)) };
+        }
+        // With both kinds of waits, the pod that the drain reports decides whether its timeout runs.
+        if has_round_wait && (!has_budget_wait || self.pace == Pace::Fast) {
+            drain.timed_since = None;
+        }
+        if has_budget_wait {
+            drain.wait = Some(Wait::Budget { since: self.now });
+        } else if has_round_wait {
+            drain.wait = Some(Wait::Applications { since: self.now });
+        }
+
+        for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
+            let of_budgets = pod.budgets.iter().flat_map(|budget| &self.cluster.budgets[*budget].apps);
+            for app in of_budgets.chain([&pod.app]) {
+                self.apps[*app].waiting.insert(node);
+            }
+        }
+    }
+
+    fn try_to_evict(&mut self, pod: usize, node: usize, drain: &mut Drain, answering: &[bool]) -> Attempt {
+        let mut successor = None;
+        match self.decide(pod, drain) {
+            Decision::Evict => {}
+            Decision::Surge if self.cluster.allows_with_second_pod(pod) => {
+                successor = self.node_for_successor(pod, node, answering);
+            }
+            Decision::Surge => {}
+            Decision::NoNode if !self.is_node_expected(pod, node) => {}
+            Decision::Wait(Some(time)) => {
+                self.schedule(time.as_millis() as u64, Change::Look(node));
+                return Attempt::Kept;
+            }
+            Decision::NoNode => {
+                self.awaiting_room.insert(node);
+                return Attempt::Kept;
+            }
+            Decision::Wait(None) | Decision::Delay => return Attempt::Kept,
+        }
+
+        let state = &self.cluster.pods[pod];
+        if successor.is_none() && !self.cluster.allows(state, false) {
+            self.records[drain.record].kept_by.extend(&state.budgets);
+            if !self.is_released(pod) {
+                return Attempt::Held;
+            }
+        }
+        if state.migration.is_some() {
+            successor = self.node_for_successor(pod, node, answering);
+            if successor.is_none() {
+                return Attempt::Held;
+            }
+        }
+
+        self.evict(pod, node, successor, drain, answering);
+        Attempt::Evicted
+    }
+
+    /// Asks the rules about a pod.
+    fn decide(&self, pod: usize, drain: &Drain) -> Decision {
+        if !drain.options.has_rounds || !self.cluster.pods[pod].is_healthy() {
+            return Decision::Evict;
+        }
+
+        let app = self.cluster.pods[pod].app;
+        let state = &self.apps[app];
+        let surges = self.cluster.surges(pod, drain.options.surge);
+        let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_replaced: false };
+        self.counts(app).round(facts, || Missing {
+            is_ending: state.ending > 0,
+            is_starting: self.is_starting(app),
+            is_homeless: state.homeless > 0,
+            is_drained: state.taken.values().sum::<usize>() > state.reserved,
+            quiet: Duration::from_millis(self.now - state.changed_at),
+        })
+    }
+
+    /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete.
+    pub(super) fn is_released(&self, pod: usize) -> bool {
+        let pod = &self.cluster.pods[pod];
+        let is_complete = self.counts(pod.app).steady as usize >= self.cluster.apps[pod.app].need;
+        self.cluster.allows(pod, is_complete)
+    }
+
+    /// Returns a node for a new pod that starts while the old one still runs on `node`.
+    fn node_for_successor(&mut self, pod: usize, node: usize, answering: &[bool]) -> Option<usize> {
+        if self.cluster.silent_webhook(pod, answering).is_some() {
+            return None;
+        }
+
+        let found = self.cluster.placement.find(&self.cluster.pods[pod].demand);
+        if found.is_none() {
+            self.awaiting_room.insert(node);
+        }
+        found
+    }
+
+    /// Returns whether another drained node may run a pod of `node` after its return.
+    fn is_node_expected(&self, pod: usize, node: usize) -> bool {
+        self.drained.keys().any(|other| *other != node && self.could_take(*other, pod))
+    }
+
+    /// Returns whether a node that the run has cordoned may run a pod after its return.
+    pub(super) fn could_take(&self, node: usize, pod: usize) -> bool {
+        let state = &self.cluster.placement.nodes[node];
+        state.is_out
+            && state.comes_back
+            && self.cluster.placement.may_use(&self.cluster.pods[pod].demand, node)
+    }
+
+    /// Records a pause if a drain has used its time. The run then continues as if a person had resumed it at once.
+    fn check_timeout(&mut self, node: usize, drain: &mut Drain, app: usize, cause: Pause) {
+        // Drains that wait for the same budget have no queue, so one of them can lose against all the others.
+        let is_unlucky = self.pace == Pace::Slow && cause == Pause::Budget;
+        let held_since = if is_unlucky { self.apps[app].held_since } else { None };
+        let since = drain.timed_since.into_iter().chain(held_since).min();
+
+        if since.is_some_and(|since| self.now > since.saturating_add(drain.options.timeout)) {
+            self.note_pause(app, cause, node);
+            drain.timed_since = Some(self.now);
+        }
+    }
+
+    /// Returns whether an application lacks pods that the drain of a node has taken.
+    fn is_short(&self, app: usize, node: usize) -> bool {
+        let counts = self.counts(app);
+        let missing = counts.need.saturating_sub(counts.steady) as usize;
+        if missing == 0 {
+            return false;
+        }
+
+        let state = &self.apps[app];
+        let of_others = state.taken.iter().filter(|(other, _)| **other != node).map(|(_, pods)| pods);
+        of_others.sum::<usize>().saturating_sub(state.reserved) < missing
+    }
+
+    fn continue_recovery(&mut self, node: usize, began: u64) -> Next {
+        let pods = self.drained.get(&node).into_iter().flatten();
+        let apps: Vec<usize> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
+        if let Some(app) = apps.iter().find(|app| self.is_short(**app, node)) {
+            return Next::Await(*app);
+        }
+
+        if let Some(record) = self.last_records.remove(&node) {
+            self.records[record].forecast.recovery_ms = self.now - began;
+        }
+        self.drained.remove(&node);
+        for app in apps {
+            self.apps[app].taken.remove(&node);
+            self.app_changed(app);
+        }
+
+        for (other, task) in &mut self.tasks {
+            if let Some(drain) = &mut task.drain
+                && drain.follows == Some(node)
+            {
+                drain.follows = None;
+                self.due.insert(*other);
+            }
+        }
+        Next::End
+    }
+}

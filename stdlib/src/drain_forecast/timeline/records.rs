@@ -1,0 +1,164 @@
+//! Records what happens in each drain of a timeline, and describes it as a [`DrainForecast`].
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::value::duration;
+use engine::reason::Reason;
+use indexmap::IndexMap;
+
+use super::Timeline;
+use crate::drain_forecast::cluster::Cluster;
+use crate::drain_forecast::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage};
+use crate::node::drain::filters::{ALLOW_EMPTYDIR, ALLOW_UNMANAGED};
+
+/// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
+const LONG_GRACE: u64 = 600;
+
+/// From how many milliseconds on a wait for applications is worth a line in the plan.
+const LONG_WAIT: u64 = 60_000;
+
+/// What has happened in a drain so far.
+#[derive(Default)]
+pub(super) struct Record {
+    /// Its `ms` has only the waits for budgets until the timeline ends.
+    pub(super) forecast: DrainForecast,
+    pub(super) node: usize,
+    /// Whether the node takes pods again after this drain.
+    pub(super) comes_back: bool,
+    pub(super) timeout: u64,
+    /// The longest grace period of the evicted pods, in seconds.
+    pub(super) grace: u64,
+    /// The longest start of a pod that has started before the old one was evicted.
+    pub(super) surge_ms: u64,
+    /// The budgets that have kept pods on the node.
+    pub(super) kept_by: BTreeSet<usize>,
+    /// The last application for which kup has waited.
+    pub(super) awaited: Option<usize>,
+    /// The application at which the run pauses, because its pods find no node.
+    pub(super) paused_by: Option<usize>,
+    /// The shortages by application.
+    pub(super) short: IndexMap<usize, Shortage>,
+}
+
+impl Record {
+    /// Records that a pod blocks the drain, and that no change of a budget helps.
+    pub(super) fn block(&mut self, pod: &str, text: &str, fix: &str) {
+        let DrainForecast { verdict, causes, .. } = &mut self.forecast;
+        *verdict = DrainVerdict::Blocked;
+
+        let pod = pod.to_string();
+        match causes.iter_mut().find(|cause| cause.text == text) {
+            Some(cause) => cause.pods.push(pod),
+            None => {
+                causes.push(Cause { text: text.into(), pods: vec![pod], fix: fix.into(), then: Vec::new() })
+            }
+        }
+    }
+
+    /// Records the pods that the drain refuses before its first eviction.
+    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[usize], options: &DrainStep) {
+        let rules = [(options.emptydir, ALLOW_EMPTYDIR), (options.unmanaged, ALLOW_UNMANAGED)];
+        for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
+            for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
+                if !is_allowed && let Some(why) = why {
+                    self.block(&pod.name, why, fix);
+                }
+            }
+        }
+        self.forecast.causes.sort_by(|one, other| one.text.cmp(&other.text));
+    }
+
+    /// Returns what slows the drain down.
+    fn delays(&self, cluster: &Cluster) -> Vec<String> {
+        let mut texts: Vec<String> =
+            self.kept_by.iter().map(|budget| cluster.budgets[*budget].delay()).collect();
+        if let Some(app) = self.paused_by {
+            texts.push(format!("the run pauses, because pods of {} find no node", cluster.apps[app].name));
+        } else if self.forecast.waits_ms >= LONG_WAIT
+            && let Some(app) = self.awaited
+        {
+            texts.push(format!("it waits for new pods of {}", cluster.apps[app].name));
+        }
+
+        let waiting = if self.comes_back {
+            "some pods wait until the node is back"
+        } else {
+            "some pods find no other node"
+        };
+        let whys: BTreeSet<&str> = self.short.values().map(|shortage| shortage.why.as_str()).collect();
+        for why in whys.into_iter().filter(|why| !why.is_empty()) {
+            texts.push(Reason::from(waiting).because(why).to_string());
+        }
+
+        if self.grace >= LONG_GRACE {
+            texts.push(format!("pods may take {} to end", duration(self.grace * 1000)));
+        }
+        if self.forecast.ms > self.timeout {
+            texts.push(format!("it can take longer than its timeout of {}m", self.timeout / 60_000));
+        }
+        texts
+    }
+
+    fn conclude(mut self, cluster: &Cluster) -> DrainForecast {
+        self.forecast.waits_ms += self.surge_ms;
+        if self.forecast.verdict == DrainVerdict::Blocked {
+            self.forecast.ms = 0;
+        } else {
+            self.forecast.ms += self.grace * 1000;
+            for text in self.delays(cluster) {
+                self.forecast.verdict = DrainVerdict::Slow;
+                self.forecast.causes.push(Cause { text, ..Cause::default() });
+            }
+        }
+
+        DrainForecast { short: self.short.into_values().collect(), ..self.forecast }
+    }
+}
+
+impl Timeline {
+    /// Records that an application is short of pods during a drain, and returns this shortage.
+    pub(super) fn note_shortage(&mut self, record: usize, app: usize) -> &mut Shortage {
+        let counts = &self.cluster.apps[app];
+        let shortage = self.records[record].short.entry(app).or_insert_with(|| Shortage {
+            application: counts.name.clone(),
+            ready: counts.ready,
+            wanted: counts.size(),
+            why: String::new(),
+            ms: counts.start_ms(),
+            lasts_ms: 0,
+            cordoned: String::new(),
+        });
+        shortage.ready = shortage.ready.min(counts.ready);
+        shortage
+    }
+
+    /// Returns the forecast of each drain, after the run has ended.
+    pub(super) fn conclude_drains(&mut self) -> Vec<DrainForecast> {
+        self.note_cordoned();
+        std::mem::take(&mut self.records).into_iter().map(|record| record.conclude(&self.cluster)).collect()
+    }
+
+    /// Finds the applications that are still short of pods after the run, because a drained node stays cordoned.
+    fn note_cordoned(&mut self) {
+        let mut cordoned: BTreeMap<usize, String> = BTreeMap::new();
+        for record in &self.records {
+            if !self.cluster.placement.nodes[record.node].comes_back {
+                cordoned.insert(record.node, record.forecast.node.clone());
+            }
+        }
+
+        for (node, name) in cordoned {
+            // Only the pods count that could start if a person uncordoned the node.
+            self.cluster.placement.nodes[node].is_out = false;
+            for pod in self.homeless.iter().map(|pod| &self.cluster.pods[*pod]) {
+                let mut shortages =
+                    self.records.iter_mut().rev().filter_map(|record| record.short.get_mut(&pod.app));
+                if self.cluster.placement.fits(&pod.demand, node)
+                    && let Some(last) = shortages.find(|shortage| !shortage.why.is_empty())
+                {
+                    last.cordoned.clone_from(&name);
+                }
+            }
+        }
+    }
+}

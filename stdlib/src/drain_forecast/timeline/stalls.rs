@@ -1,0 +1,282 @@
+//! Finds a way on for a timeline in which all steps wait, and nothing will happen. The run would pause there, and the timeline
+//! continues as if a person had removed the cause.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::pods::no_answer;
+use super::{Drain, Pause, Timeline};
+use crate::drain_forecast::DrainVerdict;
+use crate::drain_forecast::budget::Loosening;
+use crate::drain_forecast::cluster::{Cluster, existing};
+
+/// The fix for a virtual machine that has no node to migrate to.
+const NO_TARGET: &str = "add a node that can run it, or stop it before the drain";
+
+/// Pods that the same budgets keep on a node for ever.
+#[derive(Clone, Debug)]
+pub(in crate::drain_forecast) struct BlockedPods {
+    /// The index of the drain.
+    pub(in crate::drain_forecast) drain: usize,
+    pub(in crate::drain_forecast) budgets: Vec<usize>,
+    /// Why the budgets do not release them.
+    pub(in crate::drain_forecast) text: String,
+    /// The webhook without which no new pod can replace them.
+    pub(in crate::drain_forecast) webhook: Option<String>,
+    /// Whether the budgets wait for pods that find no node.
+    pub(in crate::drain_forecast) lacks_room: bool,
+    /// Whether the setting `surge` would start their new pods first.
+    pub(in crate::drain_forecast) could_surge: bool,
+    /// The smallest change that releases them, if they have only one budget.
+    pub(in crate::drain_forecast) loosening: Option<Loosening>,
+    /// The names of the pods.
+    pub(in crate::drain_forecast) pods: Vec<String>,
+}
+
+impl Timeline {
+    /// Helps a run in which all steps wait. Drains first give way to each other, as they do in a run.
+    pub fn unblock(&mut self) {
+        for pod in self.take_homeless() {
+            self.place(pod);
+        }
+        if self.next_change().is_some() || self.give_way() {
+            return;
+        }
+
+        let Some(node) = self.stalled_node() else { return };
+        let Some(mut task) = self.tasks.remove(&node) else { return };
+        match (&mut task.drain, task.awaited) {
+            (Some(drain), _) if drain.is_cordoned => self.remove_kept_pods(node, drain),
+            (Some(drain), _) if drain.follows.is_some() => drain.follows = None,
+            (Some(_), Some(app)) if self.cluster.apps[app].has_last_pod() => {
+                self.cluster.apps[app].may_stop = true;
+                self.note_pause(app, Pause::LastPod, node);
+            }
+            (Some(drain), awaited) => {
+                self.cordon(node, drain);
+                if let Some(app) = awaited {
+                    self.records[drain.record].paused_by = Some(app);
+                    self.note_pause(app, Pause::NoNode, node);
+                }
+            }
+            (None, Some(app)) => {
+                self.cluster.apps[app].need = self.counts(app).steady as usize;
+                self.note_pause(app, Pause::NoNode, node);
+            }
+            (None, None) => {}
+        }
+        self.tasks.insert(node, task);
+        self.due.insert(node);
+    }
+
+    pub(super) fn note_pause(&mut self, app: usize, cause: Pause, node: usize) {
+        self.seen.pauses.entry((app, cause)).or_default().push(node);
+    }
+
+    /// Returns the node whose step most probably keeps the others waiting.
+    fn stalled_node(&self) -> Option<usize> {
+        let pods = &self.cluster.pods;
+        let without_room: BTreeSet<&[usize]> =
+            self.homeless.iter().map(|pod| pods[*pod].budgets.as_slice()).collect();
+
+        let mut ranked = Vec::new();
+        for (node, task) in &self.tasks {
+            let rank = match &task.drain {
+                // A drain that only lacks room may continue when another node is back.
+                Some(drain) if drain.is_cordoned => {
+                    let stuck = self.stuck_pods(drain);
+                    u8::from(stuck.iter().all(|pod| without_room.contains(pods[*pod].budgets.as_slice())))
+                }
+                Some(_) | None if task.awaited.is_some() => 2,
+                Some(_) | None => 3,
+            };
+            ranked.push((rank, *node));
+        }
+        ranked.into_iter().min().map(|(_, node)| node)
+    }
+
+    /// Returns the pods of a drain, without those that only wait for others to go first.
+    fn stuck_pods(&self, drain: &Drain) -> Vec<usize> {
+        let first = self.first_to_go(drain);
+        drain.pods.iter().copied().filter(|pod| !self.yields(*pod, &first)).collect()
+    }
+
+    /// Records why a drain keeps its pods, and moves them to a node that no drain reaches.
+    fn remove_kept_pods(&mut self, node: usize, drain: &mut Drain) {
+        let stuck = self.stuck_pods(drain);
+        let mut by_budgets: BTreeMap<Vec<usize>, Vec<usize>> = BTreeMap::new();
+        let mut pauses = BTreeSet::new();
+        for id in &stuck {
+            let pod = &self.cluster.pods[*id];
+            if !self.is_released(*id) {
+                by_budgets.entry(pod.budgets.clone()).or_default().push(*id);
+                pauses.insert((pod.app, Pause::Blocked));
+            } else if pod.migration.is_some() {
+                let why = self.cluster.placement.why_none(&pod.demand);
+                let text =
+                    format!("virtual machine {} cannot migrate: {why}", self.cluster.apps[pod.app].name);
+                self.records[drain.record].block(&pod.name, &text, NO_TARGET);
+            } else {
+                self.records[drain.record].paused_by = Some(pod.app);
+                pauses.insert((pod.app, Pause::NoNode));
+            }
+        }
+
+        for (app, cause) in pauses {
+            self.note_pause(app, cause, node);
+        }
+        for (budgets, pods) in by_budgets {
+            let blocked = self.blocked_pods(drain, budgets, &pods);
+            self.seen.blocked.push(blocked);
+            self.records[drain.record].forecast.verdict = DrainVerdict::Blocked;
+        }
+
+        drain.pods.retain(|pod| !stuck.contains(pod));
+        drain.timed_since = None;
+        for pod in stuck {
+            let app = self.cluster.pods[pod].app;
+            if self.apps[app].held_on.remove(&node) {
+                self.apps[app].held_since = None;
+            }
+            self.release(pod);
+            self.cluster.move_away(pod);
+            self.app_changed(app);
+        }
+    }
+
+    /// Describes the pods that some budgets keep on the node of a drain.
+    fn blocked_pods(&mut self, drain: &Drain, budgets: Vec<usize>, pods: &[usize]) -> BlockedPods {
+        let loosening = match existing(&self.cluster.budgets, &budgets)[..] {
+            [budget] => Some(self.loosening(budget, drain, pods)),
+            _ => None,
+        };
+
+        let cluster = &self.cluster;
+        let is_own = |pod: &&usize| cluster.pods[**pod].budgets.iter().any(|budget| budgets.contains(budget));
+        let homeless = self.homeless.iter().find(is_own);
+        let refused = self.refused.iter().find(is_own);
+        // A webhook that did not answer before the run refuses all new pods, and has perhaps refused some already.
+        let answered = cluster.answered();
+        let webhook = refused
+            .and_then(|pod| cluster.silent_webhook(*pod, &cluster.answering()))
+            .or_else(|| pods.iter().find_map(|pod| cluster.silent_webhook(*pod, &answered)));
+
+        let text = if let [budget] = budgets[..] {
+            let budget = &cluster.budgets[budget];
+            let why = match homeless.or(refused) {
+                Some(pod) => Some(self.why_waiting(*pod)),
+                None if budget.lacks_pods() => webhook.map(no_answer),
+                None => None,
+            };
+            budget.block(why)
+        } else {
+            let names: Vec<String> =
+                budgets.iter().map(|budget| cluster.budgets[*budget].to_string()).collect();
+            format!("more than one disruption budget selects them: {}", names.join(", "))
+        };
+
+        let could_surge =
+            |pod: &usize| cluster.surges(*pod, true) && !cluster.surges(*pod, drain.options.surge);
+        BlockedPods {
+            drain: drain.record,
+            text,
+            webhook: webhook.map(str::to_string),
+            lacks_room: budgets.len() == 1 && homeless.is_some(),
+            could_surge: drain.options.has_rounds && pods.iter().all(could_surge),
+            loosening,
+            pods: pods.iter().map(|pod| cluster.pods[*pod].name.clone()).collect(),
+            budgets,
+        }
+    }
+
+    /// Returns the smallest change with which a budget releases some pods of a drain.
+    fn loosening(&mut self, budget: usize, drain: &Drain, pods: &[usize]) -> Loosening {
+        let has_unready = pods.iter().any(|pod| !self.cluster.pods[*pod].is_ready);
+        if !pods.iter().any(|pod| self.cluster.pods[*pod].is_ready) {
+            return Loosening { budget, needed: None, frees_unready: true };
+        }
+
+        let (healthy, can_move) = self.worst_case(budget, drain);
+        Loosening {
+            budget,
+            // The pods that find a node move one after another, so one of them is always missing.
+            needed: Some(healthy - i32::from(can_move)),
+            // If no pod is healthy, the API evicts the others only with this policy.
+            frees_unready: has_unready && healthy == 0,
+        }
+    }
+
+    /// Returns how many pods of a budget are healthy after the current drains, before a node is back, and whether one of the
+    /// drained pods finds another node. If there is too little room, other pods get it.
+    fn worst_case(&mut self, budget: usize, drain: &Drain) -> (i32, bool) {
+        let all = &self.cluster.pods;
+        let record = &self.records[drain.record];
+        let others = self.tasks.values().filter_map(|task| task.drain.as_ref());
+        let kept = drain.pods.iter().chain(others.flat_map(|other| &other.pods));
+        let mut own: Vec<usize> = kept.copied().filter(|pod| all[*pod].counts_for(budget)).collect();
+        // Pods that never share a node can leave one after the other: the next drain waits until this node is back.
+        if record.comes_back && own.iter().all(|pod| self.cluster.apps[all[*pod].app].is_apart) {
+            own.retain(|pod| drain.pods.contains(pod));
+        }
+
+        let since = self.evictions.partition_point(|(at, _)| *at < record.forecast.at);
+        let mut moved = BTreeSet::new();
+        for (_, pod) in &self.evictions[since..] {
+            let is_on_open_node =
+                all[*pod].node.is_some_and(|node| !self.cluster.placement.nodes[node].is_out);
+            if is_on_open_node && all[*pod].counts_for(budget) {
+                moved.insert(*pod);
+            }
+        }
+
+        // A waiting pod could have got the node of a moved one.
+        let mut order: Vec<usize> = Vec::new();
+        if !moved.is_empty() {
+            order.extend(self.homeless.iter().copied().filter(|pod| !all[*pod].counts_for(budget)));
+        }
+        own.extend(moved);
+        order.extend(&own);
+        let answering = self.cluster.answering();
+        order.retain(|pod| self.cluster.silent_webhook(*pod, &answering).is_none());
+
+        let Cluster { placement, pods: all, budgets, .. } = &mut self.cluster;
+        let order: Vec<_> = order.into_iter().map(|pod| (pod, &all[pod].demand, all[pod].node)).collect();
+        let found = placement.movable(&order).into_iter().filter(|pod| all[*pod].counts_for(budget)).count();
+        (budgets[budget].healthy - own.len() as i32 + found as i32, found > 0)
+    }
+
+    /// Uncordons the nodes whose drain keeps the first waiting drain from its end. Returns whether there were any.
+    fn give_way(&mut self) -> bool {
+        let mut kept = Vec::new();
+        for (node, task) in &self.tasks {
+            if let Some(drain) = &task.drain
+                && drain.options.has_rounds
+                && let Some(pod) =
+                    drain.pods.iter().find(|pod| self.apps[self.cluster.pods[**pod].app].homeless > 0)
+            {
+                kept.push((*node, *pod));
+            }
+        }
+
+        let Some(((first, pod), others)) = kept.split_first() else { return false };
+        let others = others.iter().map(|(node, _)| *node).filter(|node| self.could_take(*node, *pod));
+        let others: Vec<usize> = others.collect();
+        for node in &others {
+            let Some(task) = self.tasks.get_mut(node) else { continue };
+            let Some(drain) = &mut task.drain else { continue };
+            task.awaited = None;
+            drain.is_cordoned = false;
+            drain.follows = Some(*first);
+            self.records[drain.record].forecast.pods -= drain.pods.len();
+
+            for pod in std::mem::take(&mut drain.pods) {
+                let app = self.cluster.pods[pod].app;
+                self.release(pod);
+                self.apps[app].held_on.remove(node);
+                self.apps[app].taken.remove(node);
+            }
+            self.reopen(*node);
+            self.due.insert(*first);
+        }
+        !others.is_empty()
+    }
+}

@@ -1,0 +1,134 @@
+//! Plays a timeline from a list of [`Turn`]s, without a plan. kup uses this to try a change: another budget, order or batch.
+
+use std::collections::{BTreeSet, HashMap, VecDeque};
+
+use super::{Seen, Timeline};
+use crate::drain_forecast::{Cluster, Pace, Turn};
+
+/// A drain with the return of its node, or a return without a drain.
+struct Lane<'t> {
+    node: usize,
+    first: &'t Turn,
+    back: Option<&'t Turn>,
+    /// How many lanes must have closed before it opens.
+    follows: usize,
+}
+
+/// A lane whose node is drained, out of service or recovering.
+struct OpenLane<'t> {
+    since: u64,
+    lane: Lane<'t>,
+}
+
+/// The lanes of a timeline. A lane opens later than planned if the ones before it have taken longer.
+struct Lanes<'t> {
+    timeline: Timeline,
+    waiting: VecDeque<Lane<'t>>,
+    open: HashMap<usize, OpenLane<'t>>,
+    /// When each empty node returns.
+    returns: BTreeSet<(u64, usize)>,
+    closed: usize,
+    /// How much later than planned the last lane has opened.
+    late: u64,
+}
+
+impl Cluster {
+    /// Plays some turns through at the usual pace.
+    pub(in crate::drain_forecast) fn play(&self, turns: &[Turn]) -> Seen {
+        let mut lanes = Lanes {
+            timeline: Timeline::new(self.clone(), Pace::Usual),
+            waiting: self.lanes(turns),
+            open: HashMap::new(),
+            returns: BTreeSet::new(),
+            closed: 0,
+            late: 0,
+        };
+
+        while !lanes.waiting.is_empty() || !lanes.open.is_empty() {
+            lanes.return_nodes();
+            lanes.open_next();
+            lanes.pass_time();
+        }
+        lanes.timeline.finish()
+    }
+
+    /// Pairs each drain with the return of its node.
+    fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
+        let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
+        let mut drained: HashMap<usize, usize> = HashMap::new();
+        let mut returned = 0;
+        for turn in turns {
+            let Some(node) = self.placement.node(&turn.node) else { continue };
+            if turn.drain.is_some() {
+                drained.insert(node, lanes.len());
+            } else if let Some(lane) = drained.remove(&node) {
+                lanes[lane].back = Some(turn);
+                returned += 1;
+                continue;
+            }
+            lanes.push_back(Lane { node, first: turn, back: None, follows: returned });
+        }
+
+        // A lane whose node does not return closes before the later ones open.
+        let mut without_return: Vec<u64> = Vec::new();
+        for lane in &mut lanes {
+            lane.follows += without_return.partition_point(|at| *at < lane.first.at);
+            if lane.first.drain.is_some() && lane.back.is_none() {
+                without_return.push(lane.first.at);
+            }
+        }
+        lanes
+    }
+}
+
+impl Lanes<'_> {
+    /// Returns when the next lane opens, or `None` if it waits for another one.
+    fn next_opening(&self) -> Option<u64> {
+        let lane = self.waiting.front()?;
+        let is_free = self.closed >= lane.follows && !self.open.contains_key(&lane.node);
+        is_free.then_some(lane.first.at + self.late)
+    }
+
+    fn open_next(&mut self) {
+        let now = self.timeline.now;
+        while self.next_opening().is_some_and(|at| at <= now)
+            && let Some(lane) = self.waiting.pop_front()
+        {
+            self.late = now - lane.first.at;
+            if let Some(options) = &lane.first.drain {
+                self.timeline.begin_drain(lane.node, options.clone());
+                self.open.insert(lane.node, OpenLane { since: now, lane });
+            } else {
+                self.timeline.return_node(lane.node, lane.first.is_new);
+            }
+        }
+    }
+
+    fn return_nodes(&mut self) {
+        while self.returns.first().is_some_and(|(at, _)| *at <= self.timeline.now)
+            && let Some((_, node)) = self.returns.pop_first()
+        {
+            let back = self.open.get_mut(&node).and_then(|open| open.lane.back.take());
+            self.timeline.return_node(node, back.is_some_and(|turn| turn.is_new));
+            self.timeline.begin_recovery(node);
+        }
+    }
+
+    /// Continues to the next moment at which something happens.
+    fn pass_time(&mut self) {
+        let next_return = self.returns.first().map(|(at, _)| *at);
+        let times = [self.timeline.next_change(), next_return, self.next_opening()];
+        let Some(next) = times.into_iter().flatten().min() else { return self.timeline.unblock() };
+
+        let now = next.max(self.timeline.now);
+        for node in self.timeline.pass_until(now) {
+            let Some(OpenLane { since, lane }) = self.open.get(&node) else { continue };
+            if let Some(back) = lane.back {
+                self.returns.insert((since + back.at.saturating_sub(lane.first.at), node));
+            } else {
+                self.open.remove(&node);
+                self.closed += 1;
+            }
+        }
+    }
+}

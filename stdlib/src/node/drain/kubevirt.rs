@@ -1,0 +1,116 @@
+//! Finds out what KubeVirt does when the pod of a virtual machine is to be evicted.
+//! <https://github.com/kubevirt/kubevirt/blob/main/docs/handling-eviction-requests.md>
+
+use std::collections::{BTreeSet, HashMap};
+
+use kube::api::ListParams;
+
+use super::pods::DrainedPod;
+use crate::verb::*;
+
+/// What helps if KubeVirt denies the eviction of a machine.
+pub(crate) const FIX: &str =
+    "stop this machine before the drain and start it afterwards, or remove what keeps it from migrating";
+
+/// The right without which kup treats the pod of a machine like any other pod.
+pub(crate) const RIGHT: &str = "list virtualmachineinstances.kubevirt.io";
+
+/// The fate of a machine that an eviction does not shut down.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Migration {
+    /// It moves to another node while it runs.
+    Live,
+    /// It must migrate and cannot, so KubeVirt denies each eviction. The text names the machine and the cause.
+    Denied(String),
+}
+
+/// Returns the name of the machine that a pod runs.
+pub(crate) fn machine_of(pod: &DrainedPod) -> Option<&str> {
+    let owner = pod.owner.as_ref()?;
+    let is_machine = owner.kind == "VirtualMachineInstance" && owner.api_version.starts_with("kubevirt.io/");
+    (is_machine && !pod.is_finished).then_some(owner.name.as_str())
+}
+
+/// Adds its migration to each pod of a machine. Returns false if kup lacks the [`RIGHT`].
+pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Result<bool> {
+    let mut namespaces = BTreeSet::new();
+    for pod in pods.iter().filter(|pod| machine_of(pod).is_some()) {
+        namespaces.insert(pod.target.namespace.clone());
+    }
+
+    let mut is_allowed = true;
+    let mut migrations: HashMap<String, Migration> = HashMap::new();
+    for namespace in namespaces {
+        let what = format!("list the virtual machines of {namespace}");
+        let path = format!("/apis/kubevirt.io/v1/namespaces/{namespace}/virtualmachineinstances");
+        let machines = api::objects(&what, kube, &path, ListParams::default()).await?;
+        is_allowed &= machines.is_some();
+        for machine in machines.unwrap_or_default() {
+            let name = format!("{namespace}/{}", machine["metadata"]["name"].as_str().unwrap_or_default());
+            if let Some(migration) = migration_of(&name, &machine) {
+                migrations.insert(name, migration);
+            }
+        }
+    }
+
+    for pod in pods {
+        let Some(machine) = machine_of(pod) else { continue };
+        pod.migration = migrations.get(&format!("{}/{machine}", pod.target.namespace)).cloned();
+        // The emptyDirs of a machine can hold its disks. They are lost only if it is shut down.
+        pod.has_only_scratch = pod.migration.is_some();
+    }
+    Ok(is_allowed)
+}
+
+/// Fails if KubeVirt denies the eviction of one of these pods, so that a drain evicts none of them.
+pub(super) fn refuse_denied(pods: &[DrainedPod]) -> Result<()> {
+    for pod in pods {
+        if let Some(Migration::Denied(why)) = &pod.migration {
+            return Err(Failure::last(why.clone()).with_hint(FIX));
+        }
+    }
+    Ok(())
+}
+
+/// Reads a VirtualMachineInstance. KubeVirt writes the default strategy of the cluster into it when the machine starts.
+fn migration_of(name: &str, machine: &Json) -> Option<Migration> {
+    let mut conditions = machine["status"]["conditions"].as_array().into_iter().flatten();
+    let condition = conditions.find(|condition| condition["type"] == "LiveMigratable")?;
+    let can_migrate = condition["status"] == "True";
+
+    match machine["spec"]["evictionStrategy"].as_str()? {
+        "LiveMigrate" | "LiveMigrateIfPossible" if can_migrate => Some(Migration::Live),
+        "LiveMigrate" => {
+            let why = condition["reason"].as_str().unwrap_or("LiveMigratable is false");
+            let text =
+                format!("virtual machine {name} cannot migrate ({why}), so KubeVirt denies its eviction");
+            Some(Migration::Denied(text))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_machine_migrates_only_if_it_should_and_can() {
+        let of = |strategy: &str, status: &str| {
+            let condition =
+                json!({ "type": "LiveMigratable", "status": status, "reason": "DisksNotLiveMigratable" });
+            let machine =
+                json!({ "spec": { "evictionStrategy": strategy }, "status": { "conditions": [condition] } });
+            migration_of("vms/ledger", &machine)
+        };
+        let denied = "virtual machine vms/ledger cannot migrate (DisksNotLiveMigratable), so KubeVirt denies its eviction";
+
+        assert_eq!(of("LiveMigrate", "True"), Some(Migration::Live));
+        assert_eq!(of("LiveMigrateIfPossible", "True"), Some(Migration::Live));
+        assert_eq!(of("LiveMigrate", "False"), Some(Migration::Denied(denied.to_string())));
+        for (strategy, status) in [("LiveMigrateIfPossible", "False"), ("None", "True"), ("External", "True")]
+        {
+            assert_eq!(of(strategy, status), None);
+        }
+    }
+}
