@@ -29,6 +29,9 @@ pub struct Settings {
     pub harm: Option<u64>,
     /// The same for the API.
     pub api_harm: Option<u64>,
+    /// Whether the next node is prepared while applications recover. A run of kup 0.4.0 keeps the order of its steps.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub prepares_ahead: bool,
 }
 
 impl Settings {
@@ -43,6 +46,7 @@ impl Settings {
             urls: urls.iter().map(Value::to_string).collect(),
             harm: duration("harm"),
             api_harm: duration("api_harm"),
+            prepares_ahead: true,
         }
     }
 }

@@ -32,7 +32,7 @@ use crate::law::{self, Guard};
 use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::calls::Call;
-use self::decide::{ActiveRun, WindowState};
+use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT};
 pub use self::input::Input;
 pub use self::operation::{Health, Operation, UnfinishedWork};
@@ -71,6 +71,8 @@ pub struct Scheduler {
     drains: HashMap<String, Vec<StepId>>,
     /// The `each` blocks whose next lane the driver chooses.
     eaches_with_choice: HashSet<ScopeId>,
+    /// The steps of each lane, if the run prepares nodes ahead.
+    lane_steps: HashMap<ScopeId, LaneSteps>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
     /// The state of each window, as last reported by the driver.
@@ -87,6 +89,7 @@ impl Scheduler {
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),
+            lane_steps: decide::lane_steps(&plan),
             soaks: plan.ids().filter(|id| plan.step(*id).kind == Kind::Soak).collect(),
             plan,
             ..Scheduler::default()

@@ -132,8 +132,9 @@ impl Scheduler {
         }
         self.time_the_wait(step, &reason);
         if self.state.step(step).reason != reason {
-            self.emit(Event::StepWaiting { step, attempt, reason });
+            self.emit(Event::StepWaiting { step, attempt, reason: reason.clone() });
         }
+        self.prepare_next_node(step, &reason);
         self.end_needless_wait(step);
     }
 

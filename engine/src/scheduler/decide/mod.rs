@@ -1,5 +1,6 @@
 //! The policy of a run. Each decision is an event, and operations follow from events.
 
+mod ahead;
 mod applications;
 mod attached;
 mod attempt;
@@ -27,6 +28,7 @@ mod unplanned;
 
 use std::collections::{BTreeMap, HashSet, VecDeque};
 
+pub(super) use self::ahead::{LaneSteps, lane_steps};
 use self::applications::Choices;
 pub use self::cleanup::CLEANUP_TIMEOUT;
 use self::deadlocks::Deadlocks;
@@ -62,6 +64,8 @@ pub(super) struct ActiveRun {
     awaiting_approval: Vec<Vertex>,
     /// Vertices that wait for steps that run again.
     awaiting_redo: Vec<Vertex>,
+    /// Steps of a prepared node that wait for the end of the previous lane.
+    awaiting_lane: Vec<Vertex>,
     cluster: ClusterWatch,
     drains: Drains,
     deadlocks: Deadlocks,

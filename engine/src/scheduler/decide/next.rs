@@ -25,6 +25,7 @@ impl Scheduler {
             Vertex::Close(id) => {
                 self.emit(Event::ScopeClosed { scope: id });
                 if let Some(each) = self.plan.each_of(id) {
+                    self.lane_closed();
                     self.open_lanes(each);
                 }
             }
@@ -113,7 +114,8 @@ impl Scheduler {
         {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
-        if self.must_give_way(id)
+        if self.must_await_previous_lane(id)
+            || self.must_give_way(id)
             || self.must_await_approval(Gate::Step(id))
             || self.must_await_approvals_around(id)
             || self.must_await_late_steps(id)
