@@ -123,6 +123,8 @@ pub struct Context {
     pub has_new_settings: bool,
     /// Whether the call belongs to the rollback of one node, whose kubelet may be broken until a later undo.
     pub repairs_node: bool,
+    /// The names of the findings that a person has accepted, such as `data-loss@shop/cache`.
+    pub accepted: Vec<String>,
     /// The watch of the run's applications. A plan has none, and neither has the run of an older version.
     pub applications: Option<Arc<dyn Applications>>,
 }

@@ -89,6 +89,7 @@ impl Scenario {
             again: false,
             has_new_settings: false,
             repairs_node: false,
+            accepted: Vec::new(),
             applications: None,
         }
     }

@@ -96,6 +96,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         again: false,
         has_new_settings: false,
         repairs_node: false,
+        accepted: Vec::new(),
         applications: None,
     }
 }

@@ -158,6 +158,7 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         again: false,
         has_new_settings: false,
         repairs_node: false,
+        accepted: Vec::new(),
         applications: None,
     }
 }

@@ -35,6 +35,8 @@ pub struct Call {
     pub claimed_drained: Option<String>,
     /// For a step on the local host: the node of its lane, if the step must not start after this node has left the cluster.
     pub lane_node: Option<String>,
+    /// The names of the findings that a person has accepted.
+    pub accepted: Vec<String>,
 }
 
 impl Scheduler {
@@ -73,6 +75,8 @@ impl Scheduler {
             || (step.kind == Kind::Restart && self.has_changed_node_of(id));
         let repairs_node = matches!(operation, Operation::Undo { .. }) && self.state.node_rollback.is_some();
         let claimed = self.claimed_drained(id).filter(|_| matches!(operation, Operation::Probe(..)));
+        let accepted = self.plan.accepted.iter().chain(&self.state.accepted);
+        let accepted: Vec<String> = accepted.map(|one| one.finding.clone()).collect();
         let call = |(key, action, args, later): (String, &String, _, _)| {
             let args = self.fill_in(args, later, |name| is_line(action, name))?;
             let claimed_drained = claimed.map(str::to_string);
@@ -85,6 +89,7 @@ impl Scheduler {
                 repairs_node,
                 claimed_drained,
                 lane_node,
+                accepted: accepted.clone(),
             })
         };
         actions.into_iter().map(call).collect()

@@ -490,8 +490,16 @@ impl Executor {
     }
 
     fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
-        let Call { key, args, again, has_new_settings, repairs_node, claimed_drained: _, lane_node: _ } =
-            call;
+        let Call {
+            key,
+            args,
+            again,
+            has_new_settings,
+            repairs_node,
+            accepted,
+            claimed_drained: _,
+            lane_node: _,
+        } = call;
         Context {
             session: self.session_for(node),
             key,
@@ -504,6 +512,7 @@ impl Executor {
             again,
             has_new_settings,
             repairs_node,
+            accepted,
             applications: self.applications.clone(),
         }
     }
@@ -511,7 +520,8 @@ impl Executor {
     /// Probes a step before a run.
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
         let step = self.plan.step(id);
-        let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
+        let accepted = self.plan.accepted.iter().map(|one| one.finding.clone()).collect();
+        let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
         self.step(id, 1, vec![call])?.check().await
     }
 

@@ -56,6 +56,7 @@ pub(crate) fn with(ports: Ports, inventory: Inventory, node: &str, args: &[(&str
         again: false,
         has_new_settings: false,
         repairs_node: false,
+        accepted: Vec::new(),
         applications: None,
     }
 }

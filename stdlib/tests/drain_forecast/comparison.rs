@@ -139,6 +139,7 @@ impl Case {
             again: false,
             has_new_settings: false,
             repairs_node: false,
+            accepted: Vec::new(),
             applications: None,
         }
     }
