@@ -1,0 +1,152 @@
+//! The risks of a forecast, each with a name and a size that usual changes of a cluster leave as they are.
+
+use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact, PlanForecast};
+
+use super::MINUTE;
+use crate::digest::digest;
+use crate::plan::estimate::about;
+
+/// How many digits of a hash name a risk.
+pub(super) const NAME_DIGITS: usize = 5;
+
+/// The kind of a risk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Kind {
+    /// An application with one replica stops. The size is in minutes.
+    OnlyPod,
+    /// An application with several replicas stops. The size is in minutes.
+    AllPods,
+    /// An application loses more pods than in a rolling update. The size is in percent.
+    Short,
+    Data,
+    /// The size is 2 if the pause is certain, and 1 otherwise.
+    Pause,
+    Blocked,
+    Unknown,
+}
+
+impl Kind {
+    /// Returns the word in the name of such a risk. Printed values depend on it.
+    fn word(self) -> &'static str {
+        match self {
+            Kind::OnlyPod | Kind::AllPods => "down",
+            Kind::Short => "short",
+            Kind::Data => "data",
+            Kind::Pause => "pause",
+            Kind::Blocked => "blocked",
+            Kind::Unknown => "unknown",
+        }
+    }
+
+    /// Returns the name under which a value has the largest size of the risks that it does not name.
+    pub(super) fn name_of_others(self) -> String {
+        name(if self == Kind::OnlyPod { "others with one pod" } else { "others" }, self.word())
+    }
+}
+
+/// Something in a forecast that needs a review.
+pub(super) struct Risk {
+    pub(super) kind: Kind,
+    subject: String,
+    /// The subjects that kup 0.4.0 had for the same risk.
+    former: Vec<String>,
+    /// The size that kup expects.
+    pub(super) size: u64,
+    /// The size up to which a later forecast is no worse.
+    pub(super) allowed: u64,
+    pub(super) text: String,
+}
+
+impl Risk {
+    fn new(kind: Kind, subject: &str, size: u64, text: String) -> Risk {
+        Risk { kind, subject: subject.to_string(), former: Vec::new(), size, allowed: size, text }
+    }
+
+    /// Returns the risk for an application, unless it loses no more pods than in a rolling update.
+    fn of_impact(impact: &Impact) -> Option<Risk> {
+        let Impact { application, before, lowest, at_worst, ms, .. } = impact;
+        if *lowest == 0 {
+            let kind = if *before == 1 { Kind::OnlyPod } else { Kind::AllPods };
+            let text = format!("{application} has no ready pod for {}", about(*ms));
+            let risk = Risk::new(kind, application, ms.div_ceil(MINUTE), text);
+            // Chance decides how often a pod moves.
+            return Some(Risk { allowed: 2 * risk.size, ..risk });
+        }
+
+        // A review covers bad luck. But bad luck alone refuses no run, because it changes with each scaling.
+        let allowed = lost_share(*before, *at_worst);
+        let size = if *at_worst == 0 { allowed } else { lost_share(*before, *lowest) };
+        let text = format!("{application} can have only {at_worst} of {before} ready pods");
+        (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, application, size, text) })
+    }
+
+    pub(super) fn name(&self) -> String {
+        name(self.kind.word(), &self.subject)
+    }
+
+    /// Returns its name, and those that an older value has for it.
+    pub(super) fn names(&self) -> Vec<String> {
+        let former = self.former.iter().map(|subject| name(self.kind.word(), subject));
+        former.chain([self.name()]).collect()
+    }
+
+    /// Returns the name of a worse risk, whose review also covers this one.
+    pub(super) fn part_of(&self) -> Option<String> {
+        (self.kind == Kind::Short).then(|| name(Kind::OnlyPod.word(), &self.subject))
+    }
+
+    /// Returns how much it counts in a checksum. A risk counts more than those that its review covers.
+    pub(super) fn weight(&self) -> u64 {
+        match self.kind {
+            Kind::Short => 1,
+            Kind::Pause => self.size,
+            Kind::OnlyPod | Kind::AllPods | Kind::Data | Kind::Blocked | Kind::Unknown => 2,
+        }
+    }
+}
+
+/// Returns the percentage of its pods that an application loses, or 0 if a rolling update takes as many.
+fn lost_share(before: usize, left: usize) -> u64 {
+    let lost = before.saturating_sub(left);
+    let percent = (lost * 100 / before.max(1)) as u64;
+    if lost > 1 && percent > 25 { percent } else { 0 }
+}
+
+fn name(kind: &str, subject: &str) -> String {
+    digest(&format!("{kind} {subject}"))[..NAME_DIGITS].to_string()
+}
+
+/// Removes the words that are numbers. They count pods, so each scaling changes them.
+fn without_numbers(text: &str) -> String {
+    let words = text.split(' ').filter(|word| word.trim_end_matches([',', ':']).parse::<u64>().is_err());
+    words.collect::<Vec<&str>>().join(" ")
+}
+
+/// Returns the risks of a forecast, each of them once.
+pub(super) fn risks(forecast: &PlanForecast) -> Vec<Risk> {
+    let mut all: Vec<Risk> = forecast.applications.iter().filter_map(Risk::of_impact).collect();
+
+    for danger in &forecast.dangers {
+        let kind = match danger.kind {
+            DangerKind::DataLoss => Kind::Data,
+            DangerKind::Pause => Kind::Pause,
+        };
+        let text = format!("{}: {}", danger.application, danger.text);
+        all.push(Risk::new(kind, &danger.application, 1 + u64::from(danger.certain), text));
+    }
+
+    let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);
+    for cause in blocked.flat_map(|drain| &drain.causes) {
+        let text = format!("a drain cannot finish: {}", cause.text);
+        let risk = Risk::new(Kind::Blocked, &without_numbers(&cause.text), 1, text);
+        all.push(Risk { former: vec![cause.text.clone()], ..risk });
+    }
+
+    for why in &forecast.unknown {
+        all.push(Risk::new(Kind::Unknown, why, 1, format!("the forecast is incomplete: {why}")));
+    }
+
+    all.sort_by(|a, b| (a.kind, &a.subject, b.size).cmp(&(b.kind, &b.subject, a.size)));
+    all.dedup_by(|later, first| (later.kind, &later.subject) == (first.kind, &first.subject));
+    all
+}
