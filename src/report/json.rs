@@ -14,7 +14,7 @@ use operations::plan::laws;
 use operations::plan::planning::Planned;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::timetable::Timetable;
-use operations::plan::verdict::Verdict;
+use operations::plan::verdict::{Reason, Verdict};
 use operations::playbook::fix::Change;
 use operations::playbook::position::{Place, place};
 use operations::record::cluster_name::ClusterName;
@@ -85,6 +85,9 @@ struct PlanLine {
     /// `ready`, `ready_with_warnings` or `not_ready`.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     verdict: String,
+    /// The warnings, the most urgent one first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<Reason>,
     /// How long the run will take, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
@@ -260,6 +263,7 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
         questions: questions.collect(),
         windows: windows.collect(),
         verdict: verdict.word().to_string(),
+        warnings: verdict.warnings.clone(),
         estimate: planned.times.as_ref().map(EstimateLine::from),
         forecast: Reviewed::of(planned).map(|forecast| forecast.to_string()),
         applications: planned.drains.applications.clone(),

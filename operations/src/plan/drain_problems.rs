@@ -6,8 +6,11 @@ use stdlib::drain_forecast::{
     BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage,
 };
 
-use crate::plan::verdict::{Reason, reason};
-use crate::wording::first_of;
+use crate::plan::reasons::{Entry, Reason, Topic};
+use crate::wording::{count, first_of};
+
+/// From this number on, possible pauses are one warning.
+const MANY_PAUSES: usize = 3;
 
 /// Several nodes whose drains are described in one line.
 #[derive(Default)]
@@ -18,20 +21,28 @@ struct Group<'f> {
     then: IndexMap<&'f str, &'f Shortage>,
 }
 
-/// Returns the warnings of the forecast, each with what to do: the losses of data and the pauses, the blocked drains, the pods that
-/// do not start again, the applications that stop, and what the forecast does not consider.
+/// Returns the warnings of the forecast, each with what to do.
 pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
-    let mut all = Vec::new();
-    for Danger { kind, application, text, fix, .. } in
-        forecast.dangers.iter().filter(|danger| !danger.accepted)
+    let mut all = blocked(&forecast.drains);
+    all.extend(pauses(&forecast.dangers));
+    for danger in
+        forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::DataLoss && !danger.accepted)
     {
-        let text = match kind {
-            DangerKind::DataLoss => format!("loss of data: {text}"),
-            DangerKind::Pause => text.clone(),
-        };
-        all.push(Reason { about: application.clone(), text, fix: fix.clone() });
+        let text = format!("loss of data: {}", danger.text);
+        all.push(Reason::new(Topic::DataLoss, &danger.application, text).with_fix(&danger.fix));
     }
-    for ((text, fix), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
+    all.extend(down(&forecast.drains));
+    all.extend(stopped(&forecast.applications));
+
+    all.extend(forecast.warnings.iter().map(|text| Reason::new(Topic::Drains, "drains", text)));
+    all.extend(forecast.unknown.iter().map(|why| Reason::new(Topic::Drains, "drain forecast", why)));
+    all
+}
+
+/// Returns a warning for each cause that keeps drains from finishing.
+fn blocked(drains: &[DrainForecast]) -> Vec<Reason> {
+    let mut all = Vec::new();
+    for ((text, fix), group) in groups(drains, DrainVerdict::Blocked) {
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
         let cost = cost(&group).map(|cost| format!(". After that change, {cost}")).unwrap_or_default();
         let fix = if fix.starts_with("kubectl ") {
@@ -39,23 +50,60 @@ pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
         } else {
             format!("{fix}{cost}")
         };
+
         let text = format!("it cannot finish, so the run will pause: {text}: {}", first_of(&pods));
-        all.push(Reason { about: format!("drain of {}", node_names(&group)), text, fix });
+        all.push(Reason::new(Topic::Pause, format!("drain of {}", node_names(&group)), text).with_fix(fix));
     }
-    all.extend(down(&forecast.drains));
-    let stopped =
-        forecast.applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
+    all
+}
+
+/// Returns a warning for each certain pause, and one for many possible ones.
+fn pauses(dangers: &[Danger]) -> Vec<Reason> {
+    let pauses = dangers.iter().filter(|danger| danger.kind == DangerKind::Pause);
+    let (certain, possible): (Vec<&Danger>, Vec<&Danger>) = pauses.partition(|danger| danger.certain);
+    let warning = |topic: Topic, danger: &Danger| {
+        Reason::new(topic, &danger.application, &danger.text).with_fix(&danger.fix)
+    };
+
+    let mut all: Vec<Reason> = certain.into_iter().map(|danger| warning(Topic::Pause, danger)).collect();
+    if possible.len() < MANY_PAUSES {
+        all.extend(possible.into_iter().map(|danger| warning(Topic::PossiblePause, danger)));
+        return all;
+    }
+
+    let mut entries = Vec::new();
+    for Danger { application, text, fix, .. } in possible {
+        entries.push(Entry {
+            application: application.clone(),
+            text: format!("{text}: {fix}"),
+            stands_out: false,
+        });
+    }
+    let applications: IndexSet<&str> = entries.iter().map(|entry| entry.application.as_str()).collect();
+    let about = count(applications.len(), "application");
+    let group = Reason::new(
+        Topic::PossiblePause,
+        about,
+        "the run can pause if their pods are slow, or with bad luck",
+    );
+    all.push(group.with_entries(entries));
+    all
+}
+
+/// Returns the applications with several replicas that lose all of them.
+fn stopped(applications: &[Impact]) -> Vec<Reason> {
+    let stopped = applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
     let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
+
+    let mut all = Vec::new();
     for (apps, verb) in [(certain, "lose"), (possible, "can lose")] {
         let names: Vec<String> = apps.iter().map(|app| app.application.clone()).collect();
-        all.extend((!names.is_empty()).then(|| Reason {
-            about: "drains".to_string(),
-            text: format!("these applications {verb} their last ready pod: {}", first_of(&names)),
-            fix: "give their pods another node, and keep `health=wait`; or tell their owners".to_string(),
-        }));
+        if !names.is_empty() {
+            let text = format!("these applications {verb} their last ready pod: {}", first_of(&names));
+            let fix = "give their pods another node, and keep `health=wait`; or tell their owners";
+            all.push(Reason::new(Topic::Outage, "drains", text).with_fix(fix));
+        }
     }
-    all.extend(forecast.warnings.iter().map(|text| reason("drains".to_string(), text)));
-    all.extend(forecast.unknown.iter().map(|why| reason("drain forecast".to_string(), why)));
     all
 }
 
@@ -72,6 +120,8 @@ fn down(drains: &[DrainForecast]) -> impl Iterator<Item = Reason> {
         apps_of.entry(&short.cordoned).or_default().insert(short.application.clone());
     }
     apps_of.into_iter().map(|(node, apps)| Reason {
+        topic: Topic::Outage,
+        entries: Vec::new(),
         about: format!("drain of {node}"),
         text: format!(
             "{node} was cordoned before the run and stays cordoned, so some pods do not start again: {}",

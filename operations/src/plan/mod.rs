@@ -16,6 +16,7 @@ pub(crate) mod outages;
 pub(crate) mod own_commands;
 pub mod params;
 pub mod planning;
+pub mod reasons;
 pub mod request;
 pub mod reviewed;
 pub mod snapshots;

@@ -6,6 +6,9 @@ use engine::law::Violation;
 use engine::plan::{Plan, Step, StepId};
 use stdlib::inventory::UnreachableNode;
 
+pub use super::reasons::{Reason, Topic};
+
+use super::reasons::ranked;
 use super::windows::{self, Overrun};
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
@@ -13,34 +16,13 @@ use crate::plan::{drain_problems, laws, logins, snapshots};
 use crate::record::summary::RunSummary;
 use crate::wording::count;
 
-/// A reason for the verdict.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub struct Reason {
-    /// The step, the law or the message that it is about.
-    pub about: String,
-    /// What was found.
-    pub text: String,
-    /// The advice. Empty if the text contains it, or if kup has none.
-    pub fix: String,
-}
-
-impl Reason {
-    /// Returns what it is about, its text, and what to do.
-    pub fn line(&self) -> String {
-        let fix = if self.fix.is_empty() { String::new() } else { format!(". To do: {}", self.fix) };
-        format!("{}: {}{fix}", self.about, self.text)
-    }
-}
-
 /// The findings of the checks before a run.
 #[derive(Debug, Default, PartialEq)]
 pub struct Verdict {
     /// The reasons that forbid the run.
     pub blockers: Vec<Reason>,
-    /// The problems that a person should look at before the run.
+    /// The problems that a person should look at before the run, the most urgent one first.
     pub warnings: Vec<Reason>,
-    /// How many of the warnings are about checks that fail now, and run again after a change. These come first.
-    pub fails_now: usize,
     /// The window that is too short for the changes. It does not forbid the run, because some runs use several nights on purpose.
     pub overrun: Option<Overrun>,
 }
@@ -52,12 +34,12 @@ impl Verdict {
         let failed = |(id, failure): &(StepId, Failure)| reason(step_name(plan, *id), &failure.message);
         let runs_again = |(id, failure): &(StepId, Failure)| {
             let text = format!("fails now, and runs again during the run: {}", failure.message);
-            reason(step_name(plan, *id), &text)
+            Reason::new(Topic::FailsNow, step_name(plan, *id), text)
         };
         let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
         let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
             violations.iter().partition(|violation| laws::forbids_run(violation.law));
-        let mut verdict = Verdict { fails_now: fails_now.len(), ..Verdict::default() };
+        let mut verdict = Verdict::default();
         verdict.warnings.extend(fails_now.iter().map(runs_again));
         verdict.warnings.extend(warnings_of_checks(plan));
         let with_hint =
@@ -76,14 +58,16 @@ impl Verdict {
         verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
         verdict.warnings.extend(warnings_of_forecast(planned));
         verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
-        verdict
+        Verdict { blockers: ranked(verdict.blockers), warnings: ranked(verdict.warnings), overrun: None }
     }
 
     /// Adds whether the changes of a run that starts now fit into its maintenance windows.
     pub fn with_windows(mut self, program: &Program, planned: &Planned) -> Verdict {
         self.overrun = windows::overrun(program, planned);
-        let warning = |overrun: &Overrun| reason(format!("window {}", overrun.window), &overrun.text);
-        self.warnings.extend(self.overrun.as_ref().map(warning));
+        if let Some(Overrun { window, text, .. }) = &self.overrun {
+            self.warnings.push(Reason::new(Topic::Overrun, format!("window {window}"), text));
+            self.warnings.sort_by_key(|warning| warning.topic);
+        }
         self
     }
 
@@ -100,6 +84,11 @@ impl Verdict {
         !self.blockers.is_empty()
     }
 
+    /// Returns the warnings with a topic.
+    pub fn warnings_about(&self, topic: Topic) -> Vec<&Reason> {
+        self.warnings.iter().filter(|warning| warning.topic == topic).collect()
+    }
+
     /// Returns the verdict for programs.
     pub fn word(&self) -> &'static str {
         match (self.blockers.is_empty(), self.warnings.is_empty()) {
@@ -113,7 +102,7 @@ impl Verdict {
 
     /// Returns the verdict for people.
     pub fn text(&self) -> String {
-        match (self.is_blocked(), &self.overrun, self.fails_now) {
+        match (self.is_blocked(), &self.overrun, self.warnings_about(Topic::FailsNow).len()) {
             (false, Some(_), _) => "does not fit".to_string(),
             (false, None, 1..) => "not ready now, but checked again during the run".to_string(),
             (true, ..) | (false, None, 0) => self.word().replace('_', " "),
@@ -132,7 +121,7 @@ pub fn lost_node(lost: &UnreachableNode) -> String {
 }
 
 /// Returns the warnings of the checks that have passed.
-pub fn warnings_of_checks(plan: &Plan) -> Vec<Reason> {
+fn warnings_of_checks(plan: &Plan) -> Vec<Reason> {
     warnings(plan, plan.ids().map(|id| (id, plan.step(id).work.warnings())))
 }
 
@@ -140,13 +129,13 @@ pub fn warnings_of_checks(plan: &Plan) -> Vec<Reason> {
 pub fn warnings_of_forecast(planned: &Planned) -> Vec<Reason> {
     let mut all = drain_problems::warnings(&planned.drains);
     let tight = planned.times.as_ref().and_then(|times| times.in_windows.as_ref()?.tight.as_ref());
-    all.extend(tight.map(|window| Reason {
-        about: format!("window {window}"),
-        text: "if steps or pods are slow, it closes before the changes are done".to_string(),
-        fix: "use a longer window or a larger `batch`, or reserve the next window too".to_string(),
-    }));
+    if let Some(window) = tight {
+        let text = "if steps or pods are slow, it closes before the changes are done";
+        let fix = "use a longer window or a larger `batch`, or reserve the next window too";
+        all.push(Reason::new(Topic::Delay, format!("window {window}"), text).with_fix(fix));
+    }
     all.extend(small_batch(planned));
-    all
+    ranked(all)
 }
 
 /// Warns if the run pauses before as many workers have failed as the playbook allows.
@@ -160,6 +149,8 @@ fn small_batch(planned: &Planned) -> Option<Reason> {
     let largest =
         eaches.filter_map(|each| each.batches.iter().max().filter(|size| **size < each.lanes.len())).min()?;
     (*largest <= allowed as usize).then(|| Reason {
+        topic: Topic::PossiblePause,
+        entries: Vec::new(),
         about: "failures".to_string(),
         text: format!(
             "the playbook allows {}, but the run pauses as soon as it has {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
@@ -169,14 +160,14 @@ fn small_batch(planned: &Planned) -> Option<Reason> {
     })
 }
 
-pub(super) fn reason(about: String, text: &str) -> Reason {
-    Reason { about, text: text.to_string(), fix: String::new() }
+fn reason(about: String, text: &str) -> Reason {
+    Reason::new(Topic::Other, about, text)
 }
 
 /// Returns the warnings of passed checks.
 fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])>) -> Vec<Reason> {
     let of = |(id, warnings): (StepId, &'m [String])| {
-        warnings.iter().map(move |warning| reason(step_name(plan, id), warning))
+        warnings.iter().map(move |warning| Reason::new(Topic::Check, step_name(plan, id), warning))
     };
     passed.flat_map(of).collect()
 }

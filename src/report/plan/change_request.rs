@@ -7,7 +7,7 @@ use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 use operations::options::RunOptions;
 use operations::plan::planning::Planned;
-use operations::plan::verdict::warnings_of_forecast;
+use operations::plan::reasons::{Reason, Topic, most_urgent};
 use operations::plan::way_back::RUN;
 use operations::plan::windows::seconds;
 use operations::plan::{drain_problems, laws};
@@ -17,7 +17,6 @@ use stdlib::drain_forecast::Impact;
 use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
 use super::review::accepted;
-use super::verdict::alike;
 use super::{PlanView, node_kinds, safeguards};
 
 /// How many warnings of checks the request has before its appendix. Pauses and losses of data are never in the appendix.
@@ -105,19 +104,19 @@ impl PlanView<'_> {
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
         let Planned { plan, rehearsed, is_rehearsed, .. } = self.planned;
         let verdict = self.verdict;
-        let blockers = alike(&verdict.blockers).into_iter();
+        let blockers = verdict.blockers.iter();
         let mut points: Vec<String> =
-            blockers.map(|why| format!("**forbids the run** {}", prose(&why.line()))).collect();
-        let mut first = warnings_of_forecast(self.planned);
-        first.extend(verdict.overrun.as_ref().and(verdict.warnings.last()).cloned());
-        points.extend(first.iter().map(|why| prose(&why.line())));
+            blockers.map(|why| format!("**forbids the run** {}", open_point(why, appendix))).collect();
+        let (first, others) =
+            verdict.warnings.split_at(verdict.warnings.partition_point(|why| why.topic < Topic::Check));
+        points.extend(first.iter().map(|why| open_point(why, appendix)));
         points.extend(impact::single_replicas(self.planned).map(|why| prose(&why.line())));
         points.extend(plan.accepted.iter().map(|finding| literal(&accepted(finding))));
         points.extend(laws::notes(plan, &self.request.sources).iter().map(|note| prose(note)));
-        let others: Vec<_> = verdict.warnings.iter().filter(|why| !first.contains(why)).cloned().collect();
-        let mut others = alike(&others).into_iter().map(|why| prose(&why.line()));
-        points.extend(others.by_ref().take(WARNINGS_SHOWN));
-        let more: Vec<String> = others.collect();
+
+        let (shown, more) = most_urgent(others, WARNINGS_SHOWN);
+        points.extend(shown.iter().map(|why| prose(&why.line())));
+        let more: Vec<String> = more.iter().map(|why| prose(&why.line())).collect();
         if !more.is_empty() {
             points.push(format!("and {} more in the appendix", more.len()));
             appendix.heading("More open points");
@@ -348,6 +347,20 @@ impl PlanView<'_> {
         appendix.paragraph(&format!("The SHA-256 of the plan is {}.", self.planned.hash()));
         appendix.code(&self.steps());
     }
+}
+
+/// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.
+fn open_point(warning: &Reason, appendix: &mut Page) -> String {
+    let mut point = prose(&Reason { entries: Vec::new(), ..warning.clone() }.line());
+    for line in warning.entry_lines(usize::MAX) {
+        point += &format!("\n  - {}", prose(&line));
+    }
+
+    if warning.entries.iter().any(|entry| !entry.stands_out) {
+        appendix.heading(&prose(&format!("{}: {}", warning.about, warning.text)));
+        appendix.list(&warning.entries.iter().map(|entry| prose(&entry.line())).collect::<Vec<String>>());
+    }
+    point
 }
 
 /// Describes the maintenance windows: for which stages they are, and when they open or close.

@@ -11,7 +11,7 @@ use operations::one_line;
 use operations::plan::estimate::{about, rounded};
 use operations::plan::forecast::nodes_without_pods;
 use operations::plan::planning::Planned;
-use operations::plan::verdict::Reason;
+use operations::plan::reasons::{Reason, Topic};
 use operations::wording::{count, first_of};
 use stdlib::drain_forecast::Impact;
 
@@ -63,10 +63,9 @@ pub(super) fn single_replicas(planned: &Planned) -> Option<Reason> {
     let has_no_surge = planned.plan.params.get("surge") == Some(&Value::Bool(false));
     let surge =
         if has_no_surge { ". For a Deployment, `--set surge=true` starts the new pod first" } else { "" };
-    (!names.is_empty()).then(|| Reason {
-        about: first_of(&names),
-        text: "down while the only pod moves".to_string(),
-        fix: format!("tell the owners, or add a replica{surge}"),
+    (!names.is_empty()).then(|| {
+        Reason::new(Topic::Outage, first_of(&names), "down while the only pod moves")
+            .with_fix(format!("tell the owners, or add a replica{surge}"))
     })
 }
 

@@ -5,7 +5,7 @@ use dsl::value::Value;
 use engine::finding::Accepted;
 use engine::plan::{self, Work};
 use indexmap::IndexSet;
-use operations::plan::verdict::{warnings_of_checks, warnings_of_forecast};
+use operations::plan::reasons::{Entry, Reason, Topic, most_urgent};
 use operations::plan::way_back::RUN;
 use operations::plan::{drain_problems, laws};
 use operations::wording::{count, first_of};
@@ -13,12 +13,15 @@ use operations::{one_line, printable};
 
 use super::impact::{application_lines, interruptions};
 use super::node_kinds::NodeKind;
-use super::verdict::{alike, color};
+use super::verdict::color;
 use super::{PlanView, node_kinds};
 use crate::style::{BOLD, CYAN, RESET};
 
 /// How many warnings and applications the screen has, unless the user asks for all steps.
 const SHOWN: usize = 6;
+
+/// The same for the entries of a warning.
+const ENTRIES_SHOWN: usize = 8;
 
 /// The width at which a list continues on the next line.
 const WIDTH: usize = 110;
@@ -38,21 +41,18 @@ impl PlanView<'_> {
                 format!("  - blocked by {}; the details follow", first_of(&Vec::from_iter(blockers)))
             }),
         );
-        let warnings = alike(&[warnings_of_forecast(self.planned), warnings_of_checks(plan)].concat());
-        let most = if is_whole { usize::MAX } else { SHOWN };
-        for warning in warnings.iter().take(most) {
-            lines.push(format!("  - {}: {}", one_line(&warning.about), one_line(&warning.text)));
-            lines.extend(
-                (!warning.fix.is_empty())
-                    .then(|| format!("    {CYAN}to do{RESET}: {}", one_line(&warning.fix))),
-            );
+
+        // These have their own lines on stderr.
+        let mut warnings = self.verdict.warnings.clone();
+        warnings.retain(|warning| !matches!(warning.topic, Topic::FailsNow | Topic::Overrun | Topic::Other));
+        let (shown, more) = most_urgent(&warnings, if is_whole { usize::MAX } else { SHOWN });
+        for warning in shown {
+            lines.extend(warning_lines(warning, is_whole));
         }
-        if warnings.len() > most {
-            lines.push(format!(
-                "  - {}; `kup plan --steps` shows all",
-                count(warnings.len() - most, "more warning")
-            ));
+        if !more.is_empty() {
+            lines.push(format!("  - {}; `kup plan --steps` shows all", count(more.len(), "more warning")));
         }
+
         lines.extend(
             laws::notes(plan, &self.request.sources).iter().map(|note| format!("  - {}", one_line(note))),
         );
@@ -155,6 +155,22 @@ impl PlanView<'_> {
         parts.extend((passed > 0).then(|| format!("{} passed", count(passed, "check"))));
         parts.join(", ")
     }
+}
+
+/// Describes a warning, with its entries and what to do.
+fn warning_lines(warning: &Reason, is_whole: bool) -> Vec<String> {
+    let entries = if is_whole {
+        warning.entries.iter().map(Entry::line).collect()
+    } else {
+        warning.entry_lines(ENTRIES_SHOWN)
+    };
+
+    let mut lines = vec![format!("  - {}: {}", one_line(&warning.about), one_line(&warning.text))];
+    lines.extend(entries.iter().map(|entry| format!("      {}", one_line(entry))));
+    if !warning.fix.is_empty() {
+        lines.push(format!("    {CYAN}to do{RESET}: {}", one_line(&warning.fix)));
+    }
+    lines
 }
 
 /// Describes a finding that a person has accepted.

@@ -1,10 +1,9 @@
 //! The verdict of the checks and its reasons, for people.
 
-use indexmap::{IndexMap, IndexSet};
+use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::laws;
-use operations::plan::verdict::{Reason, Verdict};
-use operations::wording::first_of;
+use operations::plan::verdict::{Reason, Topic, Verdict};
 
 use crate::style::{GREEN, RED, RESET, YELLOW};
 
@@ -14,12 +13,17 @@ const NAMED: usize = 3;
 /// Returns the verdict with the checks that are responsible for it, on one line.
 pub(crate) fn verdict_line(verdict: &Verdict) -> String {
     let color = color(verdict);
-    let reasons = match verdict.fails_now {
-        _ if verdict.is_blocked() => &verdict.blockers[..],
-        _ if verdict.overrun.is_some() => &verdict.warnings[verdict.warnings.len() - 1..],
-        0 => &verdict.warnings[..],
-        failing => &verdict.warnings[..failing],
+    let fails_now = verdict.warnings_about(Topic::FailsNow);
+    let reasons: Vec<&Reason> = if verdict.is_blocked() {
+        verdict.blockers.iter().collect()
+    } else if verdict.overrun.is_some() {
+        verdict.warnings_about(Topic::Overrun)
+    } else if fails_now.is_empty() {
+        verdict.warnings.iter().collect()
+    } else {
+        fails_now
     };
+
     let names: IndexSet<String> = reasons.iter().map(|reason| one_line(&reason.about)).collect();
     let names = laws::shortened(names.into_iter(), NAMED);
     let because = if reasons.is_empty() { "" } else { ": " };
@@ -35,20 +39,6 @@ pub(super) fn color(verdict: &Verdict) -> &'static str {
     }
 }
 
-/// Returns one reason for all that differ only in what they are about.
-pub(super) fn alike(reasons: &[Reason]) -> Vec<Reason> {
-    let mut subjects: IndexMap<(&str, &str), IndexSet<String>> = IndexMap::new();
-    for reason in reasons {
-        subjects.entry((&reason.text, &reason.fix)).or_default().insert(reason.about.clone());
-    }
-    let join = |((text, fix), all): ((&str, &str), IndexSet<String>)| Reason {
-        about: first_of(&Vec::from_iter(all)),
-        text: text.to_string(),
-        fix: fix.to_string(),
-    };
-    subjects.into_iter().map(join).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -60,8 +50,10 @@ mod tests {
     #[test]
     fn a_verdict_is_one_of_three_and_names_the_checks() {
         let verdict = |blockers: &[&str], warnings: &[&str], fails_now: usize| {
-            let verdict =
-                Verdict { blockers: of(blockers), warnings: of(warnings), fails_now, overrun: None };
+            let mut verdict = Verdict { blockers: of(blockers), warnings: of(warnings), overrun: None };
+            for warning in &mut verdict.warnings[..fails_now] {
+                warning.topic = Topic::FailsNow;
+            }
             let line = [RED, YELLOW, GREEN, RESET]
                 .iter()
                 .fold(verdict_line(&verdict), |line, code| line.replace(code, ""));

@@ -1,0 +1,181 @@
+//! The reasons for a verdict, as data: each has a topic that ranks it, and repeats of one kind are one reason with entries.
+
+use std::collections::HashSet;
+
+use indexmap::{IndexMap, IndexSet};
+use serde::{Deserialize, Serialize};
+
+use crate::wording::first_of;
+
+/// How many entries a reason names if none of them stands out, or if it has only one line.
+const FEW_ENTRIES: usize = 3;
+
+/// The kind of a reason, the most urgent one first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Topic {
+    /// The run will pause.
+    Pause,
+    /// A check fails now, and runs again after a change.
+    FailsNow,
+    /// The changes do not fit into their window.
+    Overrun,
+    /// An application stops although it has several replicas, or its pods do not start again.
+    Outage,
+    /// The drains delete emptyDirs.
+    DataLoss,
+    /// The drains end Jobs, or pods without a controller.
+    LostWork,
+    /// The run pauses if pods are slow, or with bad luck.
+    PossiblePause,
+    /// The run can take longer than planned.
+    Delay,
+    /// Something else can disturb the drains, or the forecast is incomplete.
+    Drains,
+    /// A check has passed with a warning.
+    Check,
+    /// Anything else.
+    #[default]
+    Other,
+}
+
+/// A reason for the verdict.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct Reason {
+    /// Its kind, which is also its rank.
+    pub topic: Topic,
+    /// The step, the law or the message that it is about.
+    pub about: String,
+    /// What was found.
+    pub text: String,
+    /// The advice. Empty if the text contains it, or if kup has none.
+    pub fix: String,
+    /// The applications that share it. Those that stand out come first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub entries: Vec<Entry>,
+}
+
+/// One of the applications that share a reason.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Entry {
+    /// The namespace and the name of the workload.
+    pub application: String,
+    /// What is special about it.
+    pub text: String,
+    /// Whether a person should look at it before the decision.
+    pub stands_out: bool,
+}
+
+impl Reason {
+    /// Creates a reason without advice.
+    pub fn new(topic: Topic, about: impl Into<String>, text: impl Into<String>) -> Reason {
+        Reason { topic, about: about.into(), text: text.into(), ..Reason::default() }
+    }
+
+    /// Adds what to do.
+    pub fn with_fix(self, fix: impl Into<String>) -> Reason {
+        Reason { fix: fix.into(), ..self }
+    }
+
+    /// Adds the applications that share the reason.
+    pub fn with_entries(self, mut entries: Vec<Entry>) -> Reason {
+        entries.sort_by_key(|entry| !entry.stands_out);
+        Reason { entries, ..self }
+    }
+
+    /// Returns what it is about, its text, its first entries, and what to do.
+    pub fn line(&self) -> String {
+        let mut line = format!("{}: {}", self.about, self.text);
+        if !self.entries.is_empty() {
+            line += &format!(" ({})", self.entry_lines(FEW_ENTRIES).join("; "));
+        }
+        if !self.fix.is_empty() {
+            line += &format!(". To do: {}", self.fix);
+        }
+        line
+    }
+
+    /// Describes the entries that stand out, up to a number, and counts the others.
+    pub fn entry_lines(&self, most: usize) -> Vec<String> {
+        let standing_out = self.entries.iter().filter(|entry| entry.stands_out).count();
+        let shown = if standing_out == 0 { FEW_ENTRIES } else { standing_out }.min(most);
+
+        let mut lines: Vec<String> = self.entries.iter().take(shown).map(Entry::line).collect();
+        if self.entries.len() > shown {
+            lines.push(format!("and {} more", self.entries.len() - shown));
+        }
+        lines
+    }
+}
+
+impl Entry {
+    /// Returns the application with its text.
+    pub fn line(&self) -> String {
+        format!("{}: {}", self.application, self.text)
+    }
+}
+
+/// Sorts reasons by their rank, and joins those that differ only in what they are about.
+pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
+    let mut alike: IndexMap<(String, String), (Reason, IndexSet<String>)> = IndexMap::new();
+    for reason in reasons {
+        let about = reason.about.clone();
+        let key = (reason.text.clone(), reason.fix.clone());
+        alike.entry(key).or_insert((reason, IndexSet::new())).1.insert(about);
+    }
+
+    let mut all = Vec::new();
+    for (reason, subjects) in alike.into_values() {
+        all.push(Reason { about: first_of(&Vec::from_iter(subjects)), ..reason });
+    }
+    all.sort_by_key(|reason| reason.topic);
+    all
+}
+
+/// Splits ranked reasons into those for a short text, and the others. Each kind gets a place, and repeats only get the places that
+/// are left. Each check is a kind of its own.
+pub fn most_urgent(reasons: &[Reason], places: usize) -> (Vec<&Reason>, Vec<&Reason>) {
+    let mut kinds = HashSet::new();
+    let mut is_first = Vec::new();
+    for reason in reasons {
+        let check = if reason.topic >= Topic::Check { reason.about.as_str() } else { "" };
+        is_first.push(kinds.insert((reason.topic, check)));
+    }
+
+    let mut left = places.saturating_sub(kinds.len());
+    let mut shown = Vec::new();
+    let mut others = Vec::new();
+    for (place, (reason, is_first)) in reasons.iter().zip(is_first).enumerate() {
+        // Each certain pause needs its own fix before the run.
+        let is_urgent = reason.topic == Topic::Pause && place < places;
+        if is_first {
+            shown.push(reason);
+        } else if left > 0 || is_urgent {
+            left = left.saturating_sub(1);
+            shown.push(reason);
+        } else {
+            others.push(reason);
+        }
+    }
+    (shown, others)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn repeats_of_one_kind_push_no_other_kind_away() {
+        let mut all: Vec<Reason> =
+            (1..=9).map(|n| Reason::new(Topic::Check, "check a", format!("a{n}"))).collect();
+        all.push(Reason::new(Topic::Check, "check b", "b"));
+        all.push(Reason::new(Topic::Pause, "shop/db", "pause"));
+        all.push(Reason::new(Topic::Pause, "shop/web", "pause"));
+
+        let all = ranked(all);
+        let (shown, others) = most_urgent(&all, 4);
+        let lines: Vec<String> = shown.into_iter().map(Reason::line).collect();
+        assert_eq!(lines, ["shop/db, shop/web: pause", "check a: a1", "check a: a2", "check b: b"]);
+        assert_eq!(others.len(), 7);
+    }
+}
