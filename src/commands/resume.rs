@@ -133,7 +133,10 @@ fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) 
     let findings = saved.summary().failures().into_iter().flat_map(|(_, failed)| &failed.failure.findings);
     let found: Vec<String> =
         findings.flat_map(|finding| finding.places.iter().map(|place| named(&finding.kind, place))).collect();
-    for Accepted { finding, .. } in accepted.iter().filter(|accepted| !found.contains(&accepted.finding)) {
+    // A drain asks for this one itself.
+    let data_loss = stdlib::finding::DATA_LOSS.here("").kind;
+    let others = accepted.iter().filter(|accepted| !accepted.finding.starts_with(&data_loss));
+    for Accepted { finding, .. } in others.filter(|accepted| !found.contains(&accepted.finding)) {
         console.note(&format!("`{}` is accepted, but no failed check has reported it", one_line(finding)));
     }
 }

@@ -337,7 +337,9 @@ mod tests {
                 ("unmanaged", Some("refuse")),
                 ("surge", Some("false")),
                 ("balancer_wait", Some("15s")),
-                ("repairs_kubelet", Some("false"))
+                ("repairs_kubelet", Some("false")),
+                ("job_wait", Some("none")),
+                ("job_selector", Some("none"))
             ]
         );
         let header: Vec<&str> = drain.header.lines().collect();

@@ -24,6 +24,8 @@ pub enum Place {
     Node,
     /// An object of the cluster, or anything else that has a name.
     Object,
+    /// An application. Without the `@`, the name stands for all of them.
+    Applications,
 }
 
 /// A kind of finding, as the checks use it.
@@ -153,8 +155,8 @@ kinds! {
     NO_OTHER_NODE: "no-other-node", Object;
     /// An application stops because several of its nodes are drained together.
     BATCH_TOO_LARGE: "batch-too-large", Object;
-    /// A drain deletes the data of an application, because a setting allows it.
-    DATA_LOSS: "data-loss", Object;
+    /// A drain deletes the data of an application.
+    DATA_LOSS: "data-loss", Applications;
     /// A workload, a node or the object of an operator is not as healthy as before a drain.
     NOT_RECOVERED: "not-recovered", Object;
     /// An earlier run has taken something from a node or from the cluster, and has not returned it.

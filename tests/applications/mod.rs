@@ -4,6 +4,7 @@
 mod forecast;
 mod gates;
 mod harm;
+mod jobs;
 mod last_pod;
 mod last_wait;
 mod marks;

@@ -2,6 +2,7 @@
 
 mod accept;
 mod addon;
+mod ahead;
 mod ansible_inventories;
 mod approval_codes;
 mod approve;
@@ -96,6 +97,7 @@ mod test;
 mod undo_again;
 mod upgrade;
 mod upgrade_command;
+mod warnings;
 mod watch;
 mod way_back;
 mod why;

@@ -30,7 +30,7 @@ fn a_healthy_cluster_is_ready_without_warnings() {
 fn pods_that_a_drain_refuses_block_the_preflight_until_a_parameter_allows_them() {
     let kup = Kup::new();
     let lone = format!("{SMALL} --fault F28@w1");
-    both_find(&kup, &lone, "not ready", "cannot delete Pods with local storage");
+    both_find(&kup, &lone, "not ready", "a drain would delete the emptyDirs of default/lone-w1-0");
     both_find(&kup, &format!("{lone} --set emptydir=delete"), "not ready", "--set unmanaged=delete");
     kup.run(&format!("plan std/preflight {lone} --set emptydir=delete --set unmanaged=delete")).exits(0);
     kup.run(&format!("plan std/preflight {lone} --without w1")).exits(0);

@@ -142,6 +142,8 @@ fn each_setting_that_a_message_or_a_guide_offers_for_a_pause_is_taken() {
         "grace=10s",
         "health=warn",
         "ignore_preflight_errors=SystemVerification",
+        "job_selector=team",
+        "job_wait=2h",
         "key=fetch",
         "mirror=https://mirror.example/core:/stable:",
         "patches=/etc/kubernetes/patches",

@@ -77,7 +77,7 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
     }
     let places: Vec<&str> = places.into_iter().flat_map(|places| places.split(',')).collect();
     match (known.place, places.as_slice()) {
-        (Place::Cluster, []) => Ok(vec![kind.to_string()]),
+        (Place::Cluster | Place::Applications, []) => Ok(vec![kind.to_string()]),
         (Place::Cluster, _) => {
             Err(Error::usage(format!("`{kind}` has no place")).hint(format!("write `--accept {kind}`")))
         }

@@ -3,9 +3,10 @@
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
-    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage,
+    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage, is_refusal,
 };
 
+use crate::plan::losses;
 use crate::plan::reasons::{Entry, Reason, Topic};
 use crate::wording::{count, first_of};
 
@@ -23,14 +24,9 @@ struct Group<'f> {
 
 /// Returns the warnings of the forecast, each with what to do.
 pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
-    let mut all = blocked(&forecast.drains);
+    let mut all = blocked(forecast);
     all.extend(pauses(&forecast.dangers));
-    for danger in
-        forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::DataLoss && !danger.accepted)
-    {
-        let text = format!("loss of data: {}", danger.text);
-        all.push(Reason::new(Topic::DataLoss, &danger.application, text).with_fix(&danger.fix));
-    }
+    all.extend(losses::warnings(&forecast.losses));
     all.extend(down(&forecast.drains));
     all.extend(stopped(&forecast.applications));
 
@@ -40,9 +36,15 @@ pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
 }
 
 /// Returns a warning for each cause that keeps drains from finishing.
-fn blocked(drains: &[DrainForecast]) -> Vec<Reason> {
+fn blocked(forecast: &PlanForecast) -> Vec<Reason> {
+    let has_refusal = forecast.losses.refusal().is_some();
     let mut all = Vec::new();
-    for ((text, fix), group) in groups(drains, DrainVerdict::Blocked) {
+    for ((text, fix), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
+        // The drains report this themselves.
+        if has_refusal && is_refusal(fix) {
+            continue;
+        }
+
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
         let cost = cost(&group).map(|cost| format!(". After that change, {cost}")).unwrap_or_default();
         let fix = if fix.starts_with("kubectl ") {

@@ -7,11 +7,12 @@ use std::sync::Arc;
 use engine::event::Failure;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
-use stdlib::drain_forecast::{self, Danger, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
+use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
 
 use crate::Context;
 use crate::options::RunOptions;
 use crate::plan::estimate::{Durations, Estimate};
+use crate::plan::losses::join_refusals;
 use crate::plan::planning::Planned;
 use crate::plan::timetable::Timetable;
 
@@ -30,7 +31,9 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
         }
     }
 
-    let losses = planned.drains.dangers.iter().filter(|danger| danger.accepted).filter_map(Danger::finding);
+    join_refusals(&mut planned.blockers, &planned.drains.losses);
+    join_refusals(&mut planned.risks, &planned.drains.losses);
+    let losses = planned.drains.losses.all().flat_map(|loss| loss.accepted_as.iter().cloned());
     for name in losses.chain(planned.drains.given_up.iter().cloned()) {
         let all = Arc::make_mut(&mut planned.plan).accepted.iter_mut();
         all.filter(|accepted| accepted.finding == name).for_each(|accepted| accepted.found = true);

@@ -10,6 +10,7 @@ pub mod example_clusters;
 pub mod forecast;
 pub mod laws;
 pub mod logins;
+mod losses;
 pub mod names;
 mod needs;
 pub(crate) mod outages;

@@ -4,6 +4,7 @@ use dsl::program::{OnFailure, Program};
 use engine::event::Failure;
 use engine::law::Violation;
 use engine::plan::{Plan, Step, StepId};
+use stdlib::drain_forecast::{Decision, is_refusal};
 use stdlib::inventory::UnreachableNode;
 
 pub use super::reasons::{Reason, Topic};
@@ -12,7 +13,7 @@ use super::reasons::ranked;
 use super::windows::{self, Overrun};
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::plan::{drain_problems, laws, logins, snapshots};
+use crate::plan::{drain_problems, laws, logins, losses, snapshots};
 use crate::record::summary::RunSummary;
 use crate::wording::count;
 
@@ -42,9 +43,13 @@ impl Verdict {
         let mut verdict = Verdict::default();
         verdict.warnings.extend(fails_now.iter().map(runs_again));
         verdict.warnings.extend(warnings_of_checks(plan));
-        let with_hint =
-            |blocker: &(StepId, Failure)| Reason { fix: blocker.1.hint.clone(), ..failed(blocker) };
-        verdict.blockers.extend(blockers.iter().map(with_hint));
+        for blocker in blockers {
+            let mut reason = failed(blocker).with_fix(&blocker.1.hint);
+            if is_refusal(&reason.fix) {
+                reason = reason.with_entries(losses::entries(&planned.drains.losses.with(Decision::Refused)));
+            }
+            verdict.blockers.push(reason);
+        }
         verdict.blockers.extend(forbidding.into_iter().map(broken));
         verdict.warnings.extend(risks.iter().map(failed));
         verdict.warnings.extend(other.into_iter().map(broken));

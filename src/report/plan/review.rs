@@ -41,6 +41,11 @@ impl PlanView<'_> {
                 format!("  - blocked by {}; the details follow", first_of(&Vec::from_iter(blockers)))
             }),
         );
+        if is_whole {
+            // The details on stderr have only the first entries.
+            let entries = self.verdict.blockers.iter().flat_map(|blocker| &blocker.entries);
+            lines.extend(entries.map(|entry| format!("      {}", one_line(&entry.line()))));
+        }
 
         // These have their own lines on stderr.
         let mut warnings = self.verdict.warnings.clone();

@@ -1,6 +1,8 @@
 //! `wait applications`: waits until all that worked before the drain of a node works again. These are the workloads that had pods
 //! there, the pods that stayed, the node itself, and the objects of operators.
 
+use engine::applications::Noted;
+
 use super::controller::title;
 use super::waiting::{Look, Obstacle};
 use super::workloads::Moment;
@@ -80,6 +82,14 @@ impl State {
 }
 
 impl Watch {
+    /// Removes the Jobs from the note of a node that have finished while its drain waited for them.
+    pub(crate) fn forget_finished(&self, node: &str) {
+        let mut state = self.state();
+        let Some(mut note) = state.notes.nodes.get(node).cloned() else { return };
+        note.ends.retain(|name| state.pods.on(node).any(|pod| state.pods.name(pod.workload) == name));
+        self.record(&mut state, Noted { node: node.to_string(), before: Some(note), ..Noted::default() });
+    }
+
     /// Compares the applications of a node with its note.
     pub(super) async fn look_at_recovery(&self, node: &str) -> Result<Look> {
         let Some(note) = self.state().notes.nodes.get(node).cloned() else { return Ok(Look::Ready) };

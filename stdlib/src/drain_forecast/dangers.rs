@@ -12,6 +12,7 @@ use super::cluster::Cluster;
 use super::timeline::{Pause, Seen, Timeout};
 use super::{DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;
+use crate::node::drain::losses::{Decision, Loss, LossKind, Losses};
 
 /// The step in which a longer timeout is proposed, in milliseconds.
 const TEN_MINUTES: u64 = 600_000;
@@ -34,9 +35,32 @@ pub struct Danger {
 }
 
 impl Danger {
-    /// Returns the name with which a person accepts it. A pause has none.
-    pub fn finding(&self) -> Option<String> {
-        (self.kind == DangerKind::DataLoss).then(|| DATA_LOSS.at(&self.application, "").name())
+    /// Returns the loss of data that a drain causes, if it does.
+    fn of_loss(loss: &Loss) -> Option<Danger> {
+        let accepted = match loss.decision {
+            Decision::Allowed => false,
+            Decision::Accepted => true,
+            Decision::Refused | Decision::Awaited => return None,
+        };
+        let (what, fix) = match loss.kind {
+            LossKind::EmptyDirs => {
+                ("the data in its emptyDir", "check that these data are only a cache, or save them before")
+            }
+            LossKind::BarePod => {
+                ("this pod, and no controller creates it again", "create it again after the run")
+            }
+            LossKind::Job => return None,
+        };
+
+        let finding = DATA_LOSS.at(&loss.application, "").name();
+        Some(Danger {
+            kind: DangerKind::DataLoss,
+            application: loss.application.clone(),
+            certain: true,
+            text: format!("the drain of {} deletes {what}", loss.nodes()),
+            fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`"),
+            accepted,
+        })
     }
 }
 
@@ -61,42 +85,14 @@ pub(super) struct Played<'p> {
 
 impl Played<'_> {
     /// Returns the dangers, the worst one first.
-    pub(super) fn dangers(&self) -> Vec<Danger> {
-        let mut found = self.losses();
+    pub(super) fn dangers(&self, losses: &Losses) -> Vec<Danger> {
+        let mut found: Vec<Danger> = losses.all().filter_map(Danger::of_loss).collect();
         found.extend(self.pauses());
         found.extend(
             self.cluster.apps.values().enumerate().filter_map(|(index, app)| self.slow_start(index, app)),
         );
         found.sort_by_key(|danger| (danger.kind, !danger.certain));
         found
-    }
-
-    fn losses(&self) -> Vec<Danger> {
-        // By application and by whether its pods come back.
-        let mut nodes: BTreeMap<(usize, bool), BTreeSet<usize>> = BTreeMap::new();
-        for (pod, node) in self.all.iter().flat_map(|seen| &seen.wiped) {
-            let pod = &self.cluster.pods[*pod];
-            nodes.entry((pod.app, pod.is_replaced)).or_default().insert(*node);
-        }
-        let describe = |((app, is_replaced), nodes): ((usize, bool), BTreeSet<usize>)| {
-            let (what, fix) = match is_replaced {
-                true => (
-                    "the data in its emptyDir",
-                    "check that these data are only a cache, or save them before",
-                ),
-                false => ("this pod, and no controller creates it again", "create it again after the run"),
-            };
-            let finding = DATA_LOSS.at(&self.cluster.apps[app].name, "").name();
-            Danger {
-                kind: DangerKind::DataLoss,
-                application: self.cluster.apps[app].name.clone(),
-                certain: true,
-                text: format!("the drain of {} deletes {what}", self.names(&nodes)),
-                fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`"),
-                accepted: self.plan.acceptance(&finding).is_some(),
-            }
-        };
-        nodes.into_iter().map(describe).collect()
     }
 
     fn pauses(&self) -> Vec<Danger> {

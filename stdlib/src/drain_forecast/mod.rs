@@ -13,6 +13,7 @@ mod changes;
 mod cluster;
 mod dangers;
 mod impact;
+mod losses;
 mod order;
 mod owners;
 mod pace;
@@ -36,6 +37,7 @@ use runtime::port::Ports;
 use serde::Serialize;
 
 use self::cluster::Objects;
+use self::losses::PlannedLosses;
 use crate::applications::Controller;
 use crate::node::drain::pods::DrainedPod;
 use crate::node::drain::{self, kubevirt};
@@ -51,6 +53,7 @@ pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub use self::pace::Pace;
 pub use self::timeline::{Seen, Timeline};
+pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
 pub use crate::scheduling::budget_index::BudgetIndex;
 
 /// The parameter of the playbooks that names the first workers.
@@ -123,6 +126,8 @@ pub struct PlanForecast {
     pub starting: Vec<String>,
     /// The pauses and the losses of data, the worst one first.
     pub dangers: Vec<Danger>,
+    /// The emptyDirs, the Jobs and the pods without a controller on the drained nodes.
+    pub losses: Losses,
     /// The drains in the order of the run.
     pub drains: Vec<DrainForecast>,
     /// An order that disrupts less, if the playbook lets the user choose it.
@@ -156,7 +161,8 @@ impl PlanForecast {
         self.applications = impact::of_all(cluster, all);
         let surged: BTreeSet<&usize> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
-        self.dangers = dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers();
+        self.dangers =
+            dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers(&self.losses);
     }
 }
 
@@ -258,7 +264,8 @@ pub struct Shortage {
 pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> PlanForecast {
     let turns = turns(plan, started);
     let replaced = replaced(plan, started, &turns);
-    let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced).await {
+    let mut losses = PlannedLosses::new(plan, ports.clock.wall());
+    let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced, &mut losses).await {
         Ok(read) => read,
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
@@ -283,7 +290,15 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     let starting = starting.map(|app| app.name.clone()).collect();
 
     let cluster = Some(Arc::new(cluster));
-    PlanForecast { cluster, starting, given_up, unknown, warnings, ..PlanForecast::default() }
+    PlanForecast {
+        cluster,
+        losses: losses.losses,
+        starting,
+        given_up,
+        unknown,
+        warnings,
+        ..PlanForecast::default()
+    }
 }
 
 /// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
@@ -324,11 +339,15 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
 pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
-    read_with_new_nodes(ports, &HashSet::new()).await
+    read_with_new_nodes(ports, &HashSet::new(), &mut PlannedLosses::default()).await
 }
 
 /// Reads a cluster, and adds an empty node for each of those that are replaced.
-async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<(Cluster, Vec<String>)> {
+async fn read_with_new_nodes(
+    ports: &Ports,
+    replaced: &HashSet<&str>,
+    losses: &mut PlannedLosses,
+) -> Result<(Cluster, Vec<String>)> {
     let kube = api::client(ports)?;
     let (mut nodes, budgets, daemon_sets) = futures::try_join!(
         nodes(&kube),
@@ -347,24 +366,29 @@ async fn read_with_new_nodes(ports: &Ports, replaced: &HashSet<&str>) -> Result<
     let volumes = volumes.unwrap_or_default();
     let webhooks = webhooks.unwrap_or_default();
     let read_at = ports.clock.wall();
+    losses.daemon_sets.clone_from(&daemon_sets);
     let mut cluster =
         Cluster::new(Objects { nodes, budgets, daemon_sets, volumes, webhooks, webhook_names, read_at });
 
-    unread.extend(add_pods(&kube, &mut cluster).await?);
+    unread.extend(add_pods(&kube, &mut cluster, losses).await?);
     cluster.connect();
     Ok((cluster, unread))
 }
 
 /// Adds all pods to a cluster. Returns why it does not know their virtual machines, if so.
-async fn add_pods(kube: &kube::Client, cluster: &mut Cluster) -> Result<Option<String>> {
+async fn add_pods(
+    kube: &kube::Client,
+    cluster: &mut Cluster,
+    losses: &mut PlannedLosses,
+) -> Result<Option<String>> {
     // The pods of virtual machines need another request.
     let mut launchers: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
     api::each("list the pods", kube, |pod: Pod| {
-        let drained = DrainedPod::from(&pod);
+        let mut drained = DrainedPod::from(&pod);
         if kubevirt::machine_of(&drained).is_some() {
             launchers.0.push(pod);
             launchers.1.push(drained);
-        } else {
+        } else if losses.add(&pod, &mut drained) {
             cluster.add(&pod, &drained);
         }
     })
@@ -372,8 +396,10 @@ async fn add_pods(kube: &kube::Client, cluster: &mut Cluster) -> Result<Option<S
 
     let (pods, mut drained) = launchers;
     let is_allowed = kubevirt::describe(kube, &mut drained).await?;
-    for (pod, drained) in pods.iter().zip(&drained) {
-        cluster.add(pod, drained);
+    for (pod, drained) in pods.iter().zip(&mut drained) {
+        if losses.add(pod, drained) {
+            cluster.add(pod, drained);
+        }
     }
 
     let right = kubevirt::RIGHT;

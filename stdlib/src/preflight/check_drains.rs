@@ -11,6 +11,8 @@ use indexmap::{IndexMap, IndexSet};
 use crate::checks::MOST_NAMED;
 use crate::drain_forecast::{self, DrainForecast, DrainStep, DrainVerdict, Turn};
 use crate::node::drain;
+use crate::node::drain::losses::Losses;
+use crate::node::drain::permissions::Permissions;
 use crate::verb::*;
 
 /// How many nodes are read at the same time.
@@ -27,22 +29,19 @@ const GPU_TIMEOUT: u64 = 3 * 3_600_000;
 pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let nodes = drained(cx);
-    let own = runtime::pod::uid();
-    let sort = |node: &&Node| {
-        let kube = kube.clone();
-        let name = node.name.clone();
-        let own = own.clone();
-        async move { drain::sort_pods(&kube, &name, api::Source::Cache, drain::allow(cx), own.as_deref()).await }
-    };
-    let reads: Vec<_> = nodes.iter().map(sort).collect();
+    let permissions = Permissions::of(cx)?;
+    let reads: Vec<_> =
+        nodes.iter().map(|node| drain::sort_pods(&kube, &node.name, api::Source::Cache)).collect();
     let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
-    let mut findings = Findings::default();
+
+    let mut losses = Losses::default();
     for (node, pods) in nodes.iter().zip(all) {
-        if let Err(Failure { message, hint, .. }) = pods.whole() {
-            findings.refuse(nameless(format!("{}: {message}", node.name)).with_hint(hint));
-        }
+        pods.add_losses(&node.name, &permissions, &mut losses);
     }
-    findings.conclude(format!("a drain may evict the pods of {}", count(nodes.len(), "node")), "")
+    if let Some(Failure { message, hint, output, .. }) = losses.refusal() {
+        return Err(Failure::of(vec![nameless(message).with_hint(hint)]).with_output(output));
+    }
+    Ok(format!("a drain may evict the pods of {}", count(nodes.len(), "node")).into())
 }
 
 /// Implements `check drains`.

@@ -18,6 +18,7 @@ pub(crate) mod budget_operators;
 pub(crate) mod budgets;
 pub(crate) mod cordon;
 pub(crate) mod kured;
+pub(crate) mod label_selector;
 pub(crate) mod marks;
 pub(crate) mod webhooks;
 

@@ -85,7 +85,16 @@ impl Reviewed {
 
     /// Fails if the forecast of a plan is worse than this one. `plan_command` shows the plan.
     pub fn must_cover(&self, planned: &Planned, plan_command: &str) -> Result<()> {
-        let mut worse = self.worse(&risks(&planned.drains));
+        let mut all = risks(&planned.drains);
+        if self.is_old
+            && let Some(cluster) = &planned.drains.cluster
+        {
+            for risk in &mut all {
+                risk.add_former_names(cluster);
+            }
+        }
+
+        let mut worse = self.worse(&all);
         if worse.len() > MOST_DESCRIBED {
             let more = worse.split_off(MOST_DESCRIBED).len();
             worse.push(format!("and {more} more"));
@@ -112,7 +121,8 @@ impl Reviewed {
         let mut others = Vec::new();
 
         for risk in all {
-            if risk.part_of().is_some_and(|name| self.sizes.contains_key(&name)) {
+            let was_not_reviewed = self.is_old && risk.kind == Kind::Work;
+            if was_not_reviewed || risk.part_of().is_some_and(|name| self.sizes.contains_key(&name)) {
                 continue;
             }
             let own = risk.names().iter().filter_map(|name| self.sizes.get(name)).max().copied();

@@ -1,6 +1,10 @@
 //! The risks of a forecast, each with a name and a size that usual changes of a cluster leave as they are.
 
-use stdlib::drain_forecast::{DangerKind, DrainVerdict, Impact, PlanForecast};
+use std::time::Duration;
+
+use stdlib::drain_forecast::{
+    Cluster, DangerKind, Decision, DrainVerdict, Impact, Loss, LossKind, PlanForecast,
+};
 
 use super::MINUTE;
 use crate::digest::digest;
@@ -8,6 +12,9 @@ use crate::plan::estimate::about;
 
 /// How many digits of a hash name a risk.
 pub(super) const NAME_DIGITS: usize = 5;
+
+/// Jobs come and go, so a drain that ends one is a risk only from this age on.
+const LONG_WORK: Duration = Duration::from_secs(3600);
 
 /// The kind of a risk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -19,6 +26,8 @@ pub(super) enum Kind {
     /// An application loses more pods than in a rolling update. The size is in percent.
     Short,
     Data,
+    /// A drain ends a Job that has run for long.
+    Work,
     /// The size is 2 if the pause is certain, and 1 otherwise.
     Pause,
     Blocked,
@@ -32,6 +41,7 @@ impl Kind {
             Kind::OnlyPod | Kind::AllPods => "down",
             Kind::Short => "short",
             Kind::Data => "data",
+            Kind::Work => "work",
             Kind::Pause => "pause",
             Kind::Blocked => "blocked",
             Kind::Unknown => "unknown",
@@ -80,6 +90,27 @@ impl Risk {
         (allowed > 0).then(|| Risk { allowed, ..Risk::new(Kind::Short, application, size, text) })
     }
 
+    fn of_loss(loss: &Loss) -> Option<Risk> {
+        if !matches!(loss.decision, Decision::Allowed | Decision::Accepted) {
+            return None;
+        }
+        let application = &loss.application;
+        let text = format!("{application} loses data: {}", loss.details());
+        if !loss.ends_by_itself {
+            return Some(Risk::new(Kind::Data, application, 2, text));
+        }
+
+        let is_long = loss.kind != LossKind::EmptyDirs && loss.age.is_some_and(|age| age >= LONG_WORK);
+        is_long.then(|| {
+            Risk::new(Kind::Work, application, 1, format!("{application} loses its work: {}", loss.details()))
+        })
+    }
+
+    /// Adds the names that kup 0.4.0 had for its application.
+    pub(super) fn add_former_names(&mut self, cluster: &Cluster) {
+        self.former.extend(cluster.former_names(&self.subject).into_iter().map(str::to_string));
+    }
+
     pub(super) fn name(&self) -> String {
         name(self.kind.word(), &self.subject)
     }
@@ -100,7 +131,7 @@ impl Risk {
         match self.kind {
             Kind::Short => 1,
             Kind::Pause => self.size,
-            Kind::OnlyPod | Kind::AllPods | Kind::Data | Kind::Blocked | Kind::Unknown => 2,
+            Kind::OnlyPod | Kind::AllPods | Kind::Data | Kind::Work | Kind::Blocked | Kind::Unknown => 2,
         }
     }
 }
@@ -125,14 +156,10 @@ fn without_numbers(text: &str) -> String {
 /// Returns the risks of a forecast, each of them once.
 pub(super) fn risks(forecast: &PlanForecast) -> Vec<Risk> {
     let mut all: Vec<Risk> = forecast.applications.iter().filter_map(Risk::of_impact).collect();
-
-    for danger in &forecast.dangers {
-        let kind = match danger.kind {
-            DangerKind::DataLoss => Kind::Data,
-            DangerKind::Pause => Kind::Pause,
-        };
+    all.extend(forecast.losses.all().filter_map(Risk::of_loss));
+    for danger in forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause) {
         let text = format!("{}: {}", danger.application, danger.text);
-        all.push(Risk::new(kind, &danger.application, 1 + u64::from(danger.certain), text));
+        all.push(Risk::new(Kind::Pause, &danger.application, 1 + u64::from(danger.certain), text));
     }
 
     let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);

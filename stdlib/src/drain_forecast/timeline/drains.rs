@@ -160,13 +160,6 @@ impl Timeline {
             let known = &mut self.seen.apps[app].timeout;
             *known = Some(known.map_or(timeout, |known| known.min(timeout)));
         }
-        let deletes = [drain.options.emptydir, drain.options.unmanaged];
-        for pod in &drain.pods {
-            let mut refusals = self.cluster.pods[*pod].refusals.iter().zip(deletes);
-            if refusals.any(|(refusal, deletes)| refusal.is_some() && deletes) {
-                self.seen.wiped.entry(*pod).or_insert(node);
-            }
-        }
 
         let unmoved = drain.pods.iter().copied().filter(|pod| !self.new_pods.contains_key(pod));
         let unmoved = self.cluster.ready_by_app(unmoved);

@@ -86,8 +86,6 @@ pub struct Seen {
     pub(super) apps: Vec<AppSeen>,
     /// The nodes at which the run pauses, by application and cause.
     pub(super) pauses: BTreeMap<(usize, Pause), Vec<usize>>,
-    /// The pods whose data a drain deletes, each with its node.
-    pub(super) wiped: BTreeMap<usize, usize>,
     /// The applications whose new pod has started before the old one was evicted.
     pub(super) surged: BTreeSet<usize>,
     /// The most nodes that were drained or recovering at the same time.

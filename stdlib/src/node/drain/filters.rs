@@ -1,8 +1,10 @@
-//! Decides which pods of a node a drain evicts, which ones stay, and which ones block it. The filters, their order
-//! and their messages are those of kubectl. The first filter that decides not to delete a pod ends the chain.
+//! Decides which pods of a node a drain evicts, which ones stay, and which ones block it. The filters and their order
+//! are those of kubectl. The first filter that decides not to delete a pod ends the chain.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
+use super::losses::Losses;
+use super::permissions::Permissions;
 use super::pods::DrainedPod;
 use crate::verb::*;
 
@@ -23,16 +25,15 @@ impl AllowedEvictions {
 /// The pods of a node, sorted by what a drain does with them.
 #[derive(Debug, Default)]
 pub(crate) struct SortedPods {
-    /// The pods to evict.
+    /// The pods that must leave.
     pub(crate) evict: Vec<DrainedPod>,
     /// The pods that stay: pods of a DaemonSet, and static pods.
     pub(crate) stay: Vec<DrainedPod>,
-    /// The pods that must not be evicted, by reason.
-    refused: BTreeMap<String, Vec<String>>,
+    daemon_sets: BTreeSet<String>,
 }
 
-const LOCAL_STORAGE: &str = "cannot delete Pods with local storage (use --delete-emptydir-data to override)";
-const UNMANAGED: &str = "cannot delete Pods that declare no controller (use --force to override)";
+const LOCAL_STORAGE: &str = "these pods have data in an emptyDir";
+const UNMANAGED: &str = "these pods have no controller";
 
 /// The argument that allows the eviction of pods with an emptyDir.
 pub(crate) const ALLOW_EMPTYDIR: &str = "`emptydir=delete` deletes their data";
@@ -59,47 +60,25 @@ impl PodAction {
 
 impl SortedPods {
     /// Sorts the pods of a node. `daemon_sets` has the `namespace/name` of all existing DaemonSets.
-    pub(crate) fn new(
-        pods: Vec<DrainedPod>,
-        daemon_sets: &BTreeSet<String>,
-        allow: AllowedEvictions,
-    ) -> SortedPods {
-        let mut sorted = SortedPods::default();
-        for pod in pods {
-            match verdict(&pod, daemon_sets, allow) {
-                PodAction::Evict => sorted.evict.push(pod),
-                PodAction::Stay => sorted.stay.push(pod),
-                PodAction::Refuse(why) => {
-                    let name = pod.target.to_string();
-                    // The chain ends at the emptyDir, but a user has to know everything that needs a permission.
-                    let without_data = AllowedEvictions { emptydir: true, ..allow };
-                    if why == LOCAL_STORAGE
-                        && let PodAction::Refuse(next) = verdict(&pod, daemon_sets, without_data)
-                    {
-                        sorted.refused.entry(next).or_default().push(name.clone());
-                    }
-                    sorted.refused.entry(why).or_default().push(name);
-                }
-            }
-        }
-        sorted
+    pub(crate) fn new(pods: Vec<DrainedPod>, daemon_sets: BTreeSet<String>) -> SortedPods {
+        let stays =
+            |pod: &DrainedPod| matches!(verdict(pod, &daemon_sets, AllowedEvictions::ALL), PodAction::Stay);
+        let (stay, evict) = pods.into_iter().partition(stays);
+        SortedPods { evict, stay, daemon_sets }
     }
 
-    /// Fails if a single pod must not be evicted. The drain then evicts none at all.
-    pub(crate) fn whole(self) -> Result<SortedPods> {
-        if self.refused.is_empty() {
-            return Ok(self);
+    /// Adds what the drain of the node would destroy.
+    pub(crate) fn add_losses(&self, node: &str, permissions: &Permissions, losses: &mut Losses) {
+        for pod in &self.evict {
+            losses.add(node, pod, &self.daemon_sets, permissions);
         }
-        let line = |(why, pods): (&String, &Vec<String>)| format!("{why}: {}", pods.join(", "));
-        let text = self.refused.iter().map(line).collect::<Vec<_>>().join("; ");
-        let mut hints = Vec::new();
-        if self.refused.contains_key(LOCAL_STORAGE) {
-            hints.push(ALLOW_EMPTYDIR);
-        }
-        if self.refused.keys().any(|why| why != LOCAL_STORAGE) {
-            hints.push(ALLOW_UNMANAGED);
-        }
-        Err(Failure::last(text).with_hint(hints.join("; ")).for_certain())
+    }
+
+    /// Returns the same. Fails if a single pod must not be evicted, and the drain then evicts none at all.
+    pub(super) fn allowed_losses(&self, node: &str, permissions: &Permissions) -> Result<Losses> {
+        let mut losses = Losses::default();
+        self.add_losses(node, permissions, &mut losses);
+        losses.refusal().map_or(Ok(losses), Err)
     }
 }
 
@@ -162,61 +141,49 @@ mod tests {
     }
 
     fn judge(pod: DrainedPod, allow: AllowedEvictions) -> String {
-        let sorted = SortedPods::new(vec![pod], &BTreeSet::from(["shop/web".to_string()]), allow);
-        match sorted.whole() {
-            Ok(sorted) if sorted.evict.len() == 1 => "evict".to_string(),
-            Ok(sorted) => format!("{} stays", sorted.stay.len()),
-            Err(failure) => failure.message,
+        match verdict(&pod, &BTreeSet::from(["shop/web".to_string()]), allow) {
+            PodAction::Evict => "evict".to_string(),
+            PodAction::Stay => "stay".to_string(),
+            PodAction::Refuse(why) => why,
         }
     }
 
+    fn refusal(pod: DrainedPod) -> Failure {
+        SortedPods::new(vec![pod], BTreeSet::new()).allowed_losses("w1", &Permissions::default()).unwrap_err()
+    }
+
     #[test]
-    fn messages_are_those_of_kubectl() {
+    fn the_filters_are_those_of_kubectl() {
         let none = AllowedEvictions::default();
         assert_eq!(judge(pod("ReplicaSet", "Running", false, false), none), "evict");
-        assert_eq!(judge(pod("DaemonSet", "Running", true, false), none), "1 stays");
+        assert_eq!(judge(pod("DaemonSet", "Running", true, false), none), "stay");
         assert_eq!(judge(pod("DaemonSet", "Failed", true, false), none), "evict");
-        assert_eq!(judge(pod("", "Running", true, true), none), "1 stays");
-        assert_eq!(judge(pod("", "Running", false, false), none), format!("{UNMANAGED}: shop/web-1"));
-        assert_eq!(
-            judge(pod("ReplicaSet", "Running", true, false), none),
-            format!("{LOCAL_STORAGE}: shop/web-1")
-        );
+        assert_eq!(judge(pod("", "Running", true, true), none), "stay");
+        assert_eq!(judge(pod("", "Running", false, false), none), UNMANAGED);
+        assert_eq!(judge(pod("ReplicaSet", "Running", true, false), none), LOCAL_STORAGE);
         assert_eq!(judge(pod("", "Succeeded", true, false), none), "evict");
         assert_eq!(judge(pod("", "Running", true, false), BOTH), "evict");
     }
 
     #[test]
-    fn a_pod_without_a_controller_fails_the_drain() {
-        let bare = vec![pod("", "Running", false, false)];
-        let failure =
-            SortedPods::new(bare, &BTreeSet::new(), AllowedEvictions::default()).whole().unwrap_err();
-        assert!(failure.certain, "no step before it changes that");
-        assert!(failure.hint.contains("`unmanaged=delete`"), "{}", failure.hint);
-    }
-
-    #[test]
     fn one_refusal_names_all_permissions_that_a_pod_needs() {
-        let refused = |allow| {
-            let pods = vec![pod("", "Running", true, false)];
-            SortedPods::new(pods, &BTreeSet::new(), allow).whole().unwrap_err()
-        };
-        let failure = refused(AllowedEvictions::default());
-        assert_eq!(failure.message, format!("{UNMANAGED}: shop/web-1; {LOCAL_STORAGE}: shop/web-1"));
-        assert_eq!(failure.hint, format!("{ALLOW_EMPTYDIR}; {ALLOW_UNMANAGED}"));
-        let unmanaged = AllowedEvictions { unmanaged: true, ..AllowedEvictions::default() };
-        assert_eq!(refused(unmanaged).hint, ALLOW_EMPTYDIR);
+        let failure = refusal(pod("", "Running", true, false));
+        let text =
+            "a drain would delete the emptyDirs of shop/web-1, and pods that have no controller: shop/web-1";
+        assert_eq!(failure.message, text);
+        assert!(failure.certain, "no step before it changes that");
+        assert!(
+            failure.hint.contains(ALLOW_EMPTYDIR) && failure.hint.contains(ALLOW_UNMANAGED),
+            "{}",
+            failure.hint
+        );
+        assert_eq!(refusal(pod("", "Running", false, false)).hint, ALLOW_UNMANAGED);
     }
 
     #[test]
     fn a_pod_of_a_deleted_daemon_set_is_refused_or_evicted() {
-        let judge = |allow| {
-            SortedPods::new(vec![pod("DaemonSet", "Running", false, false)], &BTreeSet::new(), allow).whole()
-        };
-        assert_eq!(
-            judge(AllowedEvictions::default()).unwrap_err().message,
-            "daemonsets.apps \"web\" not found: shop/web-1"
-        );
-        assert_eq!(judge(BOTH).unwrap().evict.len(), 1);
+        let orphan = pod("DaemonSet", "Running", false, false);
+        assert!(matches!(verdict(&orphan, &BTreeSet::new(), BOTH), PodAction::Evict));
+        assert_eq!(refusal(orphan).message, "a drain would delete pods that have no controller: shop/web-1");
     }
 }

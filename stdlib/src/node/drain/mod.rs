@@ -2,12 +2,16 @@
 //! gone and their volumes are detached. A pod that waits for its round does not delay the others. Neither does one that waits for a
 //! disruption budget, as soon as a new pod for this budget has a node.
 //!
+//! Before the first eviction, it can keep the cordon and wait for the end of Jobs and of pods without a controller. Pods that need
+//! this node keep running meanwhile.
+//!
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use engine::reason::Awaited;
 use futures::StreamExt;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
@@ -20,17 +24,21 @@ use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::{marks, may_take};
 use crate::verb::*;
 use eviction::EvictionResult;
-use filters::{AllowedEvictions, SortedPods};
+use filters::SortedPods;
+use permissions::Permissions;
 use pods::{DrainedPod, daemon_sets, pods_on};
 use rounds::Turn;
 use work::{DrainState, PodToEvict};
 
 mod budget;
+mod contents;
 pub(crate) mod eviction;
 pub(crate) mod filters;
 mod kubelet;
 pub(crate) mod kubevirt;
 pub(crate) mod left_out;
+pub(crate) mod losses;
+pub(crate) mod permissions;
 pub(crate) mod pods;
 pub(crate) mod remaining;
 mod rounds;
@@ -39,6 +47,9 @@ mod work;
 
 /// How often the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The same while the drain waits for Jobs, which can take hours.
+const JOB_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
 /// forces this after six minutes, so a longer wait would not help.
@@ -61,14 +72,15 @@ impl Action for Drain {
         if cx.is_large_run() && !api::live_node(&kube, name).await?.is_unschedulable {
             return Ok(needs("schedulable", "empty"));
         }
-        let own = pod::uid();
-        let list = |source| sort_pods(&kube, name, source, allow(cx), own.as_deref());
+        let permissions = Permissions::of(cx)?;
+        let list = |source| sort_pods(&kube, name, source);
+        let allowed = |sorted: SortedPods| sorted.allowed_losses(name, &permissions).map(|_| sorted.evict);
         // A plan checks all nodes, so the list comes from the cache.
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
-        let mut pods = sorted.whole()?.evict;
+        let mut pods = allowed(sorted)?;
         if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
             // The cached list may be outdated.
-            pods = list(Source::Etcd).await?.whole()?.evict;
+            pods = allowed(list(Source::Etcd).await?)?;
             if pods.is_empty() {
                 return Ok(done("cordoned, nothing left to evict"));
             }
@@ -81,7 +93,11 @@ impl Action for Drain {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let work = begin_drain(cx, &api::client(&cx.ports)?, args::node_of(cx)?).await?;
+        let mut work = DrainState::default();
+        if let Some(reason) = begin_drain(cx, &api::client(&cx.ports)?, args::node_of(cx)?, &mut work).await?
+        {
+            return Ok(pending(&work.to_value(), reason, Duration::ZERO));
+        }
         if work.pods.is_empty() && work.leaves_balancers.is_none() {
             return Ok(Progress::Done(Value::Text("nothing to evict".into())));
         }
@@ -100,6 +116,7 @@ impl Action for Drain {
                     format!("{name} has no kubelet, so it keeps {pods}, which the next one can restart");
                 return Ok(Progress::Noted(Note::from(work.summary()).with_warnings([warning])));
             }
+            Ok(Some(reason)) if work.awaits_jobs.is_some() => (reason, JOB_POLL_INTERVAL),
             Ok(Some(reason)) => (reason, POLL_INTERVAL),
             // The apiserver may be running on this node, or may be restarting.
             Err(failure) if failure.class == Class::Transient => (failure.reason(), 2 * POLL_INTERVAL),
@@ -121,24 +138,52 @@ impl Action for Drain {
     }
 }
 
-/// Cordons a node, and returns the pods to evict.
-async fn begin_drain(cx: &Context, kube: &kube::Client, node: &str) -> Result<DrainState> {
+/// Cordons a node, and adds the pods to evict to a state that has none. Returns why the drain first waits for Jobs, if it does.
+async fn begin_drain(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+) -> Result<Problem> {
+    let mut permissions = Permissions::of(cx)?;
+    let since = work.awaits_jobs.unwrap_or(permissions.now);
+    permissions.waited = permissions.now.saturating_sub(since);
+
     let ours = cordon::cordon(kube, node, &cx.run_id).await?;
-    let sorted = sort_pods(kube, node, Source::Etcd, allow(cx), pod::uid().as_deref()).await?.whole();
-    let sorted = sorted.and_then(|sorted| kubevirt::refuse_denied(&sorted.evict).map(|()| sorted));
-    if sorted.is_err() && ours {
+    let sorted = sort_pods(kube, node, Source::Etcd).await?;
+    let losses =
+        kubevirt::refuse_denied(&sorted.evict).and_then(|()| sorted.allowed_losses(node, &permissions));
+    if losses.is_err() && ours {
         // Nothing was evicted, so restore the previous state of the node.
         cordon::uncordon(kube, node).await?;
     }
-    let sorted = sorted?;
-    let volumes = volumes(kube, &sorted).await?;
-    let mut work = DrainState::new(sorted.evict, volumes);
+    if let Some(reason) = losses?.awaited() {
+        // An autoscaler must not remove the node meanwhile.
+        add_marks(cx, kube, node, work).await?;
+        work.awaits_jobs = Some(since);
+        return Ok(Some(reason.awaiting(Awaited::Applications)));
+    }
+
+    let mut volumes = volumes(kube, &sorted).await?;
+    add_marks(cx, kube, node, work).await?;
+    if let Some(watch) = Watch::of(cx).filter(|_| work.awaits_jobs.is_some()) {
+        watch.forget_finished(node);
+    }
+
+    volumes.append(&mut work.volumes);
+    let new = DrainState::new(sorted.evict, volumes);
+    *work = DrainState { total: work.total + new.total, leaves_balancers: work.leaves_balancers, ..new };
+    Ok(None)
+}
+
+/// Marks a node for load balancers and autoscalers.
+async fn add_marks(cx: &Context, kube: &kube::Client, node: &str, work: &mut DrainState) -> Result<()> {
     if let Some(watch) = Watch::of(cx)
         && marks::add(kube, node, &watch.marks_of(node)).await?
     {
         work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
     }
-    Ok(work)
+    Ok(())
 }
 
 /// Evicts the pods that are due. Returns what the drain waits for, or `None` when the node is empty. `own` is the UID of the
@@ -150,6 +195,12 @@ async fn step(
     work: &mut DrainState,
     own: Option<&str>,
 ) -> Result<Problem> {
+    if work.awaits_jobs.is_some()
+        && let Some(reason) = begin_drain(cx, kube, node, work).await?
+    {
+        return Ok(Some(reason));
+    }
+
     let now = cx.ports.clock.wall();
     if work.leaves_balancers.is_some_and(|until| now < until) {
         return Ok(Some(format!("the load balancers need time to stop sending traffic to {node}").into()));
@@ -261,11 +312,8 @@ async fn finish(
         Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
         Some(_) | None => return wait_for_volumes(kube, node, work, now).await,
     };
-    let mut again = begin_drain(cx, kube, node).await?;
-    again.total += work.total;
-    again.volumes.append(&mut work.volumes);
-    *work = again;
-    Ok(Some(format!("{why}, so its drain begins again").into()))
+    let awaited = begin_drain(cx, kube, node, work).await?;
+    Ok(awaited.or_else(|| Some(format!("{why}, so its drain begins again").into())))
 }
 
 /// Adds the answers to evictions to the state. Each answer has the index of its pod.
@@ -442,21 +490,11 @@ async fn wait_for_volumes(
 }
 
 /// Lists the pods of a node and sorts them.
-pub(crate) async fn sort_pods(
-    kube: &kube::Client,
-    node: &str,
-    source: Source,
-    allow: AllowedEvictions,
-    own: Option<&str>,
-) -> Result<SortedPods> {
+pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: Source) -> Result<SortedPods> {
     let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
     let mut pods = Arc::unwrap_or_clone(pods);
-    // kup itself loses nothing with an emptyDir, because the pod that replaces it restores the run.
-    for pod in pods.iter_mut().filter(|pod| own == Some(pod.target.uid.as_str())) {
-        pod.volumes.retain(|volume| volume.empty_dir.is_none());
-    }
     kubevirt::describe(kube, &mut pods).await?;
-    Ok(SortedPods::new(pods, &daemon_sets, allow))
+    Ok(SortedPods::new(pods, daemon_sets))
 }
 
 /// Returns the persistent volumes that only the pods to evict use. Reading claims needs a right
@@ -493,11 +531,6 @@ pub(crate) fn claims(pod: &DrainedPod) -> Vec<(String, String)> {
         (None, None) => None,
     };
     pod.volumes.iter().filter_map(claim).map(|name| (pod.target.namespace.clone(), name)).collect()
-}
-
-pub(crate) fn allow(cx: &Context) -> AllowedEvictions {
-    let delete = |parameter: &str| args::is(cx, parameter, "delete");
-    AllowedEvictions { emptydir: delete("emptydir"), unmanaged: delete("unmanaged") }
 }
 
 /// Returns the grace period in seconds if the playbook overrides that of the pods.

@@ -5,15 +5,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use k8s_openapi::api::apps::v1::DaemonSet;
-use k8s_openapi::api::core::v1::{Pod, Toleration, Volume};
+use k8s_openapi::api::core::v1::{Pod, Toleration, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
 
+use super::contents::Contents;
 use super::eviction::Target;
 use super::kubevirt::Migration;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
 use crate::verb::*;
+use crate::workload::PodIdentity;
 use crate::workload::REPLACED;
 
 thread_local! {
@@ -46,6 +48,7 @@ pub(crate) struct DrainedPod {
     pub(crate) migration: Option<Migration>,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
     pub(crate) tolerates_cordon: bool,
+    pub(crate) contents: Contents,
 }
 
 /// Lists the pods of a node.
@@ -80,7 +83,25 @@ impl From<&Pod> for DrainedPod {
     fn from(pod: &Pod) -> DrainedPod {
         let meta = &pod.metadata;
         let spec = pod.spec.as_ref();
+        let identity = PodIdentity {
+            namespace: meta.namespace.as_deref().unwrap_or_default(),
+            name: meta.name.as_deref().unwrap_or_default(),
+            generate_name: meta.generate_name.as_deref(),
+            controller: api::controller(meta),
+            labels: meta.labels.as_ref(),
+            replaced: api::annotation(meta, REPLACED),
+        };
+        let containers = spec.into_iter().flat_map(|spec| &spec.containers);
+        let contents = Contents::new(
+            identity,
+            meta.creation_timestamp.as_ref(),
+            spec.and_then(|spec| spec.restart_policy.as_deref()),
+            spec.and_then(|spec| spec.volumes.as_deref()).unwrap_or_default(),
+            containers.flat_map(|container| container.volume_mounts.iter().flatten()),
+        );
+
         DrainedPod {
+            contents,
             target: Target {
                 namespace: meta.namespace.clone().unwrap_or_default(),
                 name: meta.name.clone().unwrap_or_default(),
@@ -118,7 +139,10 @@ struct Object {
 struct Metadata {
     namespace: Option<String>,
     name: Option<String>,
+    generate_name: Option<String>,
     uid: Option<String>,
+    labels: Option<BTreeMap<String, String>>,
+    creation_timestamp: Option<Time>,
     owner_references: Option<Vec<OwnerReference>>,
     annotations: Option<BTreeMap<String, String>>,
     deletion_timestamp: Option<Time>,
@@ -131,6 +155,14 @@ struct Spec {
     volumes: Option<Vec<Volume>>,
     termination_grace_period_seconds: Option<i64>,
     tolerations: Option<Vec<Toleration>>,
+    restart_policy: Option<String>,
+    containers: Option<Vec<Container>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Container {
+    volume_mounts: Option<Vec<VolumeMount>>,
 }
 
 #[derive(Deserialize)]
@@ -143,7 +175,25 @@ impl From<Object> for DrainedPod {
         let spec = spec.unwrap_or_default();
         let mut annotations = metadata.annotations.unwrap_or_default();
         let owner = metadata.owner_references.into_iter().flatten().find(api::is_controller);
+        let identity = PodIdentity {
+            namespace: metadata.namespace.as_deref().unwrap_or_default(),
+            name: metadata.name.as_deref().unwrap_or_default(),
+            generate_name: metadata.generate_name.as_deref(),
+            controller: owner.as_ref(),
+            labels: metadata.labels.as_ref(),
+            replaced: annotations.get(REPLACED).map(String::as_str),
+        };
+        let containers = spec.containers.iter().flatten();
+        let contents = Contents::new(
+            identity,
+            metadata.creation_timestamp.as_ref(),
+            spec.restart_policy.as_deref(),
+            spec.volumes.as_deref().unwrap_or_default(),
+            containers.flat_map(|container| container.volume_mounts.iter().flatten()),
+        );
+
         DrainedPod {
+            contents,
             target: Target {
                 namespace: metadata.namespace.unwrap_or_default(),
                 name: metadata.name.unwrap_or_default(),
@@ -179,7 +229,7 @@ mod tests {
                 "deletionTimestamp": "2026-11-21T12:00:00Z", "finalizers": ["example.com/hold"],
             },
             "spec": {
-                "nodeName": "w1", "containers": [{ "name": "db", "image": "db:1" }], "terminationGracePeriodSeconds": 60,
+                "nodeName": "w1", "containers": [{ "name": "db", "volumeMounts": [{ "name": "tmp", "mountPath": "/tmp" }] }], "terminationGracePeriodSeconds": 60,
                 "volumes": [{ "name": "tmp", "emptyDir": {} }],
             },
             "status": { "phase": "Succeeded", "conditions": [] },

@@ -4,7 +4,7 @@
 use runtime::action::DrainCheck;
 use runtime::port::Ports;
 
-use super::filters::{AllowedEvictions, SortedPods};
+use super::filters::SortedPods;
 use super::pods::{DrainedPod, daemon_sets};
 use crate::api::Source;
 use crate::verb::*;
@@ -26,7 +26,7 @@ impl DrainCheck for RemainingPods {
             }
         };
         let pods = pods.iter().map(DrainedPod::from).filter(|pod| !pod.is_finished && !pod.tolerates_cordon);
-        let left = SortedPods::new(pods.collect(), &sets, AllowedEvictions::ALL).evict;
+        let left = SortedPods::new(pods.collect(), sets).evict;
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
         let number = count(left.len(), "pod");
         let names = first_of(&names, 3);

@@ -380,10 +380,7 @@ async fn one_refused_pod_stops_all_evictions_and_uncordons_the_node() {
     });
     let cx = context(&cluster, "w1", &[]).await;
     let refused = Drain.check(&cx).await.unwrap_err();
-    assert_eq!(
-        refused.message,
-        "cannot delete Pods with local storage (use --delete-emptydir-data to override): shop/cache"
-    );
+    assert!(refused.message.starts_with("a drain would delete the emptyDirs of shop/"), "{refused:?}");
     assert_eq!(Drain.start(&cx, &Value::None).await.unwrap_err(), refused);
     assert_eq!(cluster.get("/api/v1/nodes/w1")["spec"], json!({}));
     assert_eq!(cluster.sent(EVICT_DB), Vec::<Json>::new());
@@ -431,9 +428,13 @@ async fn the_pod_of_kup_is_evicted_last() {
     let cx = context(&cluster, "w1", &[]).await;
     let own = Some("uid-kup");
     let kube = api::client(&cx.ports).unwrap();
-    let refused = sort_pods(&kube, "w1", Source::Etcd, allow(&cx), None).await.unwrap().whole();
-    assert!(refused.is_err_and(|failure| failure.message.contains("local storage")));
-    let sorted = sort_pods(&kube, "w1", Source::Etcd, allow(&cx), own).await.unwrap().whole().unwrap();
+    let sorted = sort_pods(&kube, "w1", Source::Etcd).await.unwrap();
+    let mut permissions = Permissions::of(&cx).unwrap();
+    assert!(
+        sorted.allowed_losses("w1", &permissions).is_err_and(|failure| failure.message.contains("emptyDirs"))
+    );
+    permissions.own = own.map(str::to_string);
+    sorted.allowed_losses("w1", &permissions).unwrap();
     let mut work = DrainState::new(sorted.evict, Vec::new());
     cluster.answer(EVICT_DB, 429, held());
     let reason = step(&cx, &kube, "w1", &mut work, own).await.unwrap().unwrap();

@@ -19,6 +19,8 @@ pub(crate) struct DrainState {
     pub(crate) pods: Vec<PodToEvict>,
     /// The persistent volumes that must be detached after the evictions.
     pub(crate) volumes: Vec<String>,
+    /// Since when it waits for the end of Jobs and bare pods, as the time since the Unix epoch. It has no `pods` until then.
+    pub(crate) awaits_jobs: Option<Duration>,
     /// When the last pod was gone, as the time since the Unix epoch.
     pub(crate) gone: Option<Duration>,
     /// Since when the kubelet cannot stop pods, as the time since the Unix epoch.
@@ -108,6 +110,7 @@ impl DrainState {
             ("volumes", texts(&self.volumes)),
             ("gone", time(self.gone)),
             ("away", time(self.away)),
+            ("jobs", time(self.awaits_jobs)),
             ("balancers", time(self.leaves_balancers)),
             (BLOCKED_BY, texts(&self.blocked_by)),
         ])
@@ -143,6 +146,7 @@ fn read(value: &Value) -> Option<DrainState> {
         gone: read_time(value.get("gone")?),
         // Older journals do not have these fields.
         away: value.get("away").and_then(read_time),
+        awaits_jobs: value.get("jobs").and_then(read_time),
         leaves_balancers: value.get("balancers").and_then(read_time),
         blocked_by: read_texts(value.get(BLOCKED_BY)),
     })

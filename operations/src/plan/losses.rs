@@ -1,0 +1,110 @@
+//! Describes what the drains of a plan destroy: one warning for all emptyDirs, and one for the work that does not come back.
+
+use engine::event::Failure;
+use engine::plan::StepId;
+use stdlib::drain_forecast::{Decision, Loss, LossKind, Losses, is_refusal};
+
+use crate::plan::reasons::{Entry, Reason, Topic};
+use crate::wording::count;
+
+const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such pods, and `job_selector` chooses them by their labels";
+
+/// Returns the warnings about the losses that the drains do not refuse, and that no person has accepted.
+pub(super) fn warnings(losses: &Losses) -> Vec<Reason> {
+    let allowed = losses.with(Decision::Allowed).into_iter();
+    let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
+    [emptydirs(&data), lost_work(&work), awaited(&losses.with(Decision::Awaited))]
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+fn emptydirs(losses: &[&Loss]) -> Option<Reason> {
+    let fix = |finding: &str| {
+        format!(
+            "check that you do not need these data, or save them before; record this with `--accept {finding} --why \"...\"`"
+        )
+    };
+    if let [loss] = losses {
+        let text =
+            format!("loss of data: the drain of {} deletes its emptyDirs: {}", loss.nodes(), loss.details());
+        let finding = format!("data-loss@{}", loss.application);
+        return Some(Reason::new(Topic::DataLoss, &loss.application, text).with_fix(fix(&finding)));
+    }
+
+    let mut text = "loss of data: the drains delete their emptyDirs, but no persistent volume".to_string();
+    match losses.iter().filter(|loss| loss.stands_out()).count() {
+        0 => text += "; all seem to have only temporary files there",
+        some if some < losses.len() => {
+            text += &format!("; {some} may have data there, and the others temporary files")
+        }
+        _ => {}
+    }
+    Some(group(Topic::DataLoss, losses, text)?.with_fix(fix("data-loss")))
+}
+
+fn lost_work(losses: &[&Loss]) -> Option<Reason> {
+    let mut fixes = Vec::new();
+    if losses.iter().any(|loss| loss.ends_by_itself) {
+        fixes.push(WAIT);
+    }
+    if losses.iter().any(|loss| loss.kind == LossKind::BarePod) {
+        fixes.push("create pods without a controller again after the run; record this with `--accept data-loss@NAME --why \"...\"`");
+    }
+
+    let reason = match losses {
+        [loss] if loss.kind == LossKind::BarePod => {
+            let text = format!("loss of data: a drain deletes {}", loss.details());
+            Reason::new(Topic::LostWork, &loss.application, text)
+        }
+        [loss] => {
+            let text = format!("a drain ends {}; the Job starts again, or fails for good", loss.details());
+            Reason::new(Topic::LostWork, &loss.application, text)
+        }
+        _ => group(Topic::LostWork, losses, "the drains end work that does not come back".to_string())?,
+    };
+    Some(reason.with_fix(fixes.join("; ")))
+}
+
+fn awaited(losses: &[&Loss]) -> Option<Reason> {
+    let text = "the drains wait for the end of these pods, which the duration does not include".to_string();
+    group(Topic::Delay, losses, text)
+}
+
+/// Returns one reason for some losses, or `None` if there are none.
+fn group(topic: Topic, losses: &[&Loss], text: String) -> Option<Reason> {
+    if losses.is_empty() {
+        return None;
+    }
+    Some(Reason::new(topic, count(losses.len(), "application"), text).with_entries(entries(losses)))
+}
+
+/// Returns an entry for each loss. The oldest work comes first.
+pub(super) fn entries(losses: &[&Loss]) -> Vec<Entry> {
+    let mut losses = losses.to_vec();
+    losses.sort_by_key(|loss| {
+        std::cmp::Reverse(if loss.kind == LossKind::EmptyDirs { None } else { loss.age })
+    });
+
+    let entry = |loss: &Loss| Entry {
+        application: loss.application.clone(),
+        text: loss.details(),
+        stands_out: loss.stands_out(),
+    };
+    losses.into_iter().map(entry).collect()
+}
+
+/// Replaces the refusals of single drains by one for the whole plan, because one decision answers them all.
+pub(super) fn join_refusals(failures: &mut Vec<(StepId, Failure)>, losses: &Losses) {
+    let Some(whole) = losses.refusal() else { return };
+    let Some((first, failure)) = failures.iter_mut().find(|(_, failure)| is_refusal(&failure.hint)) else {
+        return;
+    };
+
+    // A check has already looked at all nodes, and its finding has a name.
+    if failure.findings.is_empty() {
+        *failure = whole;
+    }
+    let first = *first;
+    failures.retain(|(step, failure)| *step == first || !is_refusal(&failure.hint));
+}

@@ -1,0 +1,64 @@
+//! With a batch of one, the next worker gets its new kubeadm while the applications of the previous one recover.
+
+use serde_json::Value;
+
+use crate::support::Kup;
+
+const UP: &str = "run std/kubeadm-minor --set target=v1.37.3 --set batch=1 --sim c.toml --yes --json";
+
+fn cluster() -> Kup {
+    let web = "{ name = \"web\", replicas = 8, startup = \"40s\" }";
+    let shape = format!(
+        "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{{ name = \"w\", count = 4 }}]\nworkload = [{web}]\n"
+    );
+    Kup::new().with("c.toml", shape)
+}
+
+/// Returns the place of the first event of a type for a step of the workers.
+#[track_caller]
+fn place(events: &[Value], kind: &str, step: &str) -> usize {
+    let key = format!("workers/{step}");
+    events.iter().position(|event| event["type"] == kind && event["step"] == key).expect(step)
+}
+
+fn is_prepared_ahead(events: &[Value], previous: &str, next: &str) -> bool {
+    let recovered = place(events, "step_done", &format!("{previous}/wait-applications"));
+    assert!(recovered < place(events, "attempt_started", &format!("{next}/kubeadm-upgrade-node")));
+    place(events, "step_done", &format!("{next}/install")) < recovered
+}
+
+#[test]
+fn only_harmless_steps_begin_before_the_applications_have_recovered() {
+    let events = cluster().run(UP).exits(0).json();
+    assert!(!is_prepared_ahead(&events, "w1", "w2"), "w1 is the canary");
+    assert!(is_prepared_ahead(&events, "w2", "w3"));
+    assert!(is_prepared_ahead(&events, "w3", "w4"));
+}
+
+#[test]
+fn no_node_begins_early_in_a_window() {
+    let events = cluster().enter(&format!("{UP} --set 'window=Thu 00:00-12:00 UTC'")).exits(0).json();
+    assert!(!is_prepared_ahead(&events, "w2", "w3"));
+}
+
+#[test]
+fn a_prepared_node_is_not_drained_until_the_previous_one_has_recovered() {
+    let kup = cluster();
+    let touches_w3 = |events: &[Value], action: &str| {
+        events.iter().any(|event| {
+            event["node"] == "w3" && event["action"] == action && event["type"] == "attempt_started"
+        })
+    };
+
+    let events = kup.run(&format!("{UP} --set recovery_timeout=5s --set canary=0")).exits(3).json();
+    assert!(!touches_w3(&events, "package repository"));
+    let started =
+        |step: &str| events.iter().any(|event| event["step"] == step && event["type"] == "attempt_started");
+    assert!(started("workers/w2/install") && !started("workers/w2/kubeadm-upgrade-node"));
+
+    let events = kup.run("resume --set recovery_timeout=10m --yes --json").exits(0).json();
+    assert!(
+        place(&events, "step_done", "w1/wait-applications")
+            < place(&events, "attempt_started", "w2/kubeadm-upgrade-node")
+    );
+}
