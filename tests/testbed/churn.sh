@@ -1,0 +1,26 @@
+#!/usr/bin/env bash
+# churn.sh: drains all workers of a real control plane while its applications change, and checks the promise and the forecast.
+# Takes about 90 s. It needs the programs of tests/get-tools.sh, and a built kup.
+#   KUP=PATH    the kup to test, instead of the last build of tests/run.sh
+set -euo pipefail
+cd "$(dirname "$0")/../.."
+here=$PWD/tests/testbed
+cache=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
+kup=${KUP:-${CARGO_TARGET_DIR:-$cache/target}/debug/kup}
+ip=127.0.7.2 # an address of its own, so that the usual ports are free
+say() { printf '== [%4ds] %s\n' "$SECONDS" "$*" >&2; }
+die() { say "ERROR: $*"; exit 1; }
+
+declare -A folders=([etcd]=etcd-3.6.5 [kube-apiserver]=conda/bin [kube-controller-manager]=conda/bin [kube-scheduler]=conda/bin)
+[ -x "$kup" ] || die "$kup is missing; tests/run.sh builds it"
+for name in "${!folders[@]}"; do
+  [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"
+done
+
+# shellcheck disable=SC2034
+controllers=,job-controller,cronjob-controller,persistentvolume-binder-controller
+. "$here/control-plane.sh"
+
+say "draining the workers"
+python3 -B "$here/churn/main.py" "$(realpath "$kup")" "$dir" "$ip" "$token" || die "the test has failed; the reasons are printed above"
+say "done"
