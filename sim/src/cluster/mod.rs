@@ -4,6 +4,7 @@ mod fixed_objects;
 mod hosts;
 mod initial_objects;
 mod scenario;
+mod volumes;
 mod workloads;
 
 use std::fmt;

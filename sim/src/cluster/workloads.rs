@@ -35,10 +35,10 @@ impl Workload {
         if self.kind == WorkloadKind::StatefulSet {
             object["spec"]["serviceName"] = json!(self.name);
         }
-        let spec = &mut object["spec"]["template"]["spec"];
-        self.add_pod_settings(shape, spec);
+        self.add_pod_settings(shape, &mut object["spec"]["template"]["spec"]);
+        self.mount_local_volumes(&mut object);
         if self.kind == WorkloadKind::Pod {
-            let spec = spec.take();
+            let spec = object["spec"]["template"]["spec"].take();
             let status = json!({"phase": "Pending"});
             return json!({"apiVersion": "v1", "kind": "Pod", "metadata": object["metadata"], "spec": spec, "status": status});
         }
@@ -106,6 +106,7 @@ impl Shape {
 pub(super) fn objects(shape: &Shape, workloads: &[Workload]) -> Vec<Value> {
     let namespaces: BTreeSet<&str> = workloads.iter().map(|workload| workload.namespace.as_str()).collect();
     let objects = namespaces.into_iter().map(fixed_objects::namespace);
+    let objects = objects.chain(workloads.iter().flat_map(Workload::volume_objects));
     let objects = objects.chain(workloads.iter().map(|workload| workload.object(shape)));
     objects.chain(shape.budgets.iter().map(Budget::object)).collect()
 }
@@ -142,6 +143,13 @@ mod tests {
     }
 
     #[test]
+    fn pods_run_on_the_nodes_of_their_local_volumes() {
+        let set = "kind = \"StatefulSet\"\nreplicas = 3\nlocal_volumes = [\"w2\", \"w2\", \"w1\"]\n";
+        assert_eq!(nodes(set), ["w1", "w2", "w2"]);
+        assert_eq!(nodes("replicas = 2\nlocal_volumes = [\"w2\"]\n"), ["w2", "w2"]);
+    }
+
+    #[test]
     fn pods_without_room_are_not_scheduled() {
         assert_eq!(nodes("replicas = 3\none_per_node = true\n"), ["", "w1", "w2"]);
         assert_eq!(nodes("replicas = 3\ncpu = \"1500m\"\n"), ["", "w1", "w2"]);
@@ -175,6 +183,11 @@ mod tests {
             ("[[workload]]\nname = \"a\"\nkind = \"Pod\"\nreplicas = 6\n", "`default/a` is a single pod"),
             ("[[workload]]\nname = \"a\"\ncpu = \"much\"\n", "`much` is not a quantity"),
             ("[[workload]]\nname = \"a\"\npools = [\"x\"]\n", "there is no pool `x`"),
+            ("[[workload]]\nname = \"a\"\nlocal_volumes = [\"w9\"]\n", "there is no node `w9`"),
+            (
+                "[[workload]]\nname = \"a\"\nlocal_volumes = [\"w1\", \"w2\"]\n",
+                "`local_volumes` needs one node",
+            ),
             ("[[budget]]\nname = \"a\"\nmin_available = 1\n", "there is no workload `default/a`"),
             ("[[pool]]\nname = \"x\"\ncount = 2\nnodes = [\"a\"]\n", "2 nodes cannot have 1 names"),
             ("[[pool]]\nname = \"x\"\ncount = 1\nnodes = [\"A\"]\n", "`A` cannot be the name of a node"),

@@ -178,7 +178,11 @@ impl<'a> Round<'a> {
     /// Selects nodes for new pods of an owner, if the cluster is large. The pods then need no version without a node.
     pub(super) fn select_early(&mut self, world: &World, owner: &Value, count: usize) -> Vec<Host<'a>> {
         let template = object::field_in(owner, "spec", "template");
-        let is_early = self.is_up && world.store.has_many_pods() && pod::node(template).is_empty();
+        // A template has no namespace in which its claims could be found.
+        let is_early = self.is_up
+            && world.store.has_many_pods()
+            && pod::node(template).is_empty()
+            && pod::claims(template).next().is_none();
         let Some(owner) = self.cache.owned.get_index_of(object::uid(owner)).filter(|_| is_early) else {
             return Vec::new();
         };
@@ -206,7 +210,7 @@ impl<'a> Round<'a> {
             self.order = Some(Order::new(cache, &count_pods(world, cache, self.revision)));
         }
         self.count_pods_of(owner);
-        let best = self.best_node(object, needs)?;
+        let best = self.best_node(object, needs, &volume_terms(world, object))?;
         let index = cache.sorted[best.at];
         self.order.as_mut()?.add_pod(best.pods, best.at);
         self.same[index] += 1;
@@ -232,8 +236,8 @@ impl<'a> Round<'a> {
         }
     }
 
-    /// Returns the node with the lowest load on which a pod fits.
-    fn best_node(&mut self, object: &Value, needs: Resources) -> Option<Candidate<'a>> {
+    /// Returns the node with the lowest load on which a pod fits. `volumes` is the result of [`volume_terms`].
+    fn best_node(&mut self, object: &Value, needs: Resources, volumes: &[&Value]) -> Option<Candidate<'a>> {
         let cache = self.cache;
         let allowed = self.placements.of(object, cache.on_nodes.len());
         let wants_own_node = wants_own_node(object);
@@ -247,6 +251,12 @@ impl<'a> Round<'a> {
             }
             let Some((host, node)) = cache.node_at(index) else { continue };
             if pods as i64 >= node.room || (wants_own_node && others > 0) {
+                continue;
+            }
+            if !volumes
+                .iter()
+                .all(|terms| object::items(terms).any(|term| label_selector::selects(term, &node.labels)))
+            {
                 continue;
             }
             if let Allowed::Unknown = allowed[index] {
@@ -266,6 +276,23 @@ impl<'a> Round<'a> {
         }
         best
     }
+}
+
+/// Returns the terms of each volume of a pod that only some nodes can reach. A node must match one term of each.
+fn volume_terms<'w>(world: &'w World, object: &Value) -> Vec<&'w Value> {
+    let mut all = Vec::new();
+    for claim in pod::claims(object) {
+        if let Some(claim) = world.store.get("persistentvolumeclaims", object::namespace(object), claim)
+            && let Some(name) = claim["spec"]["volumeName"].as_str()
+            && let Some(volume) = world.store.get("persistentvolumes", "", name)
+        {
+            let terms = &volume["spec"]["nodeAffinity"]["required"]["nodeSelectorTerms"];
+            if terms.is_array() {
+                all.push(terms);
+            }
+        }
+    }
+    all
 }
 
 /// Returns the number of pods on each node, by its index. This round has already created and deleted pods that the cache does not

@@ -318,6 +318,10 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
             let mut new = pod::from_template(owner, &owner["spec"]["template"], &pod_name);
             new["metadata"]["labels"]["controller-revision-hash"] = json!(hash);
             new["metadata"]["labels"]["statefulset.kubernetes.io/pod-name"] = json!(pod_name);
+            for template in object::items(object::field_in(owner, "spec", "volumeClaimTemplates")) {
+                let volume = object::name(template);
+                pod::add_claim(&mut new["spec"], volume, &format!("{volume}-{pod_name}"));
+            }
             world.store.insert("pods", new);
         }
     }

@@ -68,6 +68,19 @@ pub(crate) fn from_template(owner: &Value, template: &Value, name: &str) -> Valu
     from_fields([("metadata", metadata), ("spec", spec), ("status", status)])
 }
 
+/// Adds a volume with a claim to the `spec` of a pod.
+pub(crate) fn add_claim(spec: &mut Value, volume: &str, claim: &str) {
+    let mut volumes = spec["volumes"].as_array().cloned().unwrap_or_default();
+    volumes.push(json!({"name": volume, "persistentVolumeClaim": {"claimName": claim}}));
+    spec["volumes"] = Value::Array(volumes);
+}
+
+/// Returns the names of the claims of a pod, or of a template.
+pub(crate) fn claims(pod: &Value) -> impl Iterator<Item = &str> {
+    let volumes = super::items(field_in(pod, "spec", "volumes"));
+    volumes.filter_map(|volume| field_in(volume, "persistentVolumeClaim", "claimName").as_str())
+}
+
 /// Sets only the parts of [`set_ready`] that something reads. A large cluster copies, writes and parses each pod many times, and
 /// the other parts would be a third of the pod.
 pub(crate) fn set_ready_briefly(pod: &mut Value, now: &str) {

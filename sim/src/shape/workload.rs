@@ -34,6 +34,9 @@ pub struct Workload {
     pub one_per_node: bool,
     /// Whether the pods have data in an emptyDir.
     pub emptydir: bool,
+    /// The nodes of its local volumes. A StatefulSet has one for each pod, and the pods of a Deployment share one.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub local_volumes: Vec<String>,
     /// How long the pods may take to stop.
     #[serde(with = "jiff::fmt::serde::unsigned_duration::friendly::compact::required")]
     pub grace_period: Duration,
@@ -99,6 +102,7 @@ impl Default for Workload {
             pools: Vec::new(),
             one_per_node: false,
             emptydir: false,
+            local_volumes: Vec::new(),
             grace_period: Duration::from_secs(30),
             startup: Duration::ZERO,
             image: None,
@@ -144,11 +148,43 @@ pub(super) fn check(shape: &Shape) -> Result<(), ShapeError> {
             return invalid(format!("workload `{namespace}/{name}` is a single pod: {hint}"));
         }
         check_quantities(cpu.iter().chain(memory))?;
+        check_local_volumes(shape, workload)?;
         if let Some(pool) = pools.iter().find(|name| shape.pools.iter().all(|pool| pool.name != **name)) {
             return invalid(format!("workload `{namespace}/{name}`: there is no pool `{pool}`"));
         }
     }
     shape.budgets.iter().try_for_each(|budget| check_budget(budget, &known))
+}
+
+/// Checks that a workload has the right number of local volumes, on nodes that take pods.
+fn check_local_volumes(shape: &Shape, workload: &Workload) -> Result<(), ShapeError> {
+    let Workload { name, namespace, kind, replicas, local_volumes, .. } = workload;
+    if local_volumes.is_empty() {
+        return Ok(());
+    }
+
+    let (wanted, rule) = match kind {
+        WorkloadKind::StatefulSet => (*replicas, "needs one node for each replica"),
+        WorkloadKind::Deployment | WorkloadKind::Pod => {
+            (1, "needs one node; only a StatefulSet has several volumes")
+        }
+        WorkloadKind::DaemonSet => (0, "has no meaning for a DaemonSet, whose pods never move"),
+    };
+    if local_volumes.len() != wanted {
+        return invalid(format!("workload `{namespace}/{name}`: `local_volumes` {rule}"));
+    }
+
+    for node in local_volumes {
+        if !shape.has_node(node) {
+            return invalid(format!("workload `{namespace}/{name}`: there is no node `{node}`"));
+        }
+        if shape.workers() > 0 && shape.pool_of(node).is_none() {
+            return invalid(format!(
+                "workload `{namespace}/{name}`: `{node}` is not a worker, so it takes no pods"
+            ));
+        }
+    }
+    Ok(())
 }
 
 /// Checks a budget. `workloads` has the namespaces and names of all workloads.

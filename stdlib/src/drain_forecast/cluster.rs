@@ -7,16 +7,15 @@ use std::time::Duration;
 
 use engine::plan::Plan;
 use indexmap::IndexMap;
-use k8s_openapi::api::core::v1::{Node, NodeSelector, ObjectReference, Pod, PodSpec, VolumeNodeAffinity};
+use k8s_openapi::api::core::v1::{Node, Pod, PodSpec};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::ObjectMeta;
-use serde::Deserialize;
 
 use super::application::App;
 use super::budget::BudgetState;
 use super::placement::{Demand, Placement};
+use super::volumes::Volumes;
 use crate::applications::{Controller, annotations, startup_allowance};
-use crate::node::drain::claims;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::kubevirt::Migration;
 use crate::node::drain::pods::DrainedPod;
@@ -38,22 +37,13 @@ pub(super) struct Objects {
     pub(super) budgets: Vec<PodDisruptionBudget>,
     /// The `namespace/name` of all DaemonSets.
     pub(super) daemon_sets: BTreeSet<String>,
-    pub(super) volumes: Vec<api::Spec<VolumeSpec>>,
+    pub(super) volumes: Volumes,
     /// The webhooks without which no pod can be created, each with the `namespace/name` of the pods that answer.
     pub(super) webhooks: Vec<(Webhook, Vec<String>)>,
     /// The names of all webhooks, if kup may read them.
     pub(super) webhook_names: Option<Vec<String>>,
     /// When they were read, as the time since the Unix epoch.
     pub(super) read_at: Duration,
-}
-
-/// The parts of a PersistentVolume that a forecast needs.
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-pub(super) struct VolumeSpec {
-    claim_ref: Option<ObjectReference>,
-    access_modes: Option<Vec<String>>,
-    node_affinity: Option<VolumeNodeAffinity>,
 }
 
 /// A cluster whose drains can be forecast.
@@ -71,7 +61,7 @@ pub struct Cluster {
     pub(super) waits: bool,
     read_at: Duration,
     daemon_sets: BTreeSet<String>,
-    volumes: HashMap<(String, String), Volume>,
+    volumes: Volumes,
     webhooks: Vec<(Webhook, Vec<String>)>,
     webhook_names: Option<Vec<String>>,
     /// The pods that answer webhooks, by the index of the webhook.
@@ -115,15 +105,6 @@ pub(super) struct PodState {
 /// The labels of a pod. Most pods of a controller share them.
 pub(super) type Labels = Arc<BTreeMap<String, String>>;
 
-/// The volume of a claim.
-#[derive(Clone)]
-struct Volume {
-    /// The nodes that can use it. Without a selector, all of them can.
-    nodes: Option<NodeSelector>,
-    /// Whether pods on several nodes can use it at the same time.
-    is_shared: bool,
-}
-
 impl PodState {
     /// Returns whether it is Ready now.
     pub(super) fn is_healthy(&self) -> bool {
@@ -143,7 +124,7 @@ impl Cluster {
         Cluster {
             placement: Placement::new(nodes),
             daemon_sets,
-            volumes: volumes.into_iter().filter_map(volume).collect(),
+            volumes,
             webhooks,
             webhook_names,
             read_at,
@@ -178,11 +159,8 @@ impl Cluster {
         self.describe_app(app, pod, spec, !budgets.is_empty());
         self.apps[app].has_young_pod |= is_young;
 
-        let claims = claims(drained);
-        let volumes: Vec<&Volume> = claims.iter().filter_map(|claim| self.volumes.get(claim)).collect();
-        let reachable: Vec<&NodeSelector> =
-            volumes.iter().filter_map(|volume| volume.nodes.as_ref()).collect();
-        let is_alone = volumes.iter().any(|volume| !volume.is_shared);
+        let reachable = self.volumes.selectors(pod);
+        let is_alone = self.volumes.has_exclusive(pod);
         let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
 
         let verdict = |emptydir, unmanaged| {
@@ -488,15 +466,6 @@ impl Cluster {
 /// Returns those of some budgets that are not deleted.
 pub(super) fn existing(all: &[BudgetState], budgets: &[usize]) -> Vec<usize> {
     budgets.iter().copied().filter(|budget| !all[*budget].change.is_deleted).collect()
-}
-
-/// Returns a volume by the namespace and the name of its claim.
-fn volume(volume: api::Spec<VolumeSpec>) -> Option<((String, String), Volume)> {
-    let spec = volume.spec?;
-    let claim = spec.claim_ref?;
-    let is_shared = spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many"));
-    let nodes = spec.node_affinity.and_then(|affinity| affinity.required);
-    Some(((claim.namespace?, claim.name?), Volume { nodes, is_shared }))
 }
 
 /// Returns how many seconds a pod needed on its node until it was Ready, or `None` if this is unknown.

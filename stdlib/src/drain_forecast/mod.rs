@@ -21,6 +21,7 @@ mod placement;
 #[cfg(test)]
 mod tests;
 mod timeline;
+mod volumes;
 mod warnings;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -30,7 +31,7 @@ use dsl::program::Kind;
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 use k8s_openapi::api::apps::v1::{Deployment, StatefulSet};
-use k8s_openapi::api::core::v1::{Node, PersistentVolume, Pod};
+use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use runtime::port::Ports;
@@ -53,6 +54,7 @@ pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub use self::pace::Pace;
 pub use self::timeline::{Seen, Timeline};
+pub use self::volumes::Volumes;
 pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
 pub use crate::scheduling::budget_index::BudgetIndex;
 
@@ -357,7 +359,7 @@ async fn read_with_new_nodes(
     let old = nodes.iter().filter(|node| replaced.contains(api::name(&node.metadata)));
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
-    let volumes = api::parts::<PersistentVolume, _>("list the persistent volumes", &kube).await;
+    let volumes = Volumes::read(&kube).await;
     let all = webhooks::all(&kube).await;
     let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
     let webhooks = async { required_webhooks(&kube, all?).await }.await;

@@ -67,7 +67,7 @@ impl Table {
     fn cluster(&self) -> Cluster {
         let nodes = read(&self.nodes);
         let budgets = read(&self.budgets);
-        let volumes = read(&self.volumes);
+        let volumes = Volumes::new(read(&self.volumes));
         self.with_pods(Objects { nodes, budgets, volumes, ..Objects::default() })
     }
 

@@ -35,6 +35,7 @@ pub fn hide_names(shape: &mut Shape) {
         let place = planes.iter().position(|plane| plane == node).unwrap_or_default();
         *node = format!("cp{}", place + 1);
     }
+    let old_nodes = [planes, shape.worker_names()].concat();
     shape.control_plane_nodes.clear();
     for pool in &mut shape.pools {
         // The nodes get the name of their pool with a number.
@@ -51,7 +52,11 @@ pub fn hide_names(shape: &mut Shape) {
             }
         }
     }
+    let new_nodes = [shape.control_plane_names(), shape.worker_names()].concat();
+    let nodes: HashMap<String, String> = old_nodes.into_iter().zip(new_nodes).collect();
     for workload in shape.workloads.iter_mut().flatten() {
+        workload.local_volumes =
+            workload.local_volumes.iter().filter_map(|node| nodes.get(node).cloned()).collect();
         names.replace("namespace#", &mut workload.namespace);
         names.replace("app#", &mut workload.name);
         workload.pools.iter_mut().for_each(|pool| names.replace("pool#-", pool));

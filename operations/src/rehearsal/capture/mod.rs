@@ -1,5 +1,5 @@
-//! Copies a cluster into a shape file, so that `--sim` can simulate a similar one. This reads nodes, pods and disruption budgets
-//! through the API. It never reads Secrets, and logs in to no node.
+//! Copies a cluster into a shape file, so that `--sim` can simulate a similar one. This reads nodes, pods, persistent volumes and
+//! disruption budgets through the API. It never reads Secrets, and logs in to no node.
 
 mod anonymous;
 mod nodes;
@@ -8,9 +8,10 @@ mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::event::Failure;
+use engine::event::{Class, Failure};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use sim::Shape;
+use stdlib::drain_forecast::Volumes;
 use stdlib::inventory::{each_object, guess};
 
 pub use self::anonymous::hide_names;
@@ -64,8 +65,16 @@ pub(crate) async fn copy(kube: &kube::Client) -> Result<Copied, Failure> {
     })
     .await?;
     each_object("list the disruption budgets", kube, |budget| budgets.push(budget)).await?;
-    let mut pods = Pods::new(budgets);
-    each_object("list the pods", kube, |pod: Pod| pods.add(pod, &mut differences)).await?;
+    let volumes = match Volumes::read(kube).await {
+        Err(failure) if failure.class == Class::Final => {
+            differences.add("the copy has no local volumes", failure.message);
+            Volumes::default()
+        }
+        volumes => volumes?,
+    };
+
+    let mut pods = Pods::new(budgets, volumes);
+    each_object("list the pods", kube, |pod: Pod| pods.add(pod, &nodes, &mut differences)).await?;
     let mut shape = nodes::shape(&inventory, &nodes, pods.etcd_servers.len(), &mut differences)?;
     pods.describe(&mut shape, &nodes, &mut differences);
     Ok(Copied { shape, differences })
@@ -135,6 +144,7 @@ cpu = "1500m"
 memory = "2Gi"
 one_per_node = true
 emptydir = true
+local_volumes = ["node-21.example.com", "node-17.example.com", "node-18.example.com"]
 grace_period = "5m"
 
 [[workload]]

@@ -4,13 +4,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use k8s_openapi::api::core::v1::{Container, Pod};
+use k8s_openapi::api::core::v1::{Container, Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 use sim::quantity::thousandths;
 use sim::{Budget, PodCount, Shape, Workload, WorkloadKind};
-use stdlib::drain_forecast::{BudgetIndex, budget_operator};
+use stdlib::drain_forecast::{BudgetIndex, Volumes, budget_operator};
 use stdlib::inventory::etcd_servers;
 use stdlib::preflight::{is_addon, may_take, selects};
 
@@ -28,6 +28,7 @@ pub(super) struct Pods {
     /// The budgets, and how many pods of each workload they select.
     budgets: Vec<(PodDisruptionBudget, BTreeMap<Key, usize>)>,
     budget_index: BudgetIndex,
+    volumes: Volumes,
     /// The etcd servers that the apiservers use.
     pub(super) etcd_servers: BTreeSet<String>,
 }
@@ -38,16 +39,18 @@ struct Group {
     pod: Pod,
     count: usize,
     nodes: BTreeSet<String>,
+    /// The node of each pod that no other node can run.
+    pinned: Vec<String>,
 }
 
 impl Pods {
-    pub(super) fn new(budgets: Vec<PodDisruptionBudget>) -> Pods {
+    pub(super) fn new(budgets: Vec<PodDisruptionBudget>, volumes: Volumes) -> Pods {
         let budget_index = BudgetIndex::new(&budgets);
         let budgets = budgets.into_iter().map(|budget| (budget, BTreeMap::new())).collect();
-        Pods { workloads: BTreeMap::new(), budgets, budget_index, etcd_servers: BTreeSet::new() }
+        Pods { workloads: BTreeMap::new(), budgets, budget_index, volumes, etcd_servers: BTreeSet::new() }
     }
 
-    pub(super) fn add(&mut self, pod: Pod, differences: &mut Differences) {
+    pub(super) fn add(&mut self, pod: Pod, nodes: &Nodes, differences: &mut Differences) {
         if pod.annotations().contains_key("kubernetes.io/config.mirror") {
             self.etcd_servers.extend(etcd_servers(&pod));
             return;
@@ -66,9 +69,38 @@ impl Pods {
             }
         }
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
-        let group = self.workloads.entry(key).or_insert(Group { pod, count: 0, nodes: BTreeSet::new() });
+        let can_run = |other: &Node| may_take(other, &pod) && self.volumes.reach(&pod, other);
+        let is_pinned = key.2 != WorkloadKind::DaemonSet
+            && !nodes.iter().any(|(name, other)| Some(name) != node.as_ref() && can_run(other));
+
+        let group = self.workloads.entry(key);
+        let group = group.or_insert(Group { pod, count: 0, nodes: BTreeSet::new(), pinned: Vec::new() });
         group.count += 1;
+        if is_pinned {
+            group.pinned.extend(node.clone());
+        }
         group.nodes.extend(node);
+    }
+
+    /// Returns the nodes for the `local_volumes` of a workload whose pods cannot move. A shape has no other way to bind a pod to
+    /// one node of a pool, so they also stand for a node affinity.
+    fn local_volumes(&self, shape: &Shape, kind: WorkloadKind, group: &Group) -> Vec<String> {
+        let mut nodes = group.pinned.clone();
+        let shares_pool = |node: &String| shape.pool_of(node).is_some_and(|(pool, _)| pool.count > 1);
+        let takes_pods =
+            |node: &String| shape.has_node(node) && (shape.workers() == 0 || shape.pool_of(node).is_some());
+        let is_needed = self.volumes.has_limited(&group.pod) || nodes.iter().any(shares_pool);
+        if nodes.len() < group.count || !is_needed || !nodes.iter().all(takes_pods) {
+            return Vec::new();
+        }
+
+        if kind != WorkloadKind::StatefulSet {
+            nodes.dedup();
+            if nodes.len() > 1 {
+                return Vec::new();
+            }
+        }
+        nodes
     }
 
     /// Adds the workloads and budgets to a shape that has the nodes.
@@ -124,8 +156,10 @@ impl Pods {
                 WorkloadKind::Deployment | WorkloadKind::StatefulSet => group.count,
                 WorkloadKind::DaemonSet | WorkloadKind::Pod => 1,
             };
-            note_differences(key, &group.pod, differences);
-            let copy = Workload { name, namespace, kind, replicas, pools, ..workload(&group.pod) };
+            let local_volumes = self.local_volumes(shape, kind, group);
+            note_differences(key, &group.pod, !local_volumes.is_empty(), differences);
+            let copy =
+                Workload { name, namespace, kind, replicas, pools, local_volumes, ..workload(&group.pod) };
             workloads.insert(key, copy);
         }
         workloads
@@ -184,7 +218,7 @@ fn pools(
         // Its controller binds each pod to a node.
         WorkloadKind::DaemonSet => group.nodes.contains(name),
         WorkloadKind::Deployment | WorkloadKind::StatefulSet | WorkloadKind::Pod => {
-            nodes.get(name).is_some_and(|node| may_take(node, &group.pod))
+            group.pinned.contains(name) || nodes.get(name).is_some_and(|node| may_take(node, &group.pod))
         }
     };
     let pools = pool_nodes.iter().filter(|(_, names)| names.iter().any(can_run));
@@ -259,11 +293,13 @@ fn pod_count(value: &IntOrString) -> PodCount {
 }
 
 /// Records the settings that a shape cannot express.
-fn note_differences(key: &Key, pod: &Pod, differences: &mut Differences) {
+fn note_differences(key: &Key, pod: &Pod, has_local_volumes: bool, differences: &mut Differences) {
     let Some(spec) = &pod.spec else { return };
     let mut volumes = spec.volumes.iter().flatten();
-    if volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some()) {
-        let difference = "the copy has no volumes, so these pods can start on any node, and at once";
+    if !has_local_volumes
+        && volumes.any(|volume| volume.persistent_volume_claim.is_some() || volume.ephemeral.is_some())
+    {
+        let difference = "the copy has only local volumes, so these pods can start on any node, and at once";
         differences.add(difference, full_name(key));
     }
     let mut spread = spec.topology_spread_constraints.iter().flatten();

@@ -1,0 +1,85 @@
+//! The persistent volumes of a cluster, and the nodes from which a pod can reach its own.
+
+use std::collections::HashMap;
+
+use k8s_openapi::api::core::v1::{
+    Node, NodeSelector, ObjectReference, PersistentVolume, Pod, VolumeNodeAffinity,
+};
+
+use crate::scheduling::matches_any;
+use crate::verb::{Deserialize, Result, api};
+
+/// The parts of a PersistentVolume that matter for drains.
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VolumeSpec {
+    claim_ref: Option<ObjectReference>,
+    access_modes: Option<Vec<String>>,
+    node_affinity: Option<VolumeNodeAffinity>,
+}
+
+/// The volumes by the namespace and the name of their claims.
+#[derive(Clone, Default)]
+pub struct Volumes(HashMap<(String, String), Volume>);
+
+#[derive(Clone)]
+struct Volume {
+    /// The nodes that can use it. Without a selector, all of them can.
+    nodes: Option<NodeSelector>,
+    /// Whether pods on several nodes can use it at the same time.
+    is_shared: bool,
+}
+
+impl Volumes {
+    /// Reads the volumes of a cluster.
+    pub async fn read(kube: &kube::Client) -> Result<Volumes> {
+        Ok(Volumes::new(api::parts::<PersistentVolume, _>("list the persistent volumes", kube).await?))
+    }
+
+    pub(super) fn new(objects: Vec<api::Spec<VolumeSpec>>) -> Volumes {
+        let mut volumes = HashMap::new();
+        for spec in objects.into_iter().filter_map(|object| object.spec) {
+            let Some(ObjectReference { namespace: Some(namespace), name: Some(name), .. }) = spec.claim_ref
+            else {
+                continue;
+            };
+            let is_shared = spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many"));
+            let nodes = spec.node_affinity.and_then(|affinity| affinity.required);
+            volumes.insert((namespace, name), Volume { nodes, is_shared });
+        }
+        Volumes(volumes)
+    }
+
+    /// Returns the volumes that the successor of a pod needs. It gets new ephemeral ones, so these do not count.
+    fn of(&self, pod: &Pod) -> Vec<&Volume> {
+        let mut own = Vec::new();
+        for volume in pod.spec.iter().flat_map(|spec| &spec.volumes).flatten() {
+            if let Some(claim) = &volume.persistent_volume_claim {
+                own.extend(
+                    self.0.get(&(api::namespace(&pod.metadata).to_string(), claim.claim_name.clone())),
+                );
+            }
+        }
+        own
+    }
+
+    /// Returns a selector for each volume of a pod that only some nodes can reach.
+    pub(super) fn selectors(&self, pod: &Pod) -> Vec<&NodeSelector> {
+        self.of(pod).into_iter().filter_map(|volume| volume.nodes.as_ref()).collect()
+    }
+
+    /// Returns whether a pod has a volume that only one node can mount at a time.
+    pub(super) fn has_exclusive(&self, pod: &Pod) -> bool {
+        self.of(pod).iter().any(|volume| !volume.is_shared)
+    }
+
+    /// Returns whether a pod has a volume that only some nodes can reach.
+    pub fn has_limited(&self, pod: &Pod) -> bool {
+        !self.selectors(pod).is_empty()
+    }
+
+    /// Returns whether a node can reach all volumes of a pod.
+    pub fn reach(&self, pod: &Pod, node: &Node) -> bool {
+        self.selectors(pod).iter().all(|selector| matches_any(node, selector))
+    }
+}
