@@ -7,13 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
 use super::timeline::{BlockedPods, Seen};
-use super::{Cause, DrainForecast, DrainVerdict, Shortage, Turn};
+use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
 
 /// The fix for pods that find no room after their node has left.
 const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
 
 /// The fix for the only pod of a Deployment.
-const SURGE: &str = "`--set surge=true` starts a second pod first, and the budget can stay as it is. \
+pub(crate) const SURGE: &str = "`--set surge=true` starts a second pod first, and the budget can stay as it is. \
     Use it only if each Deployment with one replica may run two pods for a moment";
 
 /// The fix for pods that are still blocked after all changes.
@@ -70,6 +70,39 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         forecast.causes.push(cause);
     }
     drains
+}
+
+impl PlanForecast {
+    /// Returns the proposed commands that change budgets, each once. Those that delete a budget come first.
+    pub fn budget_commands(&self) -> BTreeSet<&str> {
+        let causes = self.drains.iter().flat_map(|drain| &drain.causes);
+        let fixes = causes.filter(|cause| cause.fix.starts_with("kubectl ") && !cause.fix.contains("; "));
+        fixes.flat_map(|cause| cause.fix.split(" && ")).collect()
+    }
+}
+
+impl Cluster {
+    /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first.
+    /// `surge` is the setting of the drains.
+    pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeSet<String> {
+        let drain = DrainStep { has_rounds: true, surge, timeout: u64::MAX, ..DrainStep::default() };
+        let mut turns = Vec::new();
+        for node in nodes {
+            for drain in [Some(drain.clone()), None] {
+                turns.push(Turn { at: 0, node: node.clone(), drain, is_new: false });
+            }
+        }
+
+        let seen = self.play(&turns);
+        let mut freed = BTreeSet::new();
+        for (index, budget) in self.budgets.iter().enumerate() {
+            let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&index));
+            if !blocks && !budget.apps.is_disjoint(&seen.surged) {
+                freed.insert(budget.to_string());
+            }
+        }
+        freed
+    }
 }
 
 impl Trial {

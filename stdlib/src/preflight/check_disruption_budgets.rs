@@ -1,5 +1,5 @@
 //! `check disruption budgets`: checks that no pod that a drain evicts is blocked, either by a budget that can never be met or by two
-//! budgets. A budget that an operator lifts during a drain is only a note. If no other node can run the pods, this is a warning.
+//! budgets. A budget that an operator lifts during a drain is only a note, and so is one that `surge` frees. If no other node can run the pods, this is a warning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,15 +9,38 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 
 use crate::checks::MOST_NAMED;
+use crate::drain_forecast::{self, SURGE};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{expected, never, sync_failure, uncounted, why_exhausted};
 use crate::scheduling::{may_take, selects};
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// How many namespaces are read at the same time.
 const AT_ONCE: usize = 4;
+
+/// The most replicas that a hint proposes.
+const MOST_REPLICAS: i32 = 100;
+
+/// What the check has found, besides its findings.
+#[derive(Default)]
+struct Report {
+    findings: Findings,
+    /// The budgets that can be met, but allow no disruption now.
+    short: Vec<String>,
+    /// The budgets that release no pod unless a second one starts first.
+    single: Vec<SinglePods>,
+}
+
+/// A budget that never releases the only pods of some Deployments.
+struct SinglePods {
+    name: String,
+    /// The finding if no second pod helps.
+    refusal: Finding,
+    nodes: BTreeSet<String>,
+}
 
 /// Implements `check disruption budgets`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -37,11 +60,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut results = futures::stream::iter(reads).buffered(AT_ONCE);
     let mut findings = Findings::default();
     let mut short = Vec::new();
-    while let Some(result) = results.next().await {
-        let (found, now) = result?;
-        findings.extend(found);
-        short.extend(now);
+    let mut single = Vec::new();
+    while let Some(report) = results.next().await {
+        let report = report?;
+        findings.extend(report.findings);
+        short.extend(report.short);
+        single.extend(report.single);
     }
+    try_surge(cx, &kube, single, &mut findings).await?;
+
     // A warning is about pods that fit on no other node, a note about a budget that its operator lifts.
     let doubted = findings.warnings.len() + findings.notes.len();
     let met = match (total, total.saturating_sub(doubted)) {
@@ -50,7 +77,41 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         (total, met) => format!("{met} of {total} budgets can be met at any time"),
     };
     let met = if short.is_empty() { met } else { format!("{met}; now: {}", short.join(", ")) };
-    findings.conclude(met, "raise the replicas or loosen these budgets")
+    findings.conclude(met, "loosen these budgets")
+}
+
+/// Asks the forecast whether a second pod frees some budgets, with the settings of the run or with `surge=true`.
+async fn try_surge(
+    cx: &Context,
+    kube: &kube::Client,
+    budgets: Vec<SinglePods>,
+    findings: &mut Findings,
+) -> Result<()> {
+    if budgets.is_empty() {
+        return Ok(());
+    }
+
+    let mut cluster = match drain_forecast::read(&cx.ports).await {
+        Ok((cluster, _)) => cluster,
+        // Without the rights for a forecast, no budget counts as freed.
+        Err(failure) if failure.class == Class::Final => drain_forecast::Cluster::default(),
+        Err(failure) => return Err(failure),
+    };
+    drain_forecast::expect_waits(kube, &mut cluster, true).await;
+    let nodes: BTreeSet<String> = budgets.iter().flat_map(|budget| budget.nodes.iter().cloned()).collect();
+    let freed = cluster.freed_by_surge(&nodes, args::is_true(cx, "surge"));
+    let freed_with_setting = cluster.freed_by_surge(&nodes, true);
+
+    for SinglePods { name, refusal, .. } in budgets {
+        if freed.contains(&name) {
+            findings.note(format!("{}; a second pod starts first", refusal.text));
+        } else if freed_with_setting.contains(&name) {
+            findings.refuse(refusal.with_hint(SURGE));
+        } else {
+            findings.refuse(refusal);
+        }
+    }
+    Ok(())
 }
 
 /// The hint for pods that fit on no other node.
@@ -64,6 +125,10 @@ struct Pods {
     can_be_evicted: bool,
     /// The controllers of the pods.
     owners: BTreeSet<String>,
+    /// Whether one of the pods belongs to no Deployment.
+    has_other_kinds: bool,
+    /// The nodes from which a drain can evict them.
+    nodes: BTreeSet<String>,
     /// How many of the pods no other node can run, by their current node.
     homeless: BTreeMap<String, i32>,
 }
@@ -75,31 +140,42 @@ impl Pods {
         let expected = Some(expected(budget)).filter(|expected| *expected > 0).unwrap_or(self.count);
         uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).or_else(|| never(spec, expected))
     }
+
+    /// Says how their budget comes to release them. It names a number of replicas only if the budget can be met with it.
+    fn advice(&self, budget: &PodDisruptionBudget) -> String {
+        let name = api::full_name(&budget.metadata);
+        if let Some(spec) = &budget.spec
+            && uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).is_none()
+            && let Some(pods) = (self.count + 1..=MOST_REPLICAS).find(|pods| never(spec, *pods).is_none())
+        {
+            return format!("raise the replicas of {name} to {pods}, or loosen this budget");
+        }
+        format!("loosen budget {name}")
+    }
 }
 
-/// Compares the pods of a namespace with its budgets. Also returns the budgets that currently allow no disruption.
+/// Compares the pods of a namespace with its budgets.
 async fn check_namespace(
     cx: &Context,
     kube: kube::Client,
     nodes: &[Node],
     namespace: String,
     budgets: Vec<PodDisruptionBudget>,
-) -> Result<(Findings, Vec<String>)> {
-    let mut findings = Findings::default();
-    let mut short = Vec::new();
+) -> Result<Report> {
+    let mut report = Report::default();
     let Selection { pods, shared, siblings } = select_pods(cx, kube, nodes, &namespace, &budgets).await?;
     if !shared.is_empty() {
         let pods = first_of(&shared, MOST_NAMED);
         let text = format!("more than one disruption budget selects {pods}: no eviction can succeed");
         let hint = "let one budget select a pod, not two";
-        findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
+        report.findings.refuse(SHARED_BUDGET.at(&namespace, text).with_hint(hint));
     }
     // A budget without pods on these nodes blocks nothing.
     for (budget, pods) in budgets.iter().zip(&pods).filter(|(_, pods)| pods.can_be_evicted) {
         let is_alone = pods.owners.iter().all(|owner| siblings.get(owner).is_none_or(|count| *count < 2));
-        judge_budget(budget, pods, is_alone, &mut findings, &mut short);
+        judge_budget(budget, pods, is_alone, &mut report);
     }
-    Ok((findings, short))
+    Ok(report)
 }
 
 /// What the budgets of a namespace select.
@@ -145,6 +221,10 @@ async fn select_pods(
             pods.count += 1;
             pods.can_be_evicted |= !stays;
             pods.owners.extend(owner.clone());
+            pods.has_other_kinds |= Workload::of(&pod.metadata).kind != "Deployment";
+            if !stays {
+                pods.nodes.extend(here.map(str::to_string));
+            }
             if let Some(here) = here.filter(|_| is_homeless && !stays) {
                 *pods.homeless.entry(here.to_string()).or_default() += 1;
             }
@@ -159,15 +239,9 @@ async fn select_pods(
     Ok(Selection { pods, shared, siblings })
 }
 
-/// Adds the findings about one budget. `is_alone` means that no controller of its pods has a second one. `short` gets the budget
-/// if it can be met, but allows no disruption now.
-fn judge_budget(
-    budget: &PodDisruptionBudget,
-    pods: &Pods,
-    is_alone: bool,
-    findings: &mut Findings,
-    short: &mut Vec<String>,
-) {
+/// Adds the findings about one budget. `is_alone` means that no controller of its pods has a second one.
+fn judge_budget(budget: &PodDisruptionBudget, pods: &Pods, is_alone: bool, report: &mut Report) {
+    let Report { findings, short, single } = report;
     let name = api::full_name(&budget.metadata);
     match (pods.kept_by(budget), budget_operators::of(budget)) {
         (Some(why), Some(operator)) if !operator.lifts(is_alone) => {
@@ -178,13 +252,16 @@ fn judge_budget(
             findings.note(format!("budget {name} {why}; {} {}", operator.name, operator.does));
         }
         (Some(why), None) => {
-            let owner = budget_operators::owner_of(budget);
-            let hint = owner.map(|owner| format!("{owner} owns this budget; find out what it waits for"));
-            findings.refuse(
-                DISRUPTION_BUDGET
-                    .at(&name, format!("budget {name} {why}"))
-                    .with_hint(hint.unwrap_or_default()),
-            );
+            let hint = match budget_operators::owner_of(budget) {
+                Some(owner) => format!("{owner} owns this budget; find out what it waits for"),
+                None => pods.advice(budget),
+            };
+            let refusal = DISRUPTION_BUDGET.at(&name, format!("budget {name} {why}")).with_hint(hint);
+            if is_alone && !pods.has_other_kinds {
+                single.push(SinglePods { name, refusal, nodes: pods.nodes.clone() });
+            } else {
+                findings.refuse(refusal);
+            }
         }
         (None, operator) => {
             short.extend(exhausted(budget));
