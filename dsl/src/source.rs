@@ -13,6 +13,11 @@ pub trait Loader {
     /// Returns the text of `path`, which is either a shipped module such as `std/etcd` or the path of a file.
     fn load(&self, path: &str) -> Result<String, LoadError>;
 
+    /// Returns a name that all paths of the same file share.
+    fn identity(&self, path: &str) -> String {
+        path.to_string()
+    }
+
     /// Returns the shipped modules, such as `std/etcd`, which need no file. Hints and completions use them.
     fn shipped(&self) -> Vec<&'static str> {
         Vec::new()
@@ -81,6 +86,8 @@ pub enum LoadError {
 #[derive(Clone, Debug, Default)]
 pub struct Sources {
     files: Vec<Source>,
+    /// Further paths of these files.
+    other_paths: Vec<(String, FileId)>,
 }
 
 #[derive(Clone, Debug)]
@@ -97,6 +104,16 @@ impl Sources {
         let text = Arc::new(text.into());
         self.files.push(Source { path: path.to_string(), text, lines: OnceLock::new() });
         FileId(self.files.len() as u32 - 1)
+    }
+
+    /// Records that a path leads to a file that was read already.
+    pub(crate) fn add_path(&mut self, path: &str, file: FileId) {
+        self.other_paths.push((path.to_string(), file));
+    }
+
+    /// Returns each further path of a file, with the path under which it was read.
+    pub fn other_paths(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.other_paths.iter().map(|(path, file)| (path.as_str(), self.path(*file)))
     }
 
     /// Returns the path of a file, as it was passed to the loader.

@@ -7,7 +7,7 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::parse::parse;
 use crate::source::{BadScript, LoadError, Loader, Sources};
-use crate::span::Span;
+use crate::span::{FileId, Span};
 
 use super::cycles;
 
@@ -31,8 +31,10 @@ impl Module {
 /// All loaded files. Module 0 is the root.
 #[derive(Default)]
 pub(super) struct Loaded {
-    /// The index of each module, by its path.
+    /// The index of each module, by each of its paths.
     indexes: HashMap<String, usize>,
+    /// The same by the identity of its file.
+    identities: HashMap<String, usize>,
     pub(super) sources: Sources,
     pub(super) modules: Vec<Module>,
     /// The module with the title and the stages. This is the root, unless the root is based on another playbook.
@@ -67,8 +69,8 @@ pub(super) struct Files<'a> {
 pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Loaded {
     let Files { root, prelude, implied, extensions } = files;
     let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
-    match loader.load(root) {
-        Ok(text) => loaded.add(root, text),
+    match loaded.open(root, loader) {
+        Ok(_) => {}
         Err(error) => {
             let problem = match error {
                 LoadError::NotUtf8 => Problem::Binary,
@@ -98,13 +100,11 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
             // A module of a library has a name such as `lib/announce` instead of a file path.
             let library = next > 0 && !from.ends_with(".kup");
             let path = target(from, loaded.sources.slice(span), library);
-            if !loaded.indexes.contains_key(&path) {
-                match loader.load(&path) {
-                    Ok(text) => loaded.add(&path, text),
-                    Err(error) => loaded.cannot_use(span, &error),
-                }
+            let module = loaded.open(&path, loader);
+            if let Err(error) = &module {
+                loaded.cannot_use(span, error);
             }
-            uses.push((span, loaded.indexes.get(&path).copied()));
+            uses.push((span, module.ok()));
         }
         loaded.modules[next].uses = uses;
         next += 1;
@@ -137,6 +137,12 @@ impl Loaded {
         module != self.playbook && path.starts_with("std/") && !path.ends_with(".kup") && !ast.is_extension()
     }
 
+    /// Returns whether the line `playbook PATH` of a module names the playbook that it extends now.
+    pub(super) fn names_playbook(&self, module: usize, written: Span) -> bool {
+        let path = playbook_path(&self.modules[module].path, self.sources.slice(written));
+        self.indexes.get(&path).is_some_and(|base| *base != module && self.chain.contains(base))
+    }
+
     /// Returns the items of all files in the order in which they count, each with its module.
     pub(super) fn items(&self) -> impl Iterator<Item = (usize, &ast::Item)> {
         let of = |module: usize| self.modules[module].ast.items.iter().map(move |item| (module, item));
@@ -147,15 +153,12 @@ impl Loaded {
     fn add_bases(&mut self, loader: &dyn Loader, may_try: bool) {
         self.chain = vec![0];
         while let Some((path, span)) = self.base_of_playbook(loader, may_try) {
-            if !self.indexes.contains_key(&path) {
-                match loader.load(&path) {
-                    Ok(text) => self.add(&path, text),
-                    // The test reports its own playbook.
-                    Err(_) if self.modules[self.playbook].ast.bases().next().is_none() => return,
-                    Err(error) => return self.cannot_be_based(&path, span, &error),
-                }
-            }
-            let base = self.indexes[&path];
+            let base = match self.open(&path, loader) {
+                Ok(base) => base,
+                // The test reports its own playbook.
+                Err(_) if self.modules[self.playbook].ast.bases().next().is_none() => return,
+                Err(error) => return self.cannot_be_based(&path, span, &error),
+            };
             if self.chain.contains(&base) {
                 let names =
                     self.chain.iter().chain([&base]).map(|module| self.modules[*module].path.as_str());
@@ -215,6 +218,23 @@ impl Loaded {
         order
     }
 
+    /// Returns the index of the module with a path. Loads its file, unless another path has led to it.
+    fn open(&mut self, path: &str, loader: &dyn Loader) -> Result<usize, LoadError> {
+        if let Some(module) = self.indexes.get(path) {
+            return Ok(*module);
+        }
+        let identity = loader.identity(path);
+        if let Some(module) = self.identities.get(&identity).copied() {
+            self.indexes.insert(path.to_string(), module);
+            self.sources.add_path(path, FileId(module as u32));
+            return Ok(module);
+        }
+
+        self.add(path, loader.load(path)?);
+        self.identities.insert(identity, self.modules.len() - 1);
+        Ok(self.modules.len() - 1)
+    }
+
     fn add(&mut self, path: &str, text: String) {
         let file = self.sources.add(path, text);
         let (ast, found) = parse(file, self.sources.text(file));
@@ -226,10 +246,8 @@ impl Loaded {
     /// Loads modules that no `use` names, and returns their indexes.
     fn add_unnamed(&mut self, paths: &[&str], loader: &dyn Loader) -> Vec<usize> {
         for path in paths {
-            match loader.load(path) {
-                _ if self.indexes.contains_key(*path) => {}
-                Ok(text) => self.add(path, text),
-                Err(why) => self.found.push(Problem::UnknownModule { path, why: &why.to_string() }.of_file()),
+            if let Err(why) = self.open(path, loader) {
+                self.found.push(Problem::UnknownModule { path, why: &why.to_string() }.of_file());
             }
         }
         paths.iter().filter_map(|path| self.indexes.get(*path).copied()).collect()

@@ -49,6 +49,15 @@ impl<'a> Checker<'a> {
                 ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
                 ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
                 _ if m == self.loaded.playbook && !root_is_module && !is_based => continue,
+                ast::Item::Base(path) if !is_based => {
+                    if !self.loaded.names_playbook(m, *path) {
+                        let mut problem = Problem::NotInAModule("playbook").at(*path);
+                        problem.hints =
+                            vec!["remove this line, and the file can extend each playbook".to_string()];
+                        self.found.push(problem);
+                    }
+                    continue;
+                }
                 ast::Item::Playbook { span, .. } => ("playbook", Span { end: span.start + 8, ..*span }),
                 ast::Item::Base(path) => ("playbook", *path),
                 ast::Item::Stage { name, .. } => ("stage", *name),

@@ -60,7 +60,13 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
         loader::read(&file, loader::PLAYBOOK).map_err(|e| LoadError::Io(e.message))
     }
 
-    /// Outside of a package, a file next to the playbook comes first.
+    fn identity(&self, path: &str) -> String {
+        let file = if shipped::text(path).is_some() { None } else { self.find(path).ok() };
+        let file = file.and_then(|file| self.project.locate(&file).canonicalize().ok());
+        file.map_or_else(|| path.to_string(), |file| file.to_string_lossy().into_owned())
+    }
+
+    /// A file next to the playbook comes first, unless the module is in a package or is an extension of `--with`.
     fn file_of_module(&self, playbook: &str, module: &str, path: &str) -> Option<String> {
         if shipped::text(module).is_some() || Path::new(path).is_absolute() {
             return None;
@@ -71,10 +77,12 @@ impl<U: Fn(&str) -> Option<String>> Loader for Files<'_, U> {
         } else {
             folder_of(Path::new(playbook)).ok()?
         };
+        let is_extension = self.extensions.iter().any(|other| self.identity(other) == self.identity(module));
         let module = self.find(module).ok()?;
         let file = normalized(&module.parent()?.join(path));
         let folder = folder.canonicalize().ok()?;
-        let comes_first = self.project.package_of(&module).is_some() || !folder.join(path).exists();
+        let comes_first =
+            is_extension || self.project.package_of(&module).is_some() || !folder.join(path).exists();
         (comes_first && self.project.locate(&file).is_file()).then(|| relative(&folder, &file))
     }
 

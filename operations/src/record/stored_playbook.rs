@@ -24,7 +24,9 @@ pub(crate) fn to_store(sources: &Sources, args: &RunOptions) -> Option<StoredPla
     let extensions = args.with.iter().map(|path| compile::extension_name(path)).collect();
     let own = sources.files().filter(|file| shipped::text(sources.path(*file)).is_none());
     let texts = own.map(|file| (sources.path(file).to_string(), sources.text(file).to_string())).collect();
-    Some(StoredPlaybook { root, extensions, texts })
+    let other_paths =
+        sources.other_paths().map(|(other, path)| (other.to_string(), path.to_string())).collect();
+    Some(StoredPlaybook { root, extensions, texts, other_paths })
 }
 
 /// Returns the playbook of a run. For a run of kup 0.4.0 or older, its files must be on this machine and unchanged.
@@ -52,6 +54,10 @@ impl Loader for StoredFiles<'_> {
     fn load(&self, path: &str) -> Result<String, LoadError> {
         let text = self.0.texts.get(path).map(String::as_str).or_else(|| shipped::text(path));
         text.map(str::to_string).ok_or(LoadError::NotFound)
+    }
+
+    fn identity(&self, path: &str) -> String {
+        self.0.other_paths.get(path).map_or(path, String::as_str).to_string()
     }
 
     fn extensions(&self) -> &[String] {

@@ -43,6 +43,9 @@ pub struct StoredPlaybook {
     pub extensions: Vec<String>,
     /// The texts of the user's own files, by their paths.
     pub texts: BTreeMap<String, String>,
+    /// Further paths of these files, each with the path in `texts`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub other_paths: BTreeMap<String, String>,
 }
 
 impl StoredPlan {
