@@ -32,9 +32,57 @@ pub struct Settings {
     /// Whether the next node is prepared while applications recover. A run of kup 0.4.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub prepares_ahead: bool,
+    /// The values that attachments give to some nodes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub of_nodes: BTreeMap<String, NodeSettings>,
+}
+
+/// The settings of a node that replace those of the run.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct NodeSettings {
+    /// Its own [`Settings::only_warns`].
+    pub only_warns: Option<bool>,
+    /// Its own [`Settings::recovery_timeout`].
+    pub recovery_timeout: Option<u64>,
+}
+
+impl NodeSettings {
+    /// Gives a value to a setting that has none. Returns whether the setting has this value now.
+    pub(crate) fn set_once(&mut self, name: &str, value: &Value) -> bool {
+        let new = Settings::new(|wanted| (wanted == name).then_some(value));
+        if name == "health" {
+            *self.only_warns.get_or_insert(new.only_warns) == new.only_warns
+        } else {
+            *self.recovery_timeout.get_or_insert(new.recovery_timeout) == new.recovery_timeout
+        }
+    }
 }
 
 impl Settings {
+    /// Returns whether the run does not wait for the applications of a node.
+    pub fn only_warns_at(&self, node: &str) -> bool {
+        self.of_nodes.get(node).and_then(|own| own.only_warns).unwrap_or(self.only_warns)
+    }
+
+    /// Returns how long a workload may make no progress while a node waits for it, in milliseconds.
+    pub fn recovery_timeout_at(&self, node: &str) -> u64 {
+        self.of_nodes.get(node).and_then(|own| own.recovery_timeout).unwrap_or(self.recovery_timeout)
+    }
+
+    /// Removes the own values of nodes that are stricter than a new value of the run. A user changes it to end a pause, and the
+    /// pause can be at such a node.
+    pub(crate) fn relax_nodes(&mut self, old: &Settings) {
+        for own in self.of_nodes.values_mut() {
+            if self.only_warns && !old.only_warns {
+                own.only_warns = None;
+            }
+            if self.recovery_timeout != old.recovery_timeout {
+                own.recovery_timeout = own.recovery_timeout.filter(|time| *time > self.recovery_timeout);
+            }
+        }
+    }
+
     /// Reads the settings by their names. The caller adds the text of the gates, because the engine reads no files.
     pub(crate) fn new<'v>(value: impl Fn(&str) -> Option<&'v Value>) -> Settings {
         let duration = |name| if let Some(Value::Duration(ms)) = value(name) { Some(*ms) } else { None };
@@ -47,6 +95,7 @@ impl Settings {
             harm: duration("harm"),
             api_harm: duration("api_harm"),
             prepares_ahead: true,
+            of_nodes: BTreeMap::new(),
         }
     }
 }
@@ -154,6 +203,8 @@ pub struct Notes {
     pub baselines: BTreeMap<String, Baseline>,
     /// How many pods of each workload the drains have taken from nodes that were then left out.
     pub left_out: BTreeMap<String, u32>,
+    /// The workloads that had pods on a node with `health=warn`, each with this node. The last wait does not wait for them either.
+    pub unawaited: BTreeMap<String, String>,
 }
 
 impl Notes {
@@ -168,7 +219,13 @@ impl Notes {
                 if let Some(baseline) = &noted.baseline {
                     self.baselines.entry(baseline.folder.clone()).or_insert_with(|| baseline.clone());
                 }
-                self.nodes.insert(noted.node.clone(), noted.before.clone()?);
+
+                let before = noted.before.as_ref()?;
+                let own = plan.applications.as_ref().and_then(|settings| settings.of_nodes.get(&noted.node));
+                if own.is_some_and(|own| own.only_warns == Some(true)) {
+                    self.unawaited.extend(before.takes.keys().map(|name| (name.clone(), noted.node.clone())));
+                }
+                self.nodes.insert(noted.node.clone(), before.clone());
                 Some(&noted.node)
             }
             Event::RunStarted => {

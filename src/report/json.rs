@@ -8,7 +8,7 @@ use dsl::span::Span;
 use dsl::value::Value;
 use engine::event::Failure;
 use engine::law::{self, Violation};
-use engine::plan::{Attachment, Plan, Step, StepId, Undo, Work};
+use engine::plan::{Attachment, OwnValue, Plan, Step, StepId, Undo, Work};
 use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::plan::planning::Planned;
@@ -198,10 +198,12 @@ struct AttachmentLine {
     place: String,
     text: String,
     matches: usize,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    values: Vec<OwnValue>,
 }
 
-fn attachment_line(Attachment { place, text, matches, .. }: &Attachment) -> AttachmentLine {
-    AttachmentLine { place: place.clone(), text: text.clone(), matches: *matches }
+fn attachment_line(Attachment { place, text, matches, values, .. }: &Attachment) -> AttachmentLine {
+    AttachmentLine { place: place.clone(), text: text.clone(), matches: *matches, values: values.clone() }
 }
 
 /// A step of a plan.

@@ -6,7 +6,7 @@ use super::step::{one_line, word};
 use super::{Checker, Meaning};
 use crate::ast::{self, Arg, PolicyKind};
 use crate::messages::{Problem, name_list};
-use crate::program::{Attachment, Block, Expr, ExprKind, Point, Program, Step, Stmt, TaskBody};
+use crate::program::{Attachment, Block, Expr, ExprKind, ParamRole, Point, Program, Step, Stmt, TaskBody};
 use crate::similar_names::nearest;
 use crate::span::Span;
 use crate::value::Type;
@@ -199,9 +199,11 @@ impl<'a> Checker<'a> {
             self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
         }
         let calls = own_steps(program);
+        let is_of_node = |id: &u32| Attachment::NODE_SETTINGS.contains(&program.param(*id).name.as_str());
+        let mut reader = Reader::new(&program.tasks);
         for attachment in &program.attachments {
-            let mut reader = Reader::new(&program.tasks);
-            let mut read = Ids::new();
+            // Only a plan shows whether a point drains its node.
+            let mut read: Ids = program.run_settings.iter().copied().filter(is_of_node).collect();
             let is_found = match &attachment.point {
                 Point::Verb(name) => {
                     let of_verb =
@@ -225,11 +227,21 @@ impl<'a> Checker<'a> {
                 continue;
             }
             for (id, value) in attachment.settings.iter().filter(|(id, _)| !read.contains(id)) {
-                let of = format!("`{}`", attachment.text);
-                let name = self.params[*id as usize].name.clone();
-                self.report(Problem::UnreadSetting { of: &of, name: &name }, value.span);
+                self.unread_setting(attachment, *id, value.span);
             }
         }
+    }
+
+    fn unread_setting(&mut self, attachment: &Attachment, id: u32, span: Span) {
+        let param = &self.params[id as usize];
+        let of = format!("`{}`", attachment.text);
+        let mut problem = Problem::UnreadSetting { of: &of, name: &param.name }.at(span);
+        if param.role == Some(ParamRole::Window) {
+            problem.hints = vec!["write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string()];
+        } else if param.ty == Type::Batch && matches!(attachment.point, Point::Verb(_)) {
+            problem.hints = vec!["a batch counts whole nodes, so set it `at outage`".to_string()];
+        }
+        self.found.push(problem);
     }
 
     fn missing_point(&mut self, program: &Program, attachment: &Attachment, calls: &[&Step]) {
@@ -248,7 +260,10 @@ impl<'a> Checker<'a> {
                     program.tasks.iter().any(|task| task.name == *name) || self.is_shipped_verb(name);
                 let called = calls.iter().map(|step| program.tasks[step.task.0 as usize].name.as_str());
                 let is_stage = program.stages.iter().any(|stage| stage.name == *name);
-                match nearest(name, called.chain(roles())) {
+                // The words after a verb can be its arguments, as in `install kubelet`.
+                let with_arguments = called.clone().filter(|verb| name.starts_with(&format!("{verb} ")));
+                let verb = with_arguments.max_by_key(|verb| verb.len());
+                match verb.or_else(|| nearest(name, called.chain(roles()))) {
                     _ if is_verb && attachment.may_miss.is_some() => return,
                     _ if is_stage => format!("did you mean `at stage {name}`?"),
                     _ if is_verb => {
@@ -296,5 +311,6 @@ fn own_blocks(program: &Program) -> Vec<&Block> {
 /// Returns the steps that an attachment can match. Those of hooks and of attachments are not among them.
 fn own_steps(program: &Program) -> Vec<&Step> {
     let stmts = own_blocks(program).into_iter().flat_map(|block| &block.0);
-    stmts.filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None }).collect()
+    let steps = stmts.filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None });
+    steps.chain(&program.recovery).collect()
 }

@@ -81,6 +81,8 @@ impl Attachment {
     pub const RESULT: u32 = 2;
     /// The number of these slots.
     pub(crate) const SLOTS: u32 = 3;
+    /// Those of [`RUN_SETTINGS`](super::RUN_SETTINGS) that it can give to the nodes of its points.
+    pub const NODE_SETTINGS: [&str; 2] = ["health", "recovery_timeout"];
 
     /// Returns whether its `after` can run in another playbook: it uses neither the stage, nor a result of its point or its `before`.
     pub fn can_end_alone(&self) -> bool {

@@ -31,7 +31,7 @@ impl Expr {
     }
 
     /// Returns the parameters and settings that the expression reads, each with its position in the source.
-    pub(crate) fn params(&self) -> Vec<(u32, Span)> {
+    pub fn params(&self) -> Vec<(u32, Span)> {
         let mut ids = Vec::new();
         self.any(&mut |part| {
             if let ExprKind::Param(id) = part.kind {

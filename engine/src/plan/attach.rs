@@ -2,13 +2,15 @@
 //! policies.
 
 use std::collections::HashSet;
-use std::rc::Rc;
+use std::ops::Range;
 
 use dsl::code;
+use dsl::eval::FIRST_SETTING;
 use dsl::program::{self, Attachment, Block, Expr, Point, Policy};
 use dsl::value::Value;
 
 use super::build::{Draft, Frame, plan_error};
+use super::effects::{Line, Source};
 use super::expand::{Place, is_node_param, node_in};
 use super::policies::Policies;
 use super::{AttachedBlock, Gate, Plan, ScopeId, ScopeKind, Step, Undo, service};
@@ -69,10 +71,21 @@ pub(super) struct Match<'p> {
     attachment: &'p Attachment,
     /// The frame of its `before`, and later that of its `after`.
     frame: Frame,
+    /// The values of its `set` lines, by the IDs of their settings.
+    values: Vec<(u32, Value)>,
+    /// These lines, unless the point is in an `undo` block.
+    sources: Vec<Source>,
     /// The index of its `before` in [`Plan::attached`].
     before: Option<usize>,
     /// Whether its `before` has a change that no rollback undoes.
     has_lasting_change: bool,
+}
+
+impl<'p> Match<'p> {
+    fn new(index: usize, attachment: &'p Attachment, frame: Frame) -> Match<'p> {
+        let (values, sources) = (Vec::new(), Vec::new());
+        Match { index, attachment, frame, values, sources, before: None, has_lasting_change: false }
+    }
 }
 
 /// The attachments at one point, in the order of their files.
@@ -81,6 +94,12 @@ pub(super) struct Matches<'p> {
     all: Vec<Match<'p>>,
     /// The id of the first step of the point.
     first_step: u32,
+    /// The id of the first step of its `before` blocks.
+    first_attached: u32,
+    /// The index of the first of their lines in the effects.
+    first_line: usize,
+    /// Whether the point is an `each` whose approvals come after its last lane.
+    pub(super) has_only_canaries: bool,
 }
 
 impl<'p> Matches<'p> {
@@ -91,6 +110,17 @@ impl<'p> Matches<'p> {
     /// Returns the policies that replace those of the point. The last one wins.
     pub(super) fn policies(&self) -> impl DoubleEndedIterator<Item = &'p Policy> + use<'_, 'p> {
         self.all.iter().map(|found| &found.attachment.policy)
+    }
+
+    /// Returns the index of the last attachment that sets one of the settings in an expression.
+    pub(super) fn last_that_sets(&self, expr: &Expr) -> Option<usize> {
+        let is_read = |(id, _): &(u32, Value)| expr.params().iter().any(|(read, _)| read == id);
+        self.all.iter().rfind(|found| found.values.iter().any(is_read)).map(|found| found.index)
+    }
+
+    /// Returns the indexes of the attachments to the canary.
+    pub(super) fn of_canary(&self) -> impl Iterator<Item = usize> {
+        self.all.iter().filter(|found| found.attachment.point == Point::Canary).map(|found| found.index)
     }
 
     /// Returns whether an `after` uses the result of the point.
@@ -127,7 +157,7 @@ impl<'p> Draft<'p> {
         stage: Option<ScopeId>,
         outer: &Frame,
     ) -> Matches<'p> {
-        let mut matches = Matches::default();
+        let mut matches = Matches { first_line: self.effects.next(), ..Matches::default() };
         let program = self.program;
         for (index, attachment) in program.attachments.iter().enumerate() {
             if outer.has_no_points || !is_point(&self.outages, &attachment.point) {
@@ -144,10 +174,31 @@ impl<'p> Draft<'p> {
                 let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
                 self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
-                matches.all.push(Match { index, attachment, frame, before: None, has_lasting_change: false });
+                let found = self.with_lines(Match::new(index, attachment, frame), stage);
+                matches.all.push(found);
             }
         }
         matches
+    }
+
+    /// Evaluates the values of a match, and begins to follow its lines.
+    fn with_lines(&mut self, mut found: Match<'p>, stage: Option<ScopeId>) -> Match<'p> {
+        let stage = stage.map(|stage| self.plan.scope(stage).key.clone());
+        for (line, (setting, written)) in found.attachment.settings.iter().enumerate() {
+            let Some(value) = self.eval(written, &found.frame) else { continue };
+            if let Some(stage) = &stage {
+                let text = format!("set {}={}", self.program.param(*setting).name, value.brief());
+                let node = found.frame.here.as_deref();
+                let used = self.effects.begin(found.index, Line::Set(line), text, node, stage);
+                found.sources.push(Source { setting: *setting, used });
+            }
+            found.values.push((*setting, value));
+        }
+
+        if let Some(stage) = &stage {
+            self.begin_policies(found.index, &found.frame, stage);
+        }
+        found
     }
 
     fn frame_of(
@@ -169,6 +220,7 @@ impl<'p> Draft<'p> {
             later: outer.waiting_settings().collect(),
             here: node.map(String::from),
             settings: outer.settings.clone(),
+            sources: outer.sources.clone(),
             has_no_points: true,
         }
     }
@@ -184,18 +236,18 @@ impl<'p> Draft<'p> {
         matches!(nodes, Some(Value::Nodes(nodes)) if !nodes.is_empty())
     }
 
-    /// Returns the values of the parameters and settings inside a point, if they differ from those of the run.
-    pub(super) fn settings_at(&mut self, matches: &Matches<'p>, outer: &Frame) -> Option<Rc<[Value]>> {
-        let mut changed = Vec::new();
-        for Match { attachment, frame, .. } in &matches.all {
-            for (id, value) in &attachment.settings {
-                changed.extend(self.eval(value, frame).map(|value| (*id, value)));
-            }
+    /// Returns the frame inside a point, with the values of its attachments.
+    pub(super) fn frame_at(&self, matches: &Matches<'p>, outer: &Frame) -> Frame {
+        let mut frame = outer.clone();
+        for found in &matches.all {
+            frame.settings = self.changed_settings(&frame, found.values.clone());
+            frame.later.retain(|(slot, _)| found.values.iter().all(|(id, _)| *slot != FIRST_SETTING + id));
+            frame.sources.extend(&found.sources);
         }
-        self.changed_settings(outer, changed)
+        frame
     }
 
-    /// Adds the approval and the window of the attachments to the gate of their point. `place` has their policies.
+    /// Adds the approvals and the window of the attachments to the gate of their point. `place` has their policies.
     pub(super) fn attach_gates(
         &mut self,
         matches: &Matches<'p>,
@@ -204,16 +256,14 @@ impl<'p> Draft<'p> {
         around: ScopeId,
     ) {
         for Match { attachment, frame, .. } in &matches.all {
-            if attachment.policy.approve.is_some() {
-                self.plan.approvals.remove(&gate);
-                self.ask(&attachment.policy, frame, gate);
-            }
+            self.ask(&attachment.policy, frame, gate);
             self.hold_own(gate, &attachment.policy, &place.policies, around, attachment.span);
         }
     }
 
     /// Adds the `before` blocks. The steps of the point must follow.
     pub(super) fn attach_before(&mut self, matches: &mut Matches<'p>, place: &Place<'p>) {
+        matches.first_attached = self.plan.steps.len() as u32;
         for found in &mut matches.all {
             found.before = self.attach(found, &found.attachment.before, false, place);
         }
@@ -222,16 +272,51 @@ impl<'p> Draft<'p> {
 
     /// Adds the `after` blocks, in reverse order. `result` is that of the point.
     pub(super) fn attach_after(&mut self, matches: Matches<'p>, place: &Place<'p>, result: Option<&Expr>) {
+        self.attach_after_with(matches, place, result, |_| {});
+    }
+
+    /// Does the same for a lane. `recover` adds its wait for the applications. The `after` of an outage can be what they need, so it
+    /// comes first. That of a canary tests them, so it comes last.
+    pub(super) fn attach_after_with(
+        &mut self,
+        matches: Matches<'p>,
+        place: &Place<'p>,
+        result: Option<&Expr>,
+        recover: impl FnOnce(&mut Self),
+    ) {
+        if matches.is_empty() {
+            return recover(self);
+        }
         let point = matches.first_step..self.plan.steps.len() as u32;
-        for mut found in matches.all.into_iter().rev() {
-            if let Some(result) = result {
-                found.frame.bind(Attachment::RESULT, result.clone());
-            }
-            let attachment = found.attachment;
-            let after = self.attach(&mut found, &attachment.after, true, place);
-            for at in found.before.into_iter().chain(after) {
-                self.plan.attached[at].point = point.clone();
-            }
+        let (of_canary, others): (Vec<_>, Vec<_>) =
+            matches.all.into_iter().rev().partition(|found| found.attachment.point == Point::Canary);
+
+        for found in others {
+            self.attach_one_after(found, &point, place, result);
+        }
+        recover(self);
+        for found in of_canary {
+            self.attach_one_after(found, &point, place, result);
+        }
+
+        let asks = self.plan.steps.len() as u32 > matches.first_attached && !matches.has_only_canaries;
+        self.effects.end(matches.first_line, !point.is_empty(), asks);
+    }
+
+    fn attach_one_after(
+        &mut self,
+        mut found: Match<'p>,
+        point: &Range<u32>,
+        place: &Place<'p>,
+        result: Option<&Expr>,
+    ) {
+        if let Some(result) = result {
+            found.frame.bind(Attachment::RESULT, result.clone());
+        }
+        let attachment = found.attachment;
+        let after = self.attach(&mut found, &attachment.after, true, place);
+        for at in found.before.into_iter().chain(after) {
+            self.plan.attached[at].point = point.clone();
         }
     }
 
@@ -256,7 +341,7 @@ impl<'p> Draft<'p> {
 
             self.plan.attachments[index].points += 1;
             self.plan.attachments[index].matches += 1;
-            let mut found = Match { index, attachment, frame, before: None, has_lasting_change: false };
+            let mut found = Match::new(index, attachment, frame);
             if let Some(at) = self.attach(&mut found, &attachment.after, true, place) {
                 let block = &mut self.plan.attached[at];
                 block.is_of_earlier_run = true;

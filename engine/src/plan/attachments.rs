@@ -12,8 +12,11 @@ use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
 use super::build::{build, plan_error};
-use super::{Plan, ScopeId, StepId};
+use super::{Plan, ScopeId, StepId, names};
 use crate::inventory::Inventory;
+
+pub(super) const ALLOW: &str =
+    "if this is right for some clusters, add `allow no-match \"reason\"` to its block";
 
 /// An `at` of the playbook or of an extension.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,6 +31,26 @@ pub struct Attachment {
     pub matches: usize,
     /// Why it may match nothing.
     pub may_miss: Option<String>,
+    /// The values that steps have taken from it. Empty in plans of kup 0.4.0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub values: Vec<OwnValue>,
+}
+
+/// A value that an attachment gives to some steps.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnValue {
+    /// The value with its name, such as `batch=1` or `timeout 8h`.
+    pub text: String,
+    /// The nodes of the points where it applies, or else their stages.
+    pub subjects: Vec<String>,
+}
+
+/// A line of an attachment that has no effect.
+#[derive(Clone, Debug)]
+pub struct IdleLine {
+    pub(super) error: Diagnostic,
+    /// Whether the steps of one node ignore it. Otherwise it could have an effect with other nodes.
+    pub(super) is_about_a_node: bool,
 }
 
 /// The `before` or the `after` of an attachment at one point.
@@ -73,7 +96,26 @@ impl Plan {
     }
 }
 
-/// Returns an error for each attachment that matches nothing in a plan. `params` are the values of the plan's parameters.
+/// Returns a line for each value that holds only for some steps, with the attachment that gives it.
+pub fn own_values(plan: &Plan) -> Vec<String> {
+    // A value can contain the name of its node.
+    const MOST: usize = 8;
+
+    let mut lines = Vec::new();
+    for Attachment { place, text: point, values, .. } in &plan.attachments {
+        for OwnValue { text, subjects } in values.iter().take(MOST) {
+            let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
+            lines.push(format!("{text} for {} ({place}, {point})", names(&subjects)));
+        }
+        if values.len() > MOST {
+            lines.push(format!("and {} more from {place}; `kup plan --json` has all", values.len() - MOST));
+        }
+    }
+    lines
+}
+
+/// Returns an error for each attachment that matches nothing in a plan, and for each of their lines without an effect. `params`
+/// are the values of the plan's parameters.
 pub fn unmatched_attachments(
     program: &Program,
     inventory: &Inventory,
@@ -81,19 +123,31 @@ pub fn unmatched_attachments(
     plan: &Plan,
 ) -> Vec<Diagnostic> {
     let misses = |attachment: &Attachment| attachment.matches == 0 && attachment.may_miss.is_none();
-    if !plan.attachments.iter().any(misses) || program.releases() {
+    if (!plan.attachments.iter().any(misses) && plan.idle_lines.is_empty()) || program.releases() {
         return Vec::new();
     }
+
     // The nodes that `--only` leaves out count too. Those of `--without` are unknown, so each of them may match.
-    let all_nodes = Inventory { only: Vec::new(), ..inventory.clone() };
-    let whole = build(program, &all_nodes, params).ok();
-    let planned = whole.as_ref().unwrap_or(plan).attachments.iter().zip(&program.attachments);
-    let missing = planned.filter(|(planned, _)| misses(planned) && inventory.excluded.is_empty());
-    missing.map(|(planned, written)| no_match(planned, written, inventory)).collect()
+    let mut whole = None;
+    if !inventory.only.is_empty() {
+        whole = build(program, &Inventory { only: Vec::new(), ..inventory.clone() }, params).ok();
+    }
+    let plan = whole.as_ref().unwrap_or(plan);
+    let knows_all_nodes = inventory.excluded.is_empty();
+
+    let mut errors = Vec::new();
+    for (planned, written) in plan.attachments.iter().zip(&program.attachments) {
+        if misses(planned) && knows_all_nodes {
+            errors.push(no_match(planned, written, inventory));
+        }
+    }
+    for line in plan.idle_lines.iter().filter(|line| line.is_about_a_node || knows_all_nodes) {
+        errors.push(line.error.clone());
+    }
+    errors
 }
 
 fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
-    const ALLOW: &str = "if this is right for some clusters, add `allow no-match \"reason\"` to its block";
     let text = &planned.text;
     let span = Some(written.span);
     if planned.points == 0 {

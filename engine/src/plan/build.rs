@@ -21,13 +21,14 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use super::attach::Outages;
+use super::effects::{Effects, Source};
 use super::expand::Place;
 use super::missing_facts::{none_in_text, refuse_missing_facts};
-use super::policies::Policies;
+use super::policies::{self, Policies};
 use super::{
     Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts,
 };
-use crate::applications::Settings;
+use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
 use crate::inventory::Inventory;
 
@@ -48,9 +49,12 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
     edges::pass(&mut draft); // the order of the text becomes edges
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
+    draft.sum_up_effects();
+    let of_nodes = std::mem::take(&mut draft.node_settings);
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
-    plan.applications = Some(Settings::new(|name| setting(name).map(|id| &values[*id as usize])));
+    plan.applications =
+        Some(Settings { of_nodes, ..Settings::new(|name| setting(name).map(|id| &values[*id as usize])) });
     if !inventory.only.is_empty() {
         leave_out_snapshots_for_others(&mut plan, program, inventory, params);
     }
@@ -127,6 +131,9 @@ pub(super) struct Draft<'p> {
     /// The values of the parameters and settings, by their IDs.
     params: &'p [Value],
     pub(super) outages: Outages,
+    pub(super) effects: Effects,
+    /// The settings for applications that attachments give to nodes.
+    pub(super) node_settings: BTreeMap<String, NodeSettings>,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
     keys: HashMap<u64, u32>,
     findings: Vec<Diagnostic>,
@@ -141,6 +148,8 @@ pub(super) struct Frame {
     pub(super) here: Option<String>,
     /// The values of all parameters and settings, if an argument or an attachment has changed one of them.
     pub(super) settings: Option<Rc<[Value]>>,
+    /// The lines of attachments from which settings have their values. The last one for a setting counts.
+    pub(super) sources: Vec<Source>,
     /// Whether attachments match nothing here, as in hooks and in attached steps.
     pub(super) has_no_points: bool,
 }
@@ -155,6 +164,7 @@ impl Frame {
             later,
             here: self.here.clone(),
             settings: self.settings.clone(),
+            sources: self.sources.clone(),
             has_no_points: self.has_no_points,
         }
     }
@@ -224,6 +234,7 @@ impl<'p> Draft<'p> {
             points: 0,
             matches: 0,
             may_miss: written.may_miss.clone(),
+            values: Vec::new(),
         };
         // These capacities are a lower bound. They avoid copying large vectors again and again while they grow.
         let stages = program.stages.len();
@@ -231,6 +242,8 @@ impl<'p> Draft<'p> {
             program,
             params,
             outages: Outages::default(),
+            effects: Effects::default(),
+            node_settings: BTreeMap::new(),
             cluster: Cluster::new(program, inventory),
             plan: Plan {
                 title: program.title.clone(),
@@ -284,11 +297,13 @@ impl<'p> Draft<'p> {
 
     /// Evaluates an expression.
     pub(super) fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value> {
+        self.effects.read(expr, frame);
         eval(expr, &self.env(frame))
     }
 
     /// Evaluates the parts of an expression that are already known.
     pub(super) fn simplify(&self, expr: &Expr, frame: &Frame) -> Result<Expr> {
+        self.effects.read(expr, frame);
         simplify(expr, &self.env(frame))
     }
 
@@ -299,6 +314,7 @@ impl<'p> Draft<'p> {
 
     /// Evaluates the arguments of a call. Returns the first error.
     pub(super) fn args(&mut self, call: &Call, frame: &Frame) -> Result<Args> {
+        self.read_arguments(call, frame);
         let mut args = Args { known: Vec::with_capacity(call.args.len()), later: Vec::new() };
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
             self.add_arg(&mut args, arg, &param.ty, frame)?;
@@ -356,7 +372,8 @@ impl<'p> Draft<'p> {
     }
 
     /// Returns the frame for the steps of a task. An argument replaces the setting that is the default of its parameter.
-    pub(super) fn frame_of_task(&self, task: &Task, args: Args, slots: u32, outer: &Frame) -> Frame {
+    pub(super) fn frame_of_task(&self, call: &Call, args: Args, slots: u32, outer: &Frame) -> Frame {
+        let task = self.task(call);
         let values = self.settings(outer);
         let settings =
             task.params.iter().zip(&args.known).filter_map(|(param, value)| Some((param.setting()?, value)));
@@ -370,7 +387,8 @@ impl<'p> Draft<'p> {
         let is_replaced =
             |slot: u32| task.params.iter().any(|param| param.setting() == Some(slot - FIRST_SETTING));
         waiting.extend(outer.waiting_settings().filter(|(slot, _)| !is_replaced(*slot)));
-        let mut frame = Frame { settings, ..outer.inner(args, slots) };
+        let sources = self.sources_in_task(call, outer);
+        let mut frame = Frame { settings, sources, ..outer.inner(args, slots) };
         waiting.into_iter().for_each(|(slot, expr)| frame.bind(slot, expr));
         frame
     }
@@ -378,6 +396,11 @@ impl<'p> Draft<'p> {
     /// Returns the maintenance window of some policies.
     pub(super) fn window(&self, policies: &Policies<'_>) -> Option<String> {
         policies.window(self.params)
+    }
+
+    /// Returns whether a policy replaces the window of the outer blocks.
+    pub(super) fn sets_window(&self, policy: &Policy) -> bool {
+        policies::sets_window(policy, self.params)
     }
 
     /// Evaluates an expression of a verb's header, with the arguments of a call.
@@ -418,7 +441,7 @@ impl<'p> Draft<'p> {
         let question = policy.approve.as_deref().and_then(|question| self.eval(question, frame));
         if let Some(question) = question.filter(|question| *question != Value::None) {
             let asked = self.plan.approvals.entry(gate).or_default();
-            // Both a task and its caller can require an approval.
+            // A task, its caller and each attachment can require an approval.
             if !asked.is_empty() {
                 asked.push_str("; ");
             }

@@ -103,6 +103,9 @@ fn describe_inputs(plan: &Plan, text: &mut Text) -> fmt::Result {
     if let Some(settings) = plan.applications.as_ref().filter(|settings| !settings.gates.is_empty()) {
         writeln!(text, "gates {:?}", settings.gates)?;
     }
+    for (node, own) in plan.applications.iter().flat_map(|settings| &settings.of_nodes) {
+        writeln!(text, "applications {node:?} {:?} {:?}", own.only_warns, own.recovery_timeout)?;
+    }
     if !plan.hosts.is_empty() {
         writeln!(text, "hosts {:?}", plan.hosts)?;
     }
@@ -122,6 +125,13 @@ fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
                 write!(text, " pool {ids:?} {:?}", pool.batches)?;
             }
             lanes.pools.barriers.iter().try_for_each(|lane| write!(text, " barrier {}", lane.0))?;
+            for group in &lanes.pools.groups {
+                let ids: Vec<u32> = group.lanes.iter().map(|lane| lane.0).collect();
+                write!(text, " group {ids:?} {:?} {:?}", group.batches, group.canary_of)?;
+            }
+            if lanes.pools.has_own_windows {
+                write!(text, " own windows")?;
+            }
             lanes.questions.iter().try_for_each(|question| describe_question(question, text))?;
         }
         ScopeKind::Lane { of, is_node } => write!(text, "lane {of:?} {is_node}")?,

@@ -12,7 +12,9 @@ use super::attach::{Matches, Outages};
 use super::build::{Draft, Frame};
 use super::expand::Place;
 use super::policies::Policies;
-use super::{Gate, Lanes, Note, Pools, ScopeId, ScopeKind, service};
+use super::pools::OwnPace;
+use super::{Gate, Lanes, Note, ScopeId, ScopeKind, service};
+use crate::inventory::Node;
 
 impl<'p> Draft<'p> {
     /// Expands an `each` with its attachments.
@@ -22,8 +24,8 @@ impl<'p> Draft<'p> {
         let mut matches = self.matches(&is_point, None, Some(place.stage), frame);
         let place = self.around_point(&matches, place);
         self.attach_before(&mut matches, &place);
-        let inner = Frame { settings: self.settings_at(&matches, frame), ..frame.clone() };
-        self.each_point(each, key, &place, &inner, &matches);
+        let inner = self.frame_at(&matches, frame);
+        self.each_point(each, key, &place, &inner, &mut matches);
         self.attach_after(matches, &place, None);
     }
 
@@ -34,7 +36,7 @@ impl<'p> Draft<'p> {
         key: String,
         place: &Place<'p>,
         frame: &Frame,
-        matches: &Matches<'p>,
+        matches: &mut Matches<'p>,
     ) {
         let Some(mut elements) = self.elements_of(each, place.stage, frame) else { return };
         // Inside the lane of a node, all steps belong to this node.
@@ -44,15 +46,17 @@ impl<'p> Draft<'p> {
         }
         let barriers = self.sort(&mut elements, &each.order);
         let place = place.clone().with(&each.policy).with_attached(matches);
-        let Some(batch) = self.batch(each, frame) else { return };
-        let Some(lanes) = self.lanes(each, &elements, &batch, &place.policies, frame) else { return };
+        let one_by_one = self.goes_one_by_one(each, &elements, &place.policies);
+        let Some(batch) = self.batch(each, frame, one_by_one) else { return };
+        let Some(lanes) = self.lanes(each, &elements, &batch, one_by_one, frame) else { return };
+        matches.has_only_canaries = lanes.canary >= elements.len();
         let first = self.plan.steps.len();
         let canaries = each.canary.as_ref().map(|_| lanes.canary);
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
         let mut ids = Vec::with_capacity(elements.len());
         let mut questions = Vec::new();
-        let mut inner = frame.clone();
+        let mut own = OwnPace::default();
         for element in elements {
             let (in_lane, of_lane) = self.add_lane(&element, scope, has_canaries, &place, frame);
             let lane = in_lane.scope;
@@ -62,9 +66,16 @@ impl<'p> Draft<'p> {
             } else {
                 self.hold(Gate::Scope(lane), &in_lane.policies);
             }
-            inner.settings = self.settings_at(&of_lane, frame);
-            // The results of a lane do not exist in the next one.
-            inner.later.clone_from(&frame.later);
+            let mut inner = self.frame_at(&of_lane, frame);
+            if let Some(attachment) = each.batch.as_ref().and_then(|batch| of_lane.last_that_sets(batch))
+                && !one_by_one
+                && let Some(sizes) = self.batch(each, &inner, false)
+            {
+                own.add_batch(lane, attachment, sizes);
+            }
+            for attachment in of_lane.of_canary() {
+                own.add_canary(lane, attachment);
+            }
             inner.set_element(each.slot, element);
             match canaries {
                 None => self.ask(&each.policy, &inner, Gate::Scope(lane)),
@@ -85,7 +96,7 @@ impl<'p> Draft<'p> {
         }
         let takes_nodes_out = self.plan.steps[first..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {
-            self.limit_order(scope, &batch, &barriers, &place.policies);
+            self.limit_order(scope, &batch, &barriers, own, &place.policies);
         }
     }
 
@@ -116,11 +127,12 @@ impl<'p> Draft<'p> {
         let first = self.plan.steps.len();
         self.attach_before(&mut matches, place);
         self.block(&each.body, place, frame);
-        self.attach_after(matches, place, None);
-        // An `each` inside the lane of a node does not end the work on this node.
-        if !has_begun {
-            self.await_recoveries(Some(first), place, frame, each.span);
-        }
+        self.attach_after_with(matches, place, None, |draft| {
+            // An `each` inside the lane of a node does not end the work on this node.
+            if !has_begun {
+                draft.await_recoveries(Some(first), place, frame, each.span);
+            }
+        });
     }
 
     /// Adds the scope of a lane to an `each`. Returns the place in it, and the attachments that match it.
@@ -141,22 +153,6 @@ impl<'p> Draft<'p> {
         let in_lane =
             Place { scope: lane, prefix: lane, file: None, ..place.clone() }.with_attached(&of_lane);
         (in_lane, of_lane)
-    }
-
-    /// Lets the batch of an `each` count inside each pool. `barriers` are the places of the lanes that no later lane may pass.
-    fn limit_order(
-        &mut self,
-        each: ScopeId,
-        batch: &[BatchSize],
-        barriers: &[usize],
-        policies: &Policies<'p>,
-    ) {
-        // In a cluster with one pool, the law `budget` keeps a worker in service.
-        let has_pools = self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget);
-        let all = has_pools.then(|| self.pools(each, batch)).flatten().unwrap_or_default();
-        if let ScopeKind::Each(lanes) = &mut self.plan.scopes[each.0 as usize].kind {
-            lanes.pools = Pools { all, barriers: barriers.iter().map(|at| lanes.lanes[*at]).collect() };
-        }
     }
 
     /// Returns whether an element gets a lane. A group does if it contains a chosen node.
@@ -201,10 +197,11 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// Returns the batch sizes of an `each` as they are written.
-    fn batch(&mut self, each: &Each, frame: &Frame) -> Option<Vec<BatchSize>> {
+    /// Returns the batch sizes of an `each` as they are written. If they are `ignored`, no `set` has an effect through them.
+    fn batch(&mut self, each: &Each, frame: &Frame, ignored: bool) -> Option<Vec<BatchSize>> {
         let Some(written) = &each.batch else { return Some(Vec::new()) };
-        Some(match self.eval(written, frame)? {
+        let unread = ignored.then(|| Frame { sources: Vec::new(), ..frame.clone() });
+        Some(match self.eval(written, unread.as_ref().unwrap_or(frame))? {
             Value::Batch(Batch(sizes)) => sizes,
             Value::Number(n) => vec![BatchSize::Count(u32::try_from(n).unwrap_or(1))],
             Value::Share(share) => vec![BatchSize::Share(share)],
@@ -212,13 +209,33 @@ impl<'p> Draft<'p> {
         })
     }
 
-    /// Returns how the lanes run: one at a time for control plane nodes, whatever `batch` says.
+    /// Returns whether the lanes run one at a time whatever `batch` says, because servers are among them.
+    fn goes_one_by_one(&self, each: &Each, elements: &[Value], policies: &Policies<'p>) -> bool {
+        // The hosts of an external etcd lose their quorum in the same way.
+        let is_control_plane = |value: &Value| self.node(value).is_some_and(|node| !node.is_worker());
+        // kup does not know which files the control plane reads, so even `write file` may interrupt it.
+        (self.has_only_servers(each, elements) || elements.iter().any(is_control_plane))
+            && !policies.allow(Law::OneControlPlaneAtATime)
+    }
+
+    fn has_only_servers(&self, each: &Each, elements: &[Value]) -> bool {
+        // Workers can also be members of etcd. If a set does not say this, a law reports it.
+        let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(Set::Etcd));
+        let is_server = |node: &Node| !node.is_worker() || (names_etcd && node.etcd);
+        !elements.is_empty() && elements.iter().all(|value| self.node(value).is_some_and(is_server))
+    }
+
+    fn node(&self, value: &Value) -> Option<&'p Node> {
+        if let Value::Node(name) = value { self.cluster.inventory.nodes.get(name) } else { None }
+    }
+
+    /// Returns how the lanes run.
     fn lanes(
         &mut self,
         each: &'p Each,
         elements: &[Value],
         batch: &[BatchSize],
-        policies: &Policies<'p>,
+        one_by_one: bool,
         frame: &Frame,
     ) -> Option<Lanes> {
         let total = elements.len();
@@ -236,20 +253,7 @@ impl<'p> Draft<'p> {
         };
         let soak = if let Value::Duration(ms) = soak { ms } else { 0 };
         let inventory = self.cluster.inventory;
-        let node =
-            |value: &Value| if let Value::Node(name) = value { inventory.nodes.get(name) } else { None };
-        // The hosts of an external etcd lose their quorum in the same way.
-        let is_control_plane = |value: &Value| node(value).is_some_and(|node| !node.is_worker());
-        // Workers can also be members of etcd. If a set does not say this, a law reports it.
-        let names_etcd = each.over.any(&mut |part| part.kind == ExprKind::Set(Set::Etcd));
-        let is_server = |value: &Value| {
-            is_control_plane(value) || (names_etcd && node(value).is_some_and(|node| node.etcd))
-        };
-        let is_only_servers = total > 0 && elements.iter().all(is_server);
-        // kup does not know which files the control plane reads, so even `write file` may interrupt it.
-        let one_by_one = (is_only_servers || elements.iter().any(is_control_plane))
-            && !policies.allow(Law::OneControlPlaneAtATime);
-        if one_by_one && batches.iter().any(|size| *size > 1) && !is_only_servers {
+        if one_by_one && batches.iter().any(|size| *size > 1) && !self.has_only_servers(each, elements) {
             self.note(each.over.span, Note::OneAtATime);
         }
         if one_by_one || batches.is_empty() {

@@ -70,10 +70,10 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let key = draft.key_in(&playbook, &stage.name);
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
-        let mut frame = Frame::default().inner(Args::default(), stage.slots);
+        let frame = Frame::default().inner(Args::default(), stage.slots);
         let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
         let mut matches = draft.matches(&is_point, None, Some(scope), &frame);
-        frame.settings = draft.settings_at(&matches, &frame);
+        let mut frame = draft.frame_at(&matches, &frame);
         let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() };
         let place = place.with(&stage.policy).with_attached(&matches);
         draft.ask(&stage.policy, &frame, Gate::Scope(scope));
@@ -130,7 +130,10 @@ impl<'p> Draft<'p> {
             None => {}
             Some(_) if self.has_begun(around) => {
                 let text = "kup always completes a node that it has started, so this window has no effect";
-                let hints = ["move the `window` to the start of the `each`, of its stage or of the playbook"];
+                let hints = [
+                    "move the `window` to the start of the `each`, of its stage or of the playbook",
+                    "in an extension, write `at outage where CONDITION { window ... }`",
+                ];
                 self.find(plan_error(code::K0607, Some(span), text, "inside the lane of a node", &hints));
             }
             Some(_) => self.hold(gate, policies),
@@ -233,7 +236,7 @@ impl<'p> Draft<'p> {
         } else {
             let place = self.around_point(&matches, place);
             self.attach_before(&mut matches, &place);
-            let inner = Frame { settings: self.settings_at(&matches, frame), ..frame.clone() };
+            let inner = self.frame_at(&matches, frame);
             let result = self.point(step, &place, &inner, &matches);
             self.attach_after(matches, &place, result.as_ref());
             result
@@ -274,7 +277,7 @@ impl<'p> Draft<'p> {
         let name = self.name(&step.policy, frame).unwrap_or_else(|| task.name.clone());
         let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
         let gate = Gate::Scope(inner.scope);
-        let mut inner_frame = self.frame_of_task(task, args, *slots, frame);
+        let mut inner_frame = self.frame_of_task(step, args, *slots, frame);
         // A shipped playbook can have its own tasks.
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;
         let line = place.line.or_else(|| is_of_module.then_some(step.span));
@@ -294,6 +297,7 @@ impl<'p> Draft<'p> {
     /// Evaluates the arguments of a call. Reports each one that fails, and notes empty sets of nodes.
     fn checked_args(&mut self, step: &'p program::Step, frame: &Frame) -> Option<Args> {
         let task = self.task(step);
+        self.read_arguments(step, frame);
         let mut args = Args { known: Vec::with_capacity(step.args.len()), later: Vec::new() };
         for (arg, param) in step.args.iter().zip(&task.params) {
             let added = self.add_arg(&mut args, arg, &param.ty, frame);
@@ -373,6 +377,8 @@ impl<'p> Draft<'p> {
             allow: place.allow.to_vec(),
             span: place.line.unwrap_or(call.span),
         });
+        self.read_policies(self.plan.step(id), &place.policies, &header.policy, frame);
+        self.read_node_settings(frame);
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
         self.attach_gates(matches, gate, place, place.scope);
         result

@@ -56,6 +56,7 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
         false => vec![true; plan.steps.len()],
     };
     blocks.of_later_canaries(&wanted).into_iter().for_each(|id| certain[id.0 as usize] = false);
+    blocks.of_repeated_points(&wanted).into_iter().for_each(|index| certain[index] = false);
     let (later, too_early) = late_checks(&forecast, &wanted, &counts);
     mark_unused(&mut branches, blocks, &in_plan, &counts);
     for id in order.steps.iter().copied() {

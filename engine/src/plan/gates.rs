@@ -91,9 +91,12 @@ impl Plan {
         for id in self.ids().filter(|id| !self.windows.is_empty() && self.step(*id).changes()) {
             let nearest = self.nearest_window_gate(Gate::Step(id));
             let window = nearest.and_then(|gate| self.windows.get(&gate));
+            let mut has_one_window = true;
             for scope in self.around(self.step(id).scope) {
                 let gate = Gate::Scope(scope);
-                let is_first = !std::mem::replace(&mut has_changed[scope.0 as usize], true);
+                // The window of the first lane must not hold a lane with another window.
+                has_one_window &= self.lanes(scope).is_none_or(|each| !each.pools.has_own_windows);
+                let is_first = !std::mem::replace(&mut has_changed[scope.0 as usize], true) && has_one_window;
                 if let Some(window) =
                     window.filter(|window| is_first && self.windows.get(&gate) == Some(window))
                 {

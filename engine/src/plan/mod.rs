@@ -12,6 +12,7 @@ mod claims;
 mod digest;
 mod each;
 mod edges;
+mod effects;
 mod expand;
 mod forecast;
 mod gates;
@@ -24,6 +25,7 @@ mod policies;
 mod pools;
 mod question;
 mod recovery;
+mod repeated;
 mod scope;
 mod serialize;
 pub mod service;
@@ -50,7 +52,9 @@ use crate::applications::Settings;
 use crate::claim::Claim;
 use crate::finding::Accepted;
 
-pub use self::attachments::{AttachedBlock, Attachment, unmatched_attachments};
+pub use self::attachments::{
+    AttachedBlock, Attachment, IdleLine, OwnValue, own_values, unmatched_attachments,
+};
 pub use self::branch::Branch;
 pub use self::build::{build, durations};
 pub use self::digest::{LocalFiles, digest};
@@ -59,7 +63,8 @@ pub use self::forecast::{ProbeResult, forecast};
 pub use self::hooks::{fill, fill_line};
 pub(crate) use self::missing_facts::refuse_missing_facts;
 pub use self::new_settings::{Edits, NewSettings, PlanPair};
-pub use self::pools::{Pool, Pools};
+pub(crate) use self::pools::Limits;
+pub use self::pools::{Group, Pool, Pools};
 pub use self::question::Question;
 pub(crate) use self::question::eval_with_results;
 pub use self::scope::{Lanes, Scope, ScopeKind};
@@ -141,6 +146,9 @@ pub struct Plan {
     /// The settings for the applications of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applications: Option<Settings>,
+    /// The lines of attachments that have no effect. A stored plan has none.
+    #[serde(skip)]
+    pub idle_lines: Vec<IdleLine>,
     /// The steps whose result only an attachment uses. They are used while the plan is made, and a stored plan has none.
     #[serde(skip)]
     pub results_for_attachments: HashSet<StepId>,

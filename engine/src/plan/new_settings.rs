@@ -123,7 +123,12 @@ impl Edits {
         if let (Some(settings), Some(known)) = (&new.applications, &target.applications)
             && new.applications != old.applications
         {
-            applications = Some(Settings { gates: known.gates.clone(), ..settings.clone() });
+            let mut settings = Settings { gates: known.gates.clone(), ..settings.clone() };
+            if old.applications.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
+                settings.of_nodes.clone_from(&known.of_nodes);
+            }
+            settings.relax_nodes(known);
+            applications = Some(settings);
         }
         Ok(Edits { params, steps: shared.into_values().collect(), applications })
     }

@@ -35,6 +35,11 @@ impl<'p> Policies<'p> {
         (timeout, all().find_map(|policy| policy.retry).unwrap_or(NO_RETRY))
     }
 
+    /// Returns the innermost policy for which a condition holds.
+    pub(super) fn innermost(&self, holds: impl Fn(&Policy) -> bool) -> Option<&'p Policy> {
+        self.0.iter().rev().copied().find(|policy| holds(policy))
+    }
+
     /// Returns whether one of the policies sets the retries.
     pub(super) fn sets_retry(&self) -> bool {
         self.0.iter().any(|policy| policy.retry.is_some())
@@ -42,20 +47,25 @@ impl<'p> Policies<'p> {
 
     /// Returns the maintenance window that applies. `params` are the values of the playbook's parameters.
     pub(super) fn window(&self, params: &[Value]) -> Option<String> {
-        for window in self.0.iter().rev().filter_map(|policy| policy.window.as_ref()) {
-            match window {
-                WindowPolicy::Text(text) => return Some(text.clone()),
-                WindowPolicy::Param(id) if params[*id as usize] == Value::None => {}
-                WindowPolicy::Param(id) => return Some(params[*id as usize].to_string()),
-                WindowPolicy::Lifted => return None,
-            }
+        match self.innermost(|policy| sets_window(policy, params))?.window.as_ref()? {
+            WindowPolicy::Text(text) => Some(text.clone()),
+            WindowPolicy::Param(id) => Some(params[*id as usize].to_string()),
+            WindowPolicy::Lifted => None,
         }
-        None
     }
 
     /// Returns whether a law does not apply.
     pub(super) fn allow(&self, law: Law) -> bool {
         self.0.iter().any(|policy| policy.allows(law))
+    }
+}
+
+/// Returns whether a policy replaces the window of the outer blocks.
+pub(super) fn sets_window(policy: &Policy, params: &[Value]) -> bool {
+    match &policy.window {
+        None => false,
+        Some(WindowPolicy::Param(id)) => params[*id as usize] != Value::None,
+        Some(WindowPolicy::Text(_) | WindowPolicy::Lifted) => true,
     }
 }
 

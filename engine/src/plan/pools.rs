@@ -1,13 +1,16 @@
 //! Limits a batch inside each pool of workers. 10% of a cluster can be all of its nodes with GPUs, and their pods have no other node.
+//! Attachments can give some nodes their own batch, their own canary and their own window.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
+use dsl::law::Law;
 use dsl::value::BatchSize;
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
 use super::build::Draft;
-use super::{Lanes, ScopeId};
+use super::policies::Policies;
+use super::{Gate, Lanes, Plan, ScopeId, ScopeKind};
 use crate::inventory::Inventory;
 
 /// The limits of an `each` for its pools, and for the order of its lanes.
@@ -17,6 +20,98 @@ pub struct Pools {
     pub all: Vec<Pool>,
     /// The lanes that `order by` puts after all earlier ones. Between two of them, a lane can pass others that have to wait.
     pub barriers: Vec<ScopeId>,
+    /// Further limits, which follow from attachments. A lane can be in several groups.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Group>,
+    /// Whether the lanes have different windows, and pass those whose window is closed. Only the run then knows their order.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_own_windows: bool,
+}
+
+/// Some lanes of an `each` that have their own batch.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Group {
+    /// The lanes, in order.
+    pub lanes: Vec<ScopeId>,
+    /// How many of them may be open at once. The next size applies when so many lanes of the group have succeeded.
+    pub batches: Vec<usize>,
+    /// The index of an attachment to the canary that matches only these lanes. Their first one is its canary.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub canary_of: Option<usize>,
+}
+
+impl Group {
+    fn new(lanes: Vec<ScopeId>, batches: Vec<usize>) -> Group {
+        Group { lanes, batches, canary_of: None }
+    }
+
+    /// Returns how many lanes may be open at once after some have succeeded.
+    pub(crate) fn batch_after(&self, mut succeeded: usize) -> usize {
+        for size in &self.batches {
+            match succeeded.checked_sub(*size) {
+                Some(rest) => succeeded = rest,
+                None => return *size,
+            }
+        }
+        self.batches.last().copied().unwrap_or(1)
+    }
+}
+
+/// The lanes of an `each` to which attachments give their own pace.
+#[derive(Default)]
+pub(super) struct OwnPace {
+    /// The lanes with their own batch, with the index of the attachment and the batch as it is written.
+    batches: Vec<(usize, Vec<BatchSize>, Vec<ScopeId>)>,
+    /// The lanes that an attachment to the canary matches, by its index.
+    canaries: IndexMap<usize, Vec<ScopeId>>,
+}
+
+impl OwnPace {
+    pub(super) fn add_batch(&mut self, lane: ScopeId, attachment: usize, sizes: Vec<BatchSize>) {
+        match self.batches.iter_mut().find(|(of, known, _)| *of == attachment && *known == sizes) {
+            Some((.., lanes)) => lanes.push(lane),
+            None => self.batches.push((attachment, sizes, vec![lane])),
+        }
+    }
+
+    pub(super) fn add_canary(&mut self, lane: ScopeId, attachment: usize) {
+        self.canaries.entry(attachment).or_default().push(lane);
+    }
+}
+
+/// The limits of a lane. Lanes with the same limits wait in the same queue.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(crate) struct Limits {
+    /// The index in [`Pools::all`].
+    pub(crate) pool: Option<usize>,
+    /// The indexes in [`Pools::groups`].
+    pub(crate) groups: Vec<usize>,
+    /// The window, if the lanes have different ones.
+    window: Option<String>,
+}
+
+impl Plan {
+    /// Returns the lanes of an `each` by their limits.
+    pub(crate) fn lanes_by_limits(&self, each: &Lanes) -> IndexMap<Limits, Vec<ScopeId>> {
+        let Pools { all, groups, has_own_windows, .. } = &each.pools;
+        let mut pools = HashMap::new();
+        for (index, pool) in all.iter().enumerate() {
+            pools.extend(pool.lanes.iter().map(|lane| (*lane, index)));
+        }
+
+        let mut lanes: IndexMap<Limits, Vec<ScopeId>> = IndexMap::new();
+        for lane in &each.lanes {
+            let limits = Limits {
+                pool: pools.get(lane).copied(),
+                groups: (0..groups.len())
+                    .filter(|at| groups[*at].lanes.binary_search(lane).is_ok())
+                    .collect(),
+                window: if *has_own_windows { self.window_at(Gate::Scope(*lane)).cloned() } else { None },
+            };
+            lanes.entry(limits).or_default().push(*lane);
+        }
+        lanes
+    }
 }
 
 /// The lanes of an `each` whose nodes are in the same pool.
@@ -32,7 +127,7 @@ pub struct Pool {
 
 impl Pools {
     pub(super) fn is_empty(&self) -> bool {
-        self.all.is_empty() && self.barriers.is_empty()
+        *self == Pools::default()
     }
 }
 
@@ -52,10 +147,51 @@ pub(super) fn sizes(inventory: &Inventory) -> HashMap<String, usize> {
     sizes
 }
 
-impl Draft<'_> {
-    /// Returns the pools of an `each`, or `None` if none of them limits it. `batch` is the batch as it was written.
-    pub(super) fn pools(&self, each: ScopeId, batch: &[BatchSize]) -> Option<Vec<Pool>> {
-        let each = self.plan.lanes(each)?;
+impl<'p> Draft<'p> {
+    /// Gives an `each` its limits. `batch` is its batch as it was written, and `barriers` are the places of the lanes that no later
+    /// lane may pass.
+    pub(super) fn limit_order(
+        &mut self,
+        id: ScopeId,
+        batch: &[BatchSize],
+        barriers: &[usize],
+        own: OwnPace,
+        policies: &Policies<'p>,
+    ) {
+        let Some(mut each) = self.plan.lanes(id).cloned() else { return };
+        let mut with_own_batch = Vec::new();
+        for (_, sizes, lanes) in own.batches {
+            let batches = sizes.iter().map(|size| size.of(lanes.len()).min(lanes.len())).collect();
+            with_own_batch.push(Group::new(lanes, batches));
+        }
+
+        let mut groups = with_own_batch.clone();
+        groups.extend(make_room(&each.lanes, &mut each.batches, &with_own_batch, usize::MAX));
+        // In a cluster with one pool, the law `budget` keeps a worker in service.
+        if self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget) {
+            let mut pools = self.pools(&each, batch).unwrap_or_default();
+            for pool in &mut pools {
+                let most = self.most_of_pool(&pool.name, &pool.lanes);
+                groups.extend(make_room(&pool.lanes, &mut pool.batches, &with_own_batch, most));
+            }
+            if pools.iter().any(|pool| pool.limits(&each)) {
+                each.pools.all = pools;
+            }
+        }
+        for (attachment, lanes) in
+            own.canaries.into_iter().filter(|(_, lanes)| lanes.len() < each.lanes.len())
+        {
+            groups.push(Group { batches: vec![1, lanes.len()], lanes, canary_of: Some(attachment) });
+        }
+
+        each.pools.groups = groups;
+        each.pools.barriers = barriers.iter().map(|at| each.lanes[*at]).collect();
+        each.pools.has_own_windows = self.has_own_windows(&each);
+        self.plan.scopes[id.0 as usize].kind = ScopeKind::Each(each);
+    }
+
+    /// Returns the pools of an `each`, or `None` if one of its lanes is not that of a node.
+    fn pools(&self, each: &Lanes, batch: &[BatchSize]) -> Option<Vec<Pool>> {
         let mut by_name: IndexMap<String, Vec<ScopeId>> = IndexMap::new();
         for lane in &each.lanes {
             let node = self.cluster.inventory.nodes.get(self.plan.node_of(*lane)?)?;
@@ -63,10 +199,47 @@ impl Draft<'_> {
         }
         let pool = |(name, lanes): (String, Vec<ScopeId>)| {
             let nodes = self.cluster.pool_sizes.get(&name).copied().unwrap_or(lanes.len());
-            let batches = batch.iter().map(|size| size.of(nodes).min(nodes - 1).max(1)).collect();
+            let most = self.most_of_pool(&name, &lanes);
+            let batches = batch.iter().map(|size| size.of(nodes).min(most)).collect();
             Pool { name, lanes, batches }
         };
-        let pools: Vec<Pool> = by_name.into_iter().map(pool).collect();
-        pools.iter().any(|pool| pool.limits(each)).then_some(pools)
+        Some(by_name.into_iter().map(pool).collect())
     }
+
+    /// Returns how many nodes of a pool may be out of service whatever its batch is. One stays for its pods.
+    fn most_of_pool(&self, name: &str, lanes: &[ScopeId]) -> usize {
+        let nodes = self.cluster.pool_sizes.get(name).copied().unwrap_or(lanes.len());
+        (nodes - 1).max(1)
+    }
+
+    /// Returns whether the lanes have different windows, and may pass each other. Servers keep their order, and so do lanes that
+    /// a task sorts.
+    fn has_own_windows(&self, each: &Lanes) -> bool {
+        let plan = &self.plan;
+        let is_worker = |lane: &ScopeId| {
+            let node = plan.node_of(*lane).and_then(|name| self.cluster.inventory.nodes.get(name));
+            node.is_some_and(|node| node.is_worker() && !node.etcd)
+        };
+        let windows: HashSet<Option<&String>> =
+            each.lanes.iter().map(|lane| plan.window_at(Gate::Scope(*lane))).collect();
+        windows.len() > 1 && each.questions.is_empty() && each.lanes.iter().all(is_worker)
+    }
+}
+
+/// Enlarges the batches of some lanes, up to `most`, for those among them that have a larger batch of their own. Returns the
+/// group in which the others keep the old sizes.
+fn make_room(lanes: &[ScopeId], batches: &mut [usize], own: &[Group], most: usize) -> Option<Group> {
+    let contains = |group: &Group, lane: &ScopeId| group.lanes.binary_search(lane).is_ok();
+    let inside = own.iter().filter(|group| lanes.iter().any(|lane| contains(group, lane)));
+    let largest = inside.flat_map(|group| group.batches.iter().copied()).max()?.min(most);
+    if batches.iter().all(|size| *size >= largest) {
+        return None;
+    }
+
+    let others = lanes.iter().copied().filter(|lane| !own.iter().any(|group| contains(group, lane)));
+    let others = Group::new(others.collect(), batches.to_vec());
+    for size in batches {
+        *size = largest.max(*size);
+    }
+    (!others.lanes.is_empty()).then_some(others)
 }

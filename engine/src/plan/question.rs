@@ -96,7 +96,7 @@ impl Draft<'_> {
         if depth == 0 && !args.later.is_empty() {
             return Err(needs_result(call, task));
         }
-        let mut inner = self.frame_of_task(task, args, *slots, frame);
+        let mut inner = self.frame_of_task(call, args, *slots, frame);
         for stmt in &body.0 {
             let Stmt::Step(step) = stmt else {
                 return Err(too_complex(call, format!("`{}` contains a loop or a condition", task.name)));

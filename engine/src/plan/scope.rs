@@ -91,7 +91,12 @@ impl Lanes {
 
     /// Returns whether the lanes run one after the other, in the order of the plan.
     pub(crate) fn keep_order(&self) -> bool {
-        self.is_sequence() && self.questions.is_empty()
+        self.is_sequence() && self.has_known_order()
+    }
+
+    /// Returns whether the plan knows which lanes come first.
+    fn has_known_order(&self) -> bool {
+        self.questions.is_empty() && !self.pools.has_own_windows
     }
 
     /// Returns the largest batch size, which is at least 1.
@@ -101,7 +106,7 @@ impl Lanes {
 
     /// Returns the lanes that are canaries in any case.
     pub(crate) fn canaries(&self) -> &[ScopeId] {
-        let count = if self.questions.is_empty() { self.canary.min(self.lanes.len()) } else { 0 };
+        let count = if self.has_known_order() { self.canary.min(self.lanes.len()) } else { 0 };
         &self.lanes[..count]
     }
 }

@@ -6,7 +6,7 @@ use std::fmt::Write;
 
 use dsl::program::HookSubject;
 use dsl::value::{Value, Version};
-use indexmap::IndexSet;
+use indexmap::{IndexMap, IndexSet};
 
 use super::{Attachment, Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
 use crate::finding::Accepted;
@@ -282,10 +282,10 @@ impl Stages<'_> {
                     let sizes = at_a_time(&pool.batches);
                     line(out, depth, &format!("pool {name}: {count} lanes, {sizes}"));
                 }
-                let mut windows = lanes.lanes.iter().filter_map(|lane| self.windows.get(&Gate::Scope(*lane)));
-                if let Some(window) = windows.next() {
-                    line(out, depth, &format!("each only in the window {window}"));
+                for group in lanes.pools.groups.iter().filter(|group| group.canary_of.is_none()) {
+                    line(out, depth, &format!("{}: {}", self.nodes(&group.lanes), at_a_time(&group.batches)));
                 }
+                self.windows_of_lanes(out, lanes, depth);
                 if let Some(question) = lanes.questions.first() {
                     let text = format!("asks `{}` before each lane: yes goes last", question.task);
                     line(out, depth, &text);
@@ -309,6 +309,28 @@ impl Stages<'_> {
             }
             ScopeKind::Playbook | ScopeKind::Stage(_) | ScopeKind::Lane { .. } => self.scope(out, id, depth),
         }
+    }
+
+    /// Writes the windows of the lanes. If they differ, each line names its nodes.
+    fn windows_of_lanes(&self, out: &mut String, each: &Lanes, depth: usize) {
+        let mut windows: IndexMap<&String, Vec<ScopeId>> = IndexMap::new();
+        for lane in &each.lanes {
+            if let Some(window) = self.windows.get(&Gate::Scope(*lane)) {
+                windows.entry(window).or_default().push(*lane);
+            }
+        }
+
+        for (window, lanes) in windows {
+            let is_for_all =
+                each.lanes.iter().all(|lane| self.plan.window_at(Gate::Scope(*lane)) == Some(window));
+            let who = if is_for_all { "each".to_string() } else { format!("{}:", self.nodes(&lanes)) };
+            line(out, depth, &format!("{who} only in the window {window}"));
+        }
+    }
+
+    /// Returns the nodes of some lanes.
+    fn nodes(&self, lanes: &[ScopeId]) -> String {
+        names(&lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).collect::<Vec<&str>>())
     }
 
     /// Writes lanes. Lanes that do the same as the one before them share a line.

@@ -150,8 +150,7 @@ impl Draft<'_> {
             return Err(plan_error(code::K0606, Some(call.span), text, "known during the run", &hints));
         }
         let matches = self.matches_of_call(call, None, frame);
-        let with_settings = (!matches.is_empty())
-            .then(|| Frame { settings: self.settings_at(&matches, frame), ..frame.clone() });
+        let with_settings = (!matches.is_empty()).then(|| self.frame_at(&matches, frame));
         let frame = with_settings.as_ref().unwrap_or(frame);
         let task = self.task(call);
         let args = self.args(call, frame)?;
@@ -159,7 +158,7 @@ impl Draft<'_> {
             if depth >= DEEPEST {
                 return Err(too_deep(task, call.span));
             }
-            let inner = self.frame_of_task(task, args, *slots, frame);
+            let inner = self.frame_of_task(call, args, *slots, frame);
             let mut steps = self.flatten(body, &inner, depth + 1)?;
             let claims = self.claims(&task.header, &inner.locals, None, inner.here.as_deref());
             add_task_claims(&mut steps, claims);

@@ -471,15 +471,19 @@ impl State {
     }
 
     fn lane_closed(&mut self, plan: &Plan, now: u64, each: ScopeId, lane: ScopeId) {
-        for queue in self.queues.get_mut(&each).into_iter().flatten() {
-            queue.open.remove(&lane);
-        }
         let ScopeKind::Each(lanes) = &plan.scope(each).kind else { return };
         let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
+        // A node without a change says nothing about the change. If the lanes only read, each one counts.
+        let counts = !left_out && (changed || !self.scope(each).can_change);
+        for queue in self.queues.get_mut(&each).into_iter().flatten() {
+            if queue.open.remove(&lane) && counts {
+                queue.counted += 1;
+            }
+        }
+
         let record = self.scope_mut(each);
         record.lanes_closed += 1;
-        // A node without a change says nothing about the change. If the lanes only read, each one counts.
-        if left_out || (record.can_change && !changed) {
+        if !counts {
             return;
         }
         record.lanes_counted += 1;

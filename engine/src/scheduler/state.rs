@@ -14,7 +14,7 @@ use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::finding::Accepted;
 use crate::law::OutOfService;
-use crate::plan::{Gate, Lanes, Plan, ScopeId, StepId};
+use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::retry::Tries;
 use crate::stop::Stops;
@@ -104,11 +104,14 @@ pub(super) struct LateStep {
     pub(super) cause: StepId,
 }
 
-/// The lanes of a pool that have not ended.
+/// The lanes of an `each` that have the same limits.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Queue {
     pub(super) waiting: BTreeSet<ScopeId>,
     pub(super) open: BTreeSet<ScopeId>,
+    /// The number of those that have succeeded, and count as canaries and for the batch.
+    pub(super) counted: usize,
+    pub(super) limits: Limits,
 }
 
 /// A hook that was started and has not let the run continue yet.
@@ -310,12 +313,12 @@ impl State {
         for step in plan.steps.iter().filter(|step| step.can_change()) {
             plan.around(step.scope).for_each(|scope| scopes[scope.0 as usize].can_change = true);
         }
-        let queue =
-            |lanes: &[ScopeId]| Queue { waiting: lanes.iter().copied().collect(), ..Queue::default() };
-        let queues = |each: &Lanes| match each.pools.all.as_slice() {
-            [] => vec![queue(&each.lanes)],
-            pools => pools.iter().map(|pool| queue(&pool.lanes)).collect(),
+        let queue = |(limits, lanes): (Limits, Vec<ScopeId>)| Queue {
+            waiting: lanes.into_iter().collect(),
+            limits,
+            ..Queue::default()
         };
+        let queues = |each: &Lanes| plan.lanes_by_limits(each).into_iter().map(queue).collect::<Vec<Queue>>();
         let queues = plan.scope_ids().filter_map(|id| Some((id, queues(plan.lanes(id)?)))).collect();
         State { steps, scopes, pending, queues, ..State::default() }
     }

@@ -188,6 +188,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),
+        idle_lines: Vec::new(),
         results_for_attachments: Default::default(),
         takes: Default::default(),
         title: "t".into(),

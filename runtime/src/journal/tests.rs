@@ -91,6 +91,7 @@ pub(crate) fn plan() -> Plan {
         applications: None,
         attachments: Vec::new(),
         attached: Vec::new(),
+        idle_lines: Vec::new(),
         results_for_attachments: Default::default(),
         title: "test".into(),
         params: IndexMap::from([("to".to_string(), Value::Version("v1.34.2".parse().unwrap()))]),

@@ -89,6 +89,7 @@ impl PlanView<'_> {
             ("left out", literal(&session.inventory.excluded.join(", "))),
             ("only", literal(&session.inventory.only.join(", "))),
             ("parameters", literal(&plan::params(plan))),
+            ("values for some steps", literal(&plan::own_values(plan).join("; "))),
             ("tables", prose(&stdlib::tables::Tables::in_use().notes().join("; "))),
         ]);
     }

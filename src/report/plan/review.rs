@@ -91,6 +91,7 @@ impl PlanView<'_> {
         let plan = &self.planned.plan;
         let inventory = &self.planned.session.inventory;
         let mut lines = Vec::from_iter(Some(plan::params(plan)).filter(|params| !params.is_empty()));
+        lines.extend(plan::own_values(plan));
         lines.extend(plan.accepted.iter().map(accepted));
         lines.extend(
             (!inventory.excluded.is_empty()).then(|| format!("left out: {}", inventory.excluded.join(", "))),

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use dsl::program::{Effect, Kind, OnFailure};
 use dsl::value::duration;
-use engine::plan::{Plan, Step, Work};
+use engine::plan::{Plan, Step, Work, names};
 use indexmap::IndexSet;
 use operations::wording::count;
 
@@ -42,6 +42,10 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
             duration(settings.recovery_timeout)
         ),
     }));
+    if !settings.of_nodes.is_empty() {
+        let nodes: Vec<&str> = settings.of_nodes.keys().map(String::as_str).collect();
+        all.push(format!("An attachment gives another `health` or `recovery_timeout` to {}.", names(&nodes)));
+    }
     for (budget, subject) in
         [(settings.harm, settings.urls.join(" or ")), (settings.api_harm, "the API".into())]
     {

@@ -57,6 +57,9 @@ impl State {
         if workload.is_ignored || self.pods.workloads.get(name).is_some_and(|own| own.has_ignored_pods) {
             return Some("an annotation exempts it".to_string());
         }
+        if let Some(node) = self.notes.unawaited.get(name) {
+            return Some(format!("`health` is `warn` on {node}"));
+        }
 
         let mut need = before;
         if self.notes.accepted.contains(name) {

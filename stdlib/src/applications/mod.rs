@@ -219,7 +219,7 @@ impl Applications for Watch {
     }
 
     async fn choose(&self, nodes: &[&str]) -> usize {
-        if self.settings.only_warns {
+        if nodes.iter().all(|node| self.settings.only_warns_at(node)) {
             return 0;
         }
         self.await_first_list().await;

@@ -24,7 +24,7 @@ impl Watch {
     /// Returns why a node is not as healthy as before its drain, for `wait healthy`.
     pub(crate) async fn problem_of_node(&self, node: &LiveNode) -> Result<Problem> {
         let Some(mut note) = self.state().notes.nodes.get(&node.name).cloned() else { return Ok(None) };
-        if self.settings.only_warns {
+        if self.settings.only_warns_at(&node.name) {
             return Ok(None);
         }
         let has_homeless = {

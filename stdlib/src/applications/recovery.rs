@@ -30,7 +30,7 @@ impl Action for WaitApplications {
         let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("kup has taken no pods".into())) };
         Ok(match watch.judge(node, watch.look_at_recovery(node).await).await? {
             Some((reason, again)) => pending(&Value::None, reason, again),
-            None => Progress::Noted(watch.state().summary(node, watch.settings.only_warns)),
+            None => Progress::Noted(watch.state().summary(node, watch.settings.only_warns_at(node))),
         })
     }
 }
@@ -96,7 +96,7 @@ impl Watch {
         if let Some(look) = self.look_without_pods(node) {
             return Ok(look);
         }
-        if self.settings.only_warns {
+        if self.settings.only_warns_at(node) {
             return Ok(Look::Ready);
         }
         let workloads: Vec<usize> = {

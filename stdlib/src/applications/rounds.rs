@@ -127,8 +127,10 @@ impl State {
 
 impl Watch {
     /// Returns the order of the pods that a drain has not evicted yet.
-    pub(crate) async fn order(&self, uids: &[&str]) -> Result<Order> {
-        if self.settings.only_warns || !matches!(self.state().sight, Sight::Watching | Sight::Listed(_)) {
+    pub(crate) async fn order(&self, node: &str, uids: &[&str]) -> Result<Order> {
+        if self.settings.only_warns_at(node)
+            || !matches!(self.state().sight, Sight::Watching | Sight::Listed(_))
+        {
             return Ok(Order::default());
         }
 
@@ -168,7 +170,7 @@ impl Watch {
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
             let decision = match state.decide(uid, surges, now) {
                 Answer::Surge => Answer::Surge,
-                decision if is_replaced || !self.settings.only_warns => decision,
+                decision if is_replaced || !self.settings.only_warns_at(node) => decision,
                 _ => Answer::Evict,
             };
             // No other drain may decide before it sees that this pod leaves.

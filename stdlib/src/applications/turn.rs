@@ -139,7 +139,8 @@ impl Watch {
         self.read_controllers(&workloads, Moment::Look).await?;
         let obstacle = |state: &mut State| {
             self.count_accepted(state, node);
-            let obstacle = state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns)?;
+            let obstacle =
+                state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns_at(node))?;
             if let Subject::Workload(index) = obstacle.subject {
                 let count = state.count(index);
                 self.count_once(state, node, &obstacle.place, count);
@@ -156,7 +157,7 @@ impl Watch {
         let mut state = self.state();
         let of_operators = || state.obstacle_of_objects(node, &objects, self.now());
         if let Some(obstacle) =
-            of_operators().filter(|_| !self.settings.only_warns).or_else(|| obstacle(&mut state))
+            of_operators().filter(|_| !self.settings.only_warns_at(node)).or_else(|| obstacle(&mut state))
         {
             return Ok(Look::Blocked(obstacle));
         }

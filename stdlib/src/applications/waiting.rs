@@ -157,7 +157,7 @@ impl Watch {
         let now = self.now();
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
         let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
-        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout));
+        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout_at(node)));
         let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
         let of_probes =
             workload.map_or(Duration::ZERO, |index| self.state().pods.workloads[index].start_allowed);

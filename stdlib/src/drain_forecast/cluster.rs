@@ -321,6 +321,18 @@ impl Cluster {
         }
     }
 
+    /// Lets the forecast wait for no application whose pods are all on nodes with `health=warn`.
+    pub(super) fn expect_waits_only(&mut self, waits_at: impl Fn(&str) -> bool) {
+        let mut is_awaited: BTreeMap<usize, bool> = BTreeMap::new();
+        for pod in &self.pods {
+            let Some(node) = pod.node else { continue };
+            *is_awaited.entry(pod.app).or_default() |= waits_at(self.placement.name(node));
+        }
+        for (app, is_awaited) in is_awaited {
+            self.apps[app].is_awaited &= is_awaited;
+        }
+    }
+
     /// Lets the drains evict the last ready pods that a plan gives up. Returns the accepted findings with which it does so.
     pub(super) fn give_up_last_pods(&mut self, plan: &Plan) -> Vec<String> {
         let mut accepted = Vec::new();

@@ -163,7 +163,8 @@ impl Played<'_> {
     /// Returns the pause for an application whose pods need longer to start than kup waits.
     fn slow_start(&self, index: usize, app: &App) -> Option<Danger> {
         let timeout = self.timeout(index).filter(|_| app.is_awaited)?;
-        let limit = self.plan.applications.as_ref()?.recovery_timeout;
+        let limit =
+            self.plan.applications.as_ref()?.recovery_timeout_at(self.cluster.placement.name(timeout.node));
         let slowest = Pace::Slow.of_start(app.start_ms());
         // Kubernetes restarts a pod that needs longer than its startup probe allows, and kup waits that long.
         if slowest <= limit || app.start_ms() <= app.start_allowed || self.has_gpus(timeout.node) {

@@ -285,8 +285,9 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     }
 
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
-    let waits = plan.applications.as_ref().is_some_and(|settings| !settings.only_warns);
-    expect_waits(kube, &mut cluster, waits).await;
+    let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
+    expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
+    cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
     let warnings = warnings::all(kube, plan, &cluster, &turns).await;
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);

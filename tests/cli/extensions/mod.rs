@@ -1,5 +1,7 @@
 //! Extensions: five ordinary wishes, alone and together, with each shipped upgrade of a kubeadm cluster.
 
+mod effects;
+
 use serde_json::Value;
 
 use super::run_dir;

@@ -2,7 +2,7 @@
 //! has a change with work. So a second run of an upgrade takes no node out of a load balancer. If a point only reads, the changes of
 //! the whole playbook decide. An `after` also runs if the cluster records that an earlier run has left it unfinished.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 
 use dsl::program::Kind;
@@ -38,8 +38,19 @@ impl<'p> Blocks<'p> {
             self.plan.steps[i].kind == Kind::AttachmentEnd
                 && matches!(probes[i], Some(Ok(Check::Needs { .. })))
         };
-        self.is_unfinished =
-            self.steps.iter().map(|steps| steps.clone().next_back().is_some_and(has_record)).collect();
+
+        // Several points can have the same record, as in an upgrade over several versions. The last one that is certain to come
+        // finishes it.
+        let mut finished = HashSet::new();
+        for (index, block) in self.plan.attached.iter().enumerate().rev() {
+            let key = (block.attachment, &block.subject);
+            if self.steps[index].clone().next_back().is_some_and(has_record) && !finished.contains(&key) {
+                self.is_unfinished[index] = true;
+                if self.plan.whens(block.scope).next().is_none() {
+                    finished.insert(key);
+                }
+            }
+        }
     }
 
     /// Returns each block with the indexes of its steps.
@@ -97,6 +108,15 @@ impl<'p> Blocks<'p> {
             }
         }
         settled
+    }
+
+    /// Returns the indexes of the steps that do not run if an earlier step takes their node out of service.
+    pub(super) fn of_repeated_points(&self, wanted: &[bool]) -> Vec<usize> {
+        let runs = |earlier: StepId| wanted[earlier.0 as usize];
+        self.all()
+            .filter(|(block, _)| self.plan.is_repeated_point(block, runs))
+            .flat_map(|(_, steps)| steps)
+            .collect()
     }
 
     /// Returns the steps for a canary whose lane comes after enough other lanes with work. They run only if one of those does not

@@ -1,20 +1,49 @@
-//! Decides about attached steps during the run: whether a lane is a canary, and which pairs of `before` and `after` are unfinished.
+//! Decides about attached steps during the run: whether a lane is a canary, whether a point only repeats an earlier one, and which pairs of `before` and `after` are unfinished.
 
 use std::ops::Range;
 
-use crate::plan::{AttachedBlock, ScopeId, StepId, Work};
+use crate::plan::{AttachedBlock, Gate, ScopeId, StepId, Work};
 use crate::scheduler::{Scheduler, StepState};
 
 impl Scheduler {
-    /// Returns why a scope is skipped, if it is attached to the canary and its lane is none.
-    pub(super) fn why_no_canary(&self, scope: ScopeId) -> Option<String> {
+    /// Returns why a scope is skipped, if it is attached to a point that does not occur in this run.
+    pub(super) fn why_no_point(&self, scope: ScopeId) -> Option<String> {
+        let block = self.plan.attached_block(scope)?;
+        if block.is_for_canary {
+            return self.why_no_canary(block);
+        }
+        let has_run = |id: StepId| {
+            let step = self.plan.step(id);
+            let is_left_out =
+                self.state.step(id).skipped_by.is_some() || self.skipped_by_when(step.scope).is_some();
+            step.work.is_wanted() && !is_left_out
+        };
+        let is_repeated = self.plan.is_repeated_point(block, has_run);
+        is_repeated.then(|| format!("an earlier step has taken {} out of service", block.subject))
+    }
+
+    /// Returns whether a person has answered the question of a step for the earlier preparation that it repeats.
+    pub(super) fn repeats_approval(&self, gate: Gate) -> bool {
+        let Gate::Step(id) = gate else { return false };
+        let mut earlier = self.plan.earlier_preparations(id).into_iter().map(Gate::Step);
+        earlier.any(|earlier| {
+            self.state.approved.contains(&earlier)
+                && self.approvals.get(&earlier) == self.approvals.get(&gate)
+        })
+    }
+
+    /// Returns why the lane of a block is neither a canary, nor the first lane that its attachment matches.
+    fn why_no_canary(&self, block: &AttachedBlock) -> Option<String> {
         let plan = &self.plan;
-        let block = plan.attached_block(scope).filter(|block| block.is_for_canary)?;
         let lane = plan.scope(block.scope).parent?;
         let each = plan.each_of(lane)?;
+        let lanes = plan.lanes(each)?;
         let node = &block.subject;
+
         // While canaries are missing, only so many lanes are open.
-        if self.state.scope(each).missing_canaries(plan.lanes(each)?) == 0 {
+        let group = lanes.pools.groups.iter().position(|group| group.canary_of == Some(block.attachment));
+        let is_first = group.is_some_and(|group| self.succeeded_in_group(each, group) == 0);
+        if self.state.scope(each).missing_canaries(lanes) == 0 && !is_first {
             return Some(format!("{node} is not a canary"));
         }
         let is_idle = block.is_after && block.before.is_none() && !self.state.scope(lane).changed;

@@ -21,7 +21,10 @@ pub(in crate::scheduler) struct WindowState {
 impl Scheduler {
     /// Returns whether the gate must wait for an approval, and requests it if necessary.
     pub(super) fn must_await_approval(&mut self, gate: Gate) -> bool {
-        self.approvals.contains_key(&gate) && !self.is_deferred(gate) && self.request_approval(gate)
+        self.approvals.contains_key(&gate)
+            && !self.is_deferred(gate)
+            && !self.repeats_approval(gate)
+            && self.request_approval(gate)
     }
 
     /// Returns whether a `when` branch must wait for the approval of a scope around it, and requests it if necessary.
@@ -131,6 +134,12 @@ impl Scheduler {
         self.windows.contains_key(&gate) && self.is_window_closed(gate)
     }
 
+    /// Returns the same, but does not record that the gate waits.
+    pub(super) fn needs_closed_window(&self, gate: Gate) -> bool {
+        let is_open = |window: &String| self.window_states.get(window).is_some_and(|state| state.open);
+        self.windows.get(&gate).is_some_and(|window| !is_open(window))
+    }
+
     /// Returns whether a step must wait for its maintenance window before its probe.
     pub(super) fn must_await_window_to_start(&mut self, step: StepId) -> bool {
         let gate = Gate::Step(step);
@@ -182,7 +191,7 @@ impl Scheduler {
         // become smaller. With pools, another lane may have become the next one.
         let is_next = |each: ScopeId, lane: ScopeId| {
             let in_order = self.plan.lanes(each).filter(|lanes| lanes.questions.is_empty());
-            self.has_place(each) && in_order.is_none_or(|lanes| self.next_in_order(each, lanes) == Some(lane))
+            self.has_place(each) && in_order.is_none_or(|lanes| self.first_lanes(each, lanes).contains(&lane))
         };
         let may_start = |gate: &Gate| match *gate {
             Gate::Step(id) => !self.is_out_of_service(self.plan.step(id).scope),

@@ -73,7 +73,7 @@ impl Scheduler {
                 true
             }
             // The condition does not matter, for example in the lane of a node that was left out.
-            Err(failure) if self.are_all_steps_skipped(id) || self.why_no_canary(id).is_some() => {
+            Err(failure) if self.are_all_steps_skipped(id) || self.why_no_point(id).is_some() => {
                 self.emit(Event::WhenDecided { scope: id, done: false, reason: failure.message });
                 true
             }
@@ -110,7 +110,7 @@ impl Scheduler {
         }
         let skipped = record.skipped_by.clone().or_else(|| self.skipped_by_when(step.scope));
         if let Some(reason) =
-            skipped.or_else(|| self.why_no_canary(step.scope).filter(|_| step.work.is_wanted()))
+            skipped.or_else(|| self.why_no_point(step.scope).filter(|_| step.work.is_wanted()))
         {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
@@ -173,7 +173,7 @@ impl Scheduler {
                 return;
             }
             let Some(lane) = self.next_lane(id, lanes) else { return };
-            if self.must_await_approval(Gate::Scope(lane)) || self.must_await_window(Gate::Scope(lane)) {
+            if self.must_await_lane(id, lanes, lane) {
                 return;
             }
             self.emit(Event::ScopeOpened { scope: lane });

@@ -1,9 +1,9 @@
-//! Chooses the next lane of an `each`: the first one whose pool has room. With `order by TASK(node) last`, the run asks again
+//! Chooses the next lane of an `each`: the first one whose pool has room, and whose window is open. With `order by TASK(node) last`, the run asks again
 //! before each lane, because the answers change. They are not in the journal, so a resumed run asks again, too.
 
 use super::lifecycle::AfterStop;
 use crate::event::Failure;
-use crate::plan::{Lanes, ScopeId};
+use crate::plan::{Gate, Lanes, Pools, ScopeId};
 use crate::scheduler::state::Queue;
 use crate::scheduler::{Operation, Scheduler};
 
@@ -50,7 +50,7 @@ impl Scheduler {
         }
         self.forget_answers(id);
         next.filter(|lane| {
-            self.pools(id, lanes).any(|(queue, has_room)| has_room && queue.waiting.contains(lane))
+            self.queues(id, lanes).iter().any(|(queue, has_room)| *has_room && queue.waiting.contains(lane))
         })
     }
 
@@ -59,40 +59,96 @@ impl Scheduler {
         self.state.queues[&id].iter().filter_map(|queue| queue.waiting.first()).min().copied()
     }
 
-    /// Returns the queue of each pool, and whether the pool has room for another lane.
-    fn pools<'s>(&'s self, id: ScopeId, lanes: &'s Lanes) -> impl Iterator<Item = (&'s Queue, bool)> {
+    /// Returns each queue of an `each`, and whether its pool and its groups have room for another lane.
+    fn queues(&self, id: ScopeId, lanes: &Lanes) -> Vec<(&Queue, bool)> {
+        let Pools { all, groups, .. } = &lanes.pools;
+        let queues = &self.state.queues[&id];
+        let mut in_pool = vec![0; all.len()];
+        let mut in_group = vec![0; groups.len()];
+        for queue in queues {
+            queue.limits.pool.iter().for_each(|pool| in_pool[*pool] += queue.open.len());
+            queue.limits.groups.iter().for_each(|group| in_group[*group] += queue.open.len());
+        }
+
         let batch = self.state.scope(id).batch;
-        self.state.queues[&id].iter().enumerate().map(move |(at, queue)| {
-            let limit = lanes.pools.all.get(at).and_then(|pool| pool.batches.get(batch));
-            (queue, limit.is_none_or(|limit| queue.open.len() < *limit))
-        })
+        let is_pool_full =
+            |pool: usize| all[pool].batches.get(batch).is_some_and(|size| in_pool[pool] >= *size);
+        let is_group_full = |group: &usize| {
+            in_group[*group] >= groups[*group].batch_after(self.succeeded_in_group(id, *group))
+        };
+        let has_room = |queue: &Queue| {
+            !queue.limits.pool.is_some_and(is_pool_full) && !queue.limits.groups.iter().any(is_group_full)
+        };
+        queues.iter().map(|queue| (queue, has_room(queue))).collect()
     }
 
-    /// Returns the first lane whose pool has room. It never passes a canary, or a lane that `order by` puts before it.
-    pub(super) fn next_in_order(&self, id: ScopeId, lanes: &Lanes) -> Option<ScopeId> {
+    /// Returns how many lanes of a group have succeeded with a change.
+    pub(super) fn succeeded_in_group(&self, each: ScopeId, group: usize) -> usize {
+        let queues = self.state.queues[&each].iter().filter(|queue| queue.limits.groups.contains(&group));
+        queues.map(|queue| queue.counted).sum()
+    }
+
+    /// Returns the lanes whose turn it is, in order: the first one that has room, and with their own windows that of each queue.
+    /// They never pass a lane that `order by` puts before them, or a canary that the plan names.
+    pub(super) fn first_lanes(&self, id: ScopeId, lanes: &Lanes) -> Vec<ScopeId> {
         let is_late = |lane: &ScopeId| self.state.is_postponed(&self.plan, *lane);
-        let head = |(queue, has_room): (&Queue, bool)| {
-            let lane = queue.waiting.iter().find(|lane| !is_late(lane)).or(queue.waiting.first())?;
-            Some((is_late(lane), *lane, has_room))
-        };
-        let rank = |lane: ScopeId| match self.state.scope(id).missing_canaries(lanes) > 0 {
-            true => lane.0 as usize,
-            false => lanes.pools.barriers.partition_point(|barrier| *barrier <= lane),
-        };
-        let heads = self.pools(id, lanes).filter_map(head);
-        let best = heads.min_by_key(|(is_late, lane, has_room)| (*is_late, rank(*lane), !has_room, *lane));
-        best.filter(|(.., has_room)| *has_room).map(|(_, lane, _)| lane)
+        let keeps_canaries = self.state.scope(id).missing_canaries(lanes) > 0 && !lanes.pools.has_own_windows;
+        let mut heads = Vec::new();
+        for (queue, has_room) in self.queues(id, lanes) {
+            let Some(lane) = queue.waiting.iter().find(|lane| !is_late(lane)).or(queue.waiting.first())
+            else {
+                continue;
+            };
+            let barriers = lanes.pools.barriers.partition_point(|barrier| barrier <= lane);
+            let rank = (is_late(lane), if keeps_canaries { lane.0 as usize } else { barriers });
+            heads.push((rank, *lane, has_room));
+        }
+
+        let best = heads.iter().map(|(rank, ..)| *rank).min();
+        heads.retain(|(rank, _, has_room)| *has_room && Some(*rank) == best);
+        heads.sort_unstable();
+        if !lanes.pools.has_own_windows {
+            heads.truncate(1);
+        }
+        heads.into_iter().map(|(_, lane, _)| lane).collect()
+    }
+
+    /// Returns the first of these lanes whose window is open. Without one, it returns the first.
+    fn next_in_order(&self, id: ScopeId, lanes: &Lanes) -> Option<ScopeId> {
+        let first = self.first_lanes(id, lanes);
+        first.iter().find(|lane| !self.lets_others_pass(lanes, **lane)).or(first.first()).copied()
+    }
+
+    /// Returns whether a lane has to wait for a window that other lanes do not have.
+    fn lets_others_pass(&self, lanes: &Lanes, lane: ScopeId) -> bool {
+        lanes.pools.has_own_windows && self.needs_closed_window(Gate::Scope(lane))
+    }
+
+    /// Returns whether the next lane must wait at its gate. The lanes with other windows then wait too, so that the first window
+    /// that opens lets the run continue.
+    pub(super) fn must_await_lane(&mut self, id: ScopeId, lanes: &Lanes, lane: ScopeId) -> bool {
+        if !self.must_await_approval(Gate::Scope(lane)) && !self.must_await_window(Gate::Scope(lane)) {
+            return false;
+        }
+        for other in self.first_lanes(id, lanes) {
+            if self.lets_others_pass(lanes, other) && !self.must_await_approval(Gate::Scope(other)) {
+                self.must_await_window(Gate::Scope(other));
+            }
+        }
+        true
     }
 
     /// Returns the first lanes that could open instead of `first`, and this one. No `order by` puts them after it.
     pub(super) fn equal_lanes(&self, id: ScopeId, lanes: &Lanes, first: ScopeId) -> Vec<ScopeId> {
         let barrier = lanes.pools.barriers.iter().find(|barrier| **barrier > first);
         let is_equal = |lane: &&ScopeId| barrier.is_none_or(|barrier| *lane < barrier);
-        let queues = self.pools(id, lanes).filter(|(_, has_room)| *has_room);
+        let queues = self.queues(id, lanes).into_iter().filter(|(_, has_room)| *has_room);
         let waiting =
             queues.flat_map(|(queue, _)| queue.waiting.range(first..).take_while(is_equal).take(CANDIDATES));
-        let mut equal: Vec<ScopeId> =
-            waiting.copied().filter(|lane| !self.state.is_postponed(&self.plan, *lane)).collect();
+        let mut equal: Vec<ScopeId> = waiting.copied().collect();
+        equal.retain(|lane| {
+            !self.state.is_postponed(&self.plan, *lane) && !self.lets_others_pass(lanes, *lane)
+        });
         equal.sort_unstable();
         equal.truncate(CANDIDATES);
         equal

@@ -55,7 +55,7 @@ fn a_failed_node_keeps_its_place_in_its_pool_and_other_pools_continue() {
     let mut plan = workers(OnFailure::Continue(1));
     let ScopeKind::Each(each) = &mut plan.scopes[1].kind else { unreachable!() };
     let pool = |lanes: &[ScopeId]| Pool { name: String::new(), lanes: lanes.to_vec(), batches: vec![1] };
-    each.pools = Pools { all: each.lanes.chunks(2).map(pool).collect(), barriers: Vec::new() };
+    each.pools = Pools { all: each.lanes.chunks(2).map(pool).collect(), ..Pools::default() };
     let mut driver = after_a_failure(plan);
     for key in ["w3/drain", "w3/uncordon", "w4/drain", "w4/uncordon"] {
         driver.ok(key);

@@ -236,6 +236,7 @@ pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
             takes: Default::default(),
             attachments: Vec::new(),
             attached: Vec::new(),
+            idle_lines: Vec::new(),
             results_for_attachments: Default::default(),
             title: "made by hand".into(),
             params: IndexMap::new(),

@@ -34,7 +34,7 @@ pub(super) async fn postpone(
             kept.push(&victim.target.uid);
         }
     }
-    let order = watch.order(&kept).await?;
+    let order = watch.order(args::node_of(cx)?, &kept).await?;
 
     work.pods.sort_by_key(|victim| !order.first.contains(&victim.target.uid));
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
