@@ -4,6 +4,7 @@
 mod absent_nodes;
 mod applications;
 mod architecture;
+mod attachments;
 mod cli;
 mod contract;
 mod control_plane;
