@@ -26,6 +26,7 @@ pub(crate) const CONSTANTS: Synonyms = Synonyms(&[
     ("true", &["yes", "on", "True", "TRUE"]),
     ("false", &["no", "off", "False", "FALSE"]),
     ("none", &["null", "nil", "None"]),
+    ("local", &["localhost"]),
 ]);
 
 /// The verbs of the standard library.

@@ -35,7 +35,9 @@ pub(super) fn begins_item(line: &str) -> bool {
 pub(crate) fn starts_outer_item(line: &str) -> bool {
     let word = first_word(line);
     let rest = &line[word.len()..];
-    OUTER_ITEMS.contains(&word) && rest.starts_with(' ') && !rest.trim_start().starts_with(['-', '+', '='])
+    OUTER_ITEMS.contains(&word)
+        && rest.starts_with([' ', '\t', '\u{a0}'])
+        && !rest.trim_start().starts_with(['-', '+', '='])
 }
 
 /// Explains text at the top level of a file that cannot be parsed.
