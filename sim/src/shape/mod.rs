@@ -164,10 +164,10 @@ pub struct Pool {
     #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
     pub nodes: Arc<[String]>,
     /// The CPU of each node that pods can use, such as `8` or `7500m`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "workload::quantity", skip_serializing_if = "Option::is_none")]
     pub cpu: Option<String>,
     /// The memory of each node that pods can use, such as `32Gi`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[serde(default, deserialize_with = "workload::quantity", skip_serializing_if = "Option::is_none")]
     pub memory: Option<String>,
     /// The maximum number of pods on each node.
     #[serde(default, skip_serializing_if = "Option::is_none")]

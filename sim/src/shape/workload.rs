@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
+use serde::de::Error;
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::validation::{invalid, require};
 use super::{Shape, ShapeError};
@@ -23,8 +24,10 @@ pub struct Workload {
     /// The number of pods of a Deployment or StatefulSet.
     pub replicas: usize,
     /// The CPU that each pod requests, such as `250m`.
+    #[serde(deserialize_with = "quantity")]
     pub cpu: Option<String>,
     /// The memory that each pod requests, such as `2Gi`.
+    #[serde(deserialize_with = "quantity")]
     pub memory: Option<String>,
     /// The number of GPUs that each pod requests.
     pub gpu: u64,
@@ -201,6 +204,16 @@ fn check_budget(budget: &Budget, workloads: &BTreeSet<(&str, &str)>) -> Result<(
         Some(PodCount::Share(_)) | None => invalid(format!(
             "budget `{namespace}/{name}` needs either `min_available` or `max_unavailable`: a number, or a share such as \"25%\""
         )),
+    }
+}
+
+/// Reads a quantity. As in Kubernetes, a number needs no quotes.
+pub(super) fn quantity<'de, D: Deserializer<'de>>(source: D) -> Result<Option<String>, D::Error> {
+    match serde_json::Value::deserialize(source)? {
+        serde_json::Value::Null => Ok(None),
+        serde_json::Value::String(text) => Ok(Some(text)),
+        serde_json::Value::Number(number) => Ok(Some(number.to_string())),
+        _ => Err(D::Error::custom("expected a quantity, such as `8` or `\"16Gi\"`")),
     }
 }
 
