@@ -131,6 +131,17 @@ async fn the_gates_of_a_user_are_in_the_plan() {
     trial.status_has(&["status.lag is `high`"]);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_gate_in_the_spelling_of_kubectl_holds_a_run() {
+    let mut trial = trial(HEALTHY, &[]).await;
+    let own = "[[gate]]\nname = \"lag\"\ncrd = \"Cluster.v1.postgresql.cnpg.io\"\npods = \"cnpg.io/cluster = {{ name }}\"\n\
+               healthy = [{ field = \"{.status.lag}\", is_not = \"High\" }]\n";
+    trial.run.stored.plan.applications.as_mut().unwrap().gates = own.to_string();
+    trial.at_cordon("w1", |world| patch(world, CRD, "shop/pg", json!({ "status": { "lag": "high" } })));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["status.lag is `high`"]);
+}
+
 #[test]
 fn the_hash_of_a_plan_covers_the_file_and_a_mistake_in_it_has_its_place() {
     let kup = Kup::new();
@@ -142,6 +153,14 @@ fn the_hash_of_a_plan_covers_the_file_and_a_mistake_in_it_has_its_place() {
     let off = |name: &str| format!("[[gate]]\nname = \"{name}\"\noff = true\n");
     assert_eq!(hash(&off("Rook")), hash(&off("Rook")));
     assert_ne!(hash(&off("Rook")), hash(&off("ECK")));
+    assert_eq!(hash(&off("rook")), hash(&off("rook").replace('\n', "\r\n")));
+    for (keys, mistake) in [
+        ("healthy = [{ condition = \"Ready\", is = [\"Ready\"] }]", "`True`, `False` or `Unknown`"),
+        ("healthy = [{ field = \"status.conditions[0].status\", is = true }]", "write `condition = "),
+        ("pods = \"app={Name}\"\nhealthy = [{ field = \"a\", is = 1 }]", "can have `{name}`"),
+    ] {
+        plan(&format!("[[gate]]\nname = \"a\"\ncrd = \"a.b\"\n{keys}\n")).exits(2).says(mistake);
+    }
     plan(&off("Rock")).exits(2).says("the gate `Rock` is `off`, but kup has no gate with this name");
     plan("[[gate]]\nname = \"a\"\nhelthy = []\n").exits(2).says("line 3").says("helthy");
 }
@@ -155,5 +174,37 @@ fn kup_never_advises_a_change_to_the_budget_of_an_operator() {
         let kup = Kup::new().with("c.toml", shape(3, &[r#"name = "db", replicas = 3"#]) + &budget);
         let plan = kup.run("plan std/node-reboot --set always=true --sim c.toml").prints("shop/db");
         assert!(!(plan.stdout.clone() + &plan.stderr).contains("patch pdb"), "{}", plan.stdout);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_says_what_each_gate_finds() {
+    let gate = |name: &str, crd: &str, label: &str, field: &str| {
+        format!(
+            "[[gate]]\nname = \"{name}\"\ncrd = \"{crd}\"\npods = \"{label}={{name}}\"\n\
+             healthy = [{{ field = \"{field}\", is_not = [\"bad\"] }}]\n"
+        )
+    };
+    let mut trial = trial(HEALTHY, &[]).await;
+    trial.run.stored.plan.applications.as_mut().unwrap().gates = [
+        gate("right", CRD, "cnpg.io/cluster", "status.phase"),
+        gate("group", "clusters.cnpg.example", "cnpg.io/cluster", "status.phase"),
+        gate("kind", "clustres.postgresql.cnpg.io", "cnpg.io/cluster", "status.phase"),
+        gate("label", CRD, "cluster", "status.phase"),
+        gate("field", CRD, "cnpg.io/cluster", "status.fase"),
+    ]
+    .concat();
+
+    let forecast = trial.forecast().await;
+    assert!(forecast.gates.contains(&"right: 1 object, on w1, w2, w3".to_string()), "{:?}", forecast.gates);
+    let expected = [
+        "`group` is not active",
+        "`kind` finds no object",
+        "`label` finds no pod with the label `cluster=pg`",
+        "`field` reads status.fase, which no object has",
+    ];
+    assert_eq!(forecast.warnings.len(), expected.len(), "{:?}", forecast.warnings);
+    for (warning, expected) in forecast.warnings.iter().zip(expected) {
+        assert!(warning.contains(expected), "{warning}");
     }
 }

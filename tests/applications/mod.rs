@@ -96,6 +96,11 @@ impl Trial {
         Trial { store: Store::new(kup.state()), kup, run, availability }
     }
 
+    /// Reads the cluster as a plan does.
+    async fn forecast(&self) -> stdlib::drain_forecast::PlanForecast {
+        stdlib::drain_forecast::of_plan(&self.run.cluster.ports(), &self.run.stored.plan, &[]).await
+    }
+
     async fn begin(&self) -> Outcome {
         self.run.begin(&self.store, None).await.unwrap()
     }

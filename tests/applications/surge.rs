@@ -40,6 +40,8 @@ async fn a_setting_or_an_annotation_asks_for_it() {
     assert_eq!(lowest(SURGE, json!({})).await, 1);
     assert_eq!(lowest(&[], annotation("true")).await, 1);
     assert_eq!(lowest(SURGE, annotation("false")).await, 0);
+    assert_eq!(lowest(&[], annotation("True")).await, 1);
+    assert_eq!(lowest(SURGE, annotation("No")).await, 0);
 }
 
 #[tokio::test(start_paused = true)]
@@ -92,4 +94,22 @@ fn a_run_can_continue_directly_after_a_surge_has_failed() {
 
     let resumed = kup.run("resume --yes").exits(3).prints("starts a new pod first");
     assert!(!resumed.stdout.contains("no controller"), "{}", resumed.stdout);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_plan_warns_of_an_annotation_without_an_effect() {
+    for (key, value, warning) in [
+        ("kup.dev/surge", "False", None),
+        ("kup.dev/health", "Ignore", None),
+        ("kup.dev/surge", "never", Some("is neither `true` nor `false`")),
+        ("kup.dev/health", "skip", Some("the only value is `ignore`")),
+        ("kup.dev/Surge", "true", Some("did you mean `kup.dev/surge`")),
+    ] {
+        let annotate = |world: &mut World| {
+            patch(world, "deployments", "shop/web", json!({ "metadata": { "annotations": { key: value } } }));
+        };
+        let warnings = Trial::prepared(&shape(2, &[SINGLE]), SURGE, annotate).await.forecast().await.warnings;
+        assert_eq!(warnings.len(), usize::from(warning.is_some()), "{key}: {warnings:?}");
+        assert!(warning.is_none_or(|text| warnings[0].contains(text) && warnings[0].contains("shop/web")));
+    }
 }

@@ -116,6 +116,9 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
             "pods of {starting} are still starting; the forecast assumes that they become Ready"
         ));
     }
+    for gate in &planned.drains.gates {
+        found.push(format!("gate {gate}"));
+    }
     if !drained.is_empty() {
         let again = where_pods_start(inventory);
         found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));

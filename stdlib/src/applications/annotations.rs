@@ -38,7 +38,7 @@ fn yes_or_no(value: &str) -> Option<bool> {
     }
 }
 
-/// Returns what is wrong with the annotations of a workload. Each text continues a sentence that begins with the workload.
+/// Returns what is wrong with the annotations of a workload.
 pub(super) fn mistakes(workload: &Json) -> Vec<String> {
     let is_stateful = !workload["spec"]["podManagementPolicy"].is_null() || workload["kind"] == "StatefulSet";
     let mut found = Vec::new();
@@ -50,21 +50,21 @@ pub(super) fn mistakes(workload: &Json) -> Vec<String> {
         {
             let value = value.as_str().unwrap_or_default();
             let mistake = match key.as_str() {
-                SURGE if is_stateful => "which only a Deployment can use".to_string(),
+                SURGE if is_stateful => "works only for a Deployment".to_string(),
                 SURGE if yes_or_no(value).is_none() => {
-                    "so kup starts no second pod; write `true` or `false`".to_string()
+                    "is neither `true` nor `false`, so kup starts no second pod".to_string()
                 }
-                HEALTH if place.ends_with("labels") => "as a label; write it as an annotation".to_string(),
-                HEALTH if !ignores(Some(value)) => {
-                    "so kup waits for it; the only value is `ignore`".to_string()
+                HEALTH if place.ends_with("labels") => {
+                    "has no effect as a label; write it as an annotation".to_string()
                 }
+                HEALTH if !ignores(Some(value)) => "has no effect; the only value is `ignore`".to_string(),
                 SURGE | HEALTH => continue,
                 other => match dsl::nearest(&other.to_lowercase(), [SURGE, HEALTH]) {
-                    Some(meant) => format!("which kup does not know; did you mean `{meant}`?"),
+                    Some(meant) => format!("has no effect; did you mean `{meant}`?"),
                     None => continue,
                 },
             };
-            found.push(format!("has `{key}: {value}`, {mistake}"));
+            found.push(format!("`{key}: {value}` {mistake}"));
         }
     }
     found

@@ -141,6 +141,8 @@ pub struct PlanForecast {
     pub given_up: Vec<String>,
     /// Why the forecast does not consider some objects, or why there is none.
     pub unknown: Vec<String>,
+    /// What each gate finds, such as `RabbitMQ: 1 object, on w1, w2`.
+    pub gates: Vec<String>,
     /// What else can disturb the drains.
     pub warnings: Vec<String>,
 }
@@ -286,10 +288,11 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
 
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
     let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
-    expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
+    let misread = expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
     cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
-    let warnings = warnings::all(kube, plan, &cluster, &turns).await;
+    let gates = warnings::of_gates(kube, plan).await;
+    let warnings = [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, misread].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
     let starting = starting.map(|app| app.name.clone()).collect();
 
@@ -300,13 +303,15 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
         starting,
         given_up,
         unknown,
+        gates: gates.lines,
         warnings,
         ..PlanForecast::default()
     }
 }
 
-/// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
-pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) {
+/// Lets the forecast of a cluster follow the setting `health`, and what its controllers want. Returns the warnings about their
+/// annotations.
+pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Vec<String> {
     let mut controllers = HashMap::new();
     let mut add = |kind: &str, object: Json| {
         let [namespace, name] =
@@ -322,7 +327,9 @@ pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, wai
     let add_set = |object: Json| add("StatefulSet", object);
     drop(api::pages("list the StatefulSets", &sets, ListParams::default(), add_set).await);
 
+    let misread = warnings::of_annotations(&controllers);
     cluster.expect_waits(waits, controllers);
+    misread
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.

@@ -1,13 +1,14 @@
 //! The checks that concern drains. They belong to the forecast, so each playbook that drains gets them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use engine::plan::Plan;
 use kube::api::ListParams;
 
 use super::Turn;
 use super::cluster::Cluster;
-use crate::applications::gates::Operators;
+use crate::applications::gates::{Found, Operators};
+use crate::applications::{Controller, title};
 use crate::checks::MOST_NAMED;
 use crate::scheduling::{kured, webhooks};
 use crate::verb::*;
@@ -37,13 +38,32 @@ pub(super) async fn all(kube: &kube::Client, plan: &Plan, cluster: &Cluster, tur
         |finding: Finding| [finding.text, finding.hint].join("; ").trim_end_matches("; ").to_string();
     let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
     warnings.extend(broken_before(cluster));
-    let gates = plan.applications.as_ref().map_or("", |settings| &settings.gates);
     let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
-    for read in [
-        Operators::for_plan(kube, gates).await.map(|found| found.warnings),
-        last_replicas(kube, &nodes).await,
-    ] {
-        warnings.extend(read.unwrap_or_else(|failure| vec![failure.message]));
+    warnings.extend(last_replicas(kube, &nodes).await.unwrap_or_else(|failure| vec![failure.message]));
+    warnings
+}
+
+/// Returns what the gates of a plan find.
+pub(super) async fn of_gates(kube: &kube::Client, plan: &Plan) -> Found {
+    let own = plan.applications.as_ref().map_or("", |settings| &settings.gates);
+    let found = Operators::for_plan(kube, own).await;
+    found.unwrap_or_else(|failure| Found { lines: Vec::new(), warnings: vec![failure.message] })
+}
+
+/// Returns a warning for each annotation that has no effect, with the workloads that have it.
+pub(super) fn of_annotations(controllers: &HashMap<String, Controller>) -> Vec<String> {
+    let mut by_mistake: BTreeMap<&str, Vec<String>> = BTreeMap::new();
+    for (name, controller) in controllers {
+        for mistake in &controller.mistakes {
+            by_mistake.entry(mistake).or_default().push(title(name));
+        }
+    }
+
+    let mut warnings = Vec::new();
+    for (mistake, mut workloads) in by_mistake {
+        workloads.sort();
+        workloads.dedup();
+        warnings.push(format!("{}: {mistake}", first_of(&workloads, MOST_NAMED)));
     }
     warnings
 }
