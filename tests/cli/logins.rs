@@ -68,3 +68,31 @@ fn the_manifests_of_a_fleet_keep_the_login_of_its_proxy() {
     );
     Kup::new().with("fleet.toml", fleet).run("fleet manifests").exits(0).prints(ADDRESS);
 }
+
+#[test]
+fn a_password_in_a_command_or_a_query_is_masked_and_has_a_warning() {
+    let values = "api_leave = \"false -u ops:hunter2 -H 'Authorization: Bearer hunter2'\"\napi_join = \"true\"\n\
+                  url = [\"https://shop.example/?token=hunter2\"]\n";
+    let kup = Kup::new().with("v.toml", values);
+    let upgrade = "upgrade v1.34.2 --sim 3+1@v1.33.4 --values v.toml";
+    run(&kup, &format!("{upgrade} --dry-run --steps"))
+        .exits(0)
+        .says("`api_leave` has a password")
+        .says("`$TOKEN`");
+    run(&kup, &format!("{upgrade} --markdown")).exits(0).prints("`url` has a password");
+    run(&kup, &format!("{upgrade} --dry-run --json")).exits(0).json();
+    run(&kup, &format!("{upgrade} --yes")).exits(3).prints("ops:***");
+    for line in ["show", "show --json", "status", "status --json", "why", "report"] {
+        run(&kup, line);
+    }
+
+    let run = fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap().path();
+    assert!(!fs::read_to_string(run.join("journal.jsonl")).unwrap().contains("hunter2"));
+}
+
+#[test]
+fn a_masked_password_is_not_taken_for_the_real_one() {
+    let line =
+        "upgrade v1.34.2 --sim 3+1@v1.33.4 --set 'api_leave=lbctl -u ops:***' --set api_join=true --yes";
+    Kup::new().enter(line).exits(4).says("`api_leave` has `***`");
+}

@@ -86,6 +86,7 @@ mod signing_key;
 mod simulation;
 mod snapshot_folder;
 mod spellings;
+mod spellings;
 mod status;
 mod step_results;
 mod stops;

@@ -1,62 +1,196 @@
-//! Versions, durations, windows and paths have the same spellings in options, shapes and fleets.
+//! Commands, names and files as people write them have their effect, or kup says what is wrong.
 
-use crate::support::Kup;
+use std::fs;
 
-const FLEET: &str = r#"target = "1.34.x"
-bad = ["1.34.13-1.1"]
-age = "1 week"
-set.batch = [1, 5, "20%"]
+use crate::support::{Kup, Ran, repository};
 
-[[wave]]
-name = "prod"
-clusters = ["p"]
-soak = "1.5h"
-window = "sat, sun 2:00–5:00 UTC"
-open = "1.34.4-1.1"  # ask first
+const UPGRADE: &str = "upgrade v1.34.2 --sim 1+2@v1.33.4 --dry-run";
+const LEAVE: &str = "playbook \"p\"\nstage a { each node in nodes(\"cp3\") { leave service } }\n";
+const CORDON: &str = "playbook \"p\"\nstage a { each node in nodes(\"w1\") {\n  cordon\n  uncordon\n} }\n";
 
-[cluster]
-p.sim = "~/shape.toml"
+fn output(ran: &Ran) -> String {
+    format!("{}{}", ran.stdout, ran.stderr)
+}
 
-[[accept]]
-finding = "disk-space@w1"
-by = "ann"
-why = """
-a new disk
-is ordered
-"""
-until = "2099-12-31"
-"#;
-
-const SHAPE: &str =
-    "version = \"1.34.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 1\nversion = \"1.34.4-1.1\"\n";
-
-#[test]
-fn a_fleet_from_powershell_is_read_and_only_its_gate_changes() {
-    let saved = |text: &str| -> Vec<u8> {
-        format!("\u{feff}{}", text.replace('\n', "\r\n")).encode_utf16().flat_map(u16::to_le_bytes).collect()
-    };
-    let kup = Kup::new().with("fleet.toml", saved(FLEET)).with("ann/shape.toml", SHAPE);
-    let home = kup.path("ann");
-    let kup = kup.env("HOME", home);
-    kup.run("fleet plan").exits(0).prints("v1.34.4 -> v1.34.12");
-    kup.run("fleet open prod").exits(0);
-    assert_eq!(
-        std::fs::read(kup.path("fleet.toml")).unwrap(),
-        saved(&FLEET.replace("1.34.4-1.1", "v1.34.12"))
-    );
+/// Returns the step of `std/load-balancer` for w1, or the refusal.
+fn with_balancer(line: &str) -> Ran {
+    let kup = Kup::new().with("p.kup", CORDON).with("line", line);
+    kup.run("plan p.kup --with std/load-balancer --set-file lb_leave=line --set lb_join=true --sim 1+1@v1.33.4 --json")
 }
 
 #[test]
-fn a_list_in_a_fleet_does_not_become_a_text() {
-    let kup = Kup::new().with("fleet.toml", FLEET.replace("set.batch", "set.mirror"));
-    kup.run("fleet plan").exits(4).says("`set.mirror`: expected a string, found a list");
-}
-
-#[test]
-fn the_version_of_a_package_is_its_release() {
-    for command in ["upgrade --dry-run 1.34.2-1.1", "plan std/kubeadm-minor --set target=1.34.2-150500.1.1"] {
-        let ran = Kup::new().run(&format!("{command} --steps --sim 1+1@1.33.4 --set soak=1.5h")).exits(0);
-        assert!(!ran.stdout.contains("v1.34.2-"), "{}", ran.stdout);
-        ran.prints("version=v1.34.2").prints("soak=1h30m");
+fn a_command_in_a_setting_gets_its_node() {
+    for (line, expected) in [
+        ("lbctl disable\n\n", "lbctl disable w1"),
+        ("echo 'server ${node} drain' | lbctl", "echo 'server w1 drain' | lbctl"),
+        ("lbctl -d node=$node --now", "lbctl -d node=w1 --now"),
+        ("f() { node=$1; lbctl $node; }; f", "f() { node=$1; lbctl $node; }; f w1"),
+    ] {
+        with_balancer(line).exits(0).prints(&format!("\"{expected}\""));
     }
+}
+
+#[test]
+fn a_command_that_would_lose_its_node_is_refused() {
+    for (line, cause) in [
+        ("lbctl disable;", "ends with `;`"),
+        ("lbctl disable # at once", "ends with a comment"),
+        ("lbctl {{ node }}", "write `${node}`"),
+        ("lbctl ${node%%.*}", "not a"),
+        ("lbctl ${node.ip}", "did you mean `${node.internal_ip}`"),
+        ("lbctl ${node.external_ip}", "has no known `external_ip`"),
+    ] {
+        let ran = with_balancer(line).exits(4);
+        assert!(output(&ran).contains(cause), "{line}: {}", output(&ran));
+    }
+}
+
+#[test]
+fn api_leave_can_have_the_address_of_its_node() {
+    let kup = Kup::new().with("p.kup", LEAVE);
+    let run = |line: &str| {
+        let leave = format!("api_leave={line}");
+        kup.run_args(&[
+            "run",
+            "p.kup",
+            "--sim",
+            "3+1@v1.33.4",
+            "--yes",
+            "--set",
+            &leave,
+            "--set",
+            "api_join=true",
+        ])
+    };
+    run("test '${node}/${node.internal_ip}' = cp3/ADDRESS").exits(0);
+    run("test '${node}' = cp2").exits(3);
+    run("lbctl {node}").exits(4).says("the command in `api_leave` has `{node}`");
+    run("true \"$NO_SUCH_TOKEN").says("the shell cannot parse `api_leave`");
+    run("true $NO_SUCH_TOKEN").says("`$NO_SUCH_TOKEN`, which is not in the environment");
+}
+
+#[test]
+fn the_shell_finds_an_open_quote_and_a_missing_fi() {
+    let check = |step: &str| {
+        let playbook = format!("playbook \"p\"\nstage a {{ each node in workers {{ {step} }} }}\n");
+        let kup = Kup::new().with("p.kup", playbook);
+        let said = output(&kup.run("check p.kup").exits(0));
+        assert!(!kup.path("made").exists());
+        said.contains("K1025")
+    };
+    assert!(check("read command \"echo 'a ${node}\""));
+    assert!(check("wait until \"if true; then echo a\""));
+    assert!(check("run command \"true\" unless=\"test -f a &&\""));
+    assert!(!check("read command \"if true; then touch made; fi\""));
+    assert!(!check("read command \"diff <(echo a) b\""));
+}
+
+#[test]
+fn an_extension_has_the_same_warnings_with_its_playbook() {
+    let extension = "param spare: string = \"\"\n\
+                     at outage { after {\n  read command \"a {{ node }}\"\n  read command \"b $node\"\n  read command \"\"\n} }\n";
+    let kup = Kup::new().with("e.kup", extension);
+    for line in ["check e.kup".to_string(), format!("{UPGRADE} --with e.kup")] {
+        kup.run(&line).says("`{{ }}`").says("`$node`").says("K1005").says("`spare`");
+    }
+}
+
+#[test]
+fn an_extension_keeps_working_if_kup_has_a_setting_with_its_name() {
+    let extension = "param url: string = \"a\"\nparam webhook: string = \"b\"\nparam gates: path = \"c\"\n\
+                     at outage { after { run command \"echo ${url} ${webhook} ${gates}\" { allow no-undo \"x\" } } }\n";
+    let kup = Kup::new().with("e.kup", extension);
+    kup.run(&format!("{UPGRADE} --with e.kup --with std/chat --set url=own --steps"))
+        .exits(0)
+        .prints("echo own b c")
+        .prints("allowed: no-undo: x")
+        .says("`url` hides the setting `url` of std/node")
+        .says("`webhook` hides the setting `webhook` of std/chat");
+}
+
+#[test]
+fn a_parameter_that_is_not_the_setting_of_its_name_has_a_warning() {
+    let warns = |default: &str| {
+        let playbook = format!(
+            "playbook \"p\"\nparam drain_timeout: duration = {default}\n\
+             stage a {{ each node in workers {{\n  drain\n  soak drain_timeout\n  uncordon\n}} }}\n"
+        );
+        Kup::new().with("p.kup", playbook).run("check p.kup").exits(0).stderr.contains("K1024")
+    };
+    assert!(warns("2h"));
+    assert!(!warns("drain_timeout"));
+}
+
+#[test]
+fn a_condition_can_read_a_part_of_a_text_and_the_version_of_the_kernel() {
+    let plan = |condition: &str| {
+        let playbook = format!(
+            "playbook \"p\"\nstage a {{ each node in workers where {condition} {{ run command \"echo at-${{node}}\" }} }}\n"
+        );
+        Kup::new().with("p.kup", playbook).run("plan p.kup --sim 1+1@v1.33.4 --json")
+    };
+    let matches = |condition: &str| plan(condition).exits(0).stdout.contains("at-w1");
+    assert!(matches("contains(os, \"Linux\") and kernel_version >= v5.13"));
+    assert!(!matches("contains(os, \"24.04\")"));
+    assert!(!matches("kernel_version < v5.13"));
+    plan("\"24.04\" in os").exits(2).prints("contains(os, ");
+    plan("kernel >= v5.13").exits(2).prints("kernel_version");
+}
+
+#[test]
+fn a_merge_conflict_is_named_in_each_kind_of_file() {
+    let conflict = "# a\n<<<<<<< HEAD\n=======\n>>>>>>> main\n";
+    for (file, options) in [
+        ("e.kup", "--with e.kup"),
+        ("v.toml", "--values v.toml"),
+        ("g.toml", "--set gates=g.toml"),
+        ("kup.lock", ""),
+    ] {
+        let kup = Kup::new().with("p.kup", CORDON.replace("  cordon", "  drain")).with(file, conflict);
+        let ran = kup.run(&format!("plan p.kup --sim 1+1@v1.33.4 {options}"));
+        ran.exits(2).says(file).says("merge conflict of Git in line 2");
+    }
+    Kup::new().with("c.toml", conflict).run("capture --sim c.toml").exits(2).says("merge conflict");
+}
+
+#[test]
+fn a_pasted_space_and_a_word_of_ansible_are_named() {
+    let check = |text: &str| Kup::new().with("e.kup", text).run("check e.kup").exits(2);
+    check("at\u{a0}outage { timeout 1h }\n").says("plain space");
+    check("at outage { after { read command \"a\" on=localhost } }\n").says("write `local`");
+}
+
+#[test]
+fn a_shape_takes_a_quantity_as_a_number() {
+    let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 1, cpu = 8 }]\n\
+                 workload = [{ name = \"a\", cpu = 0.5 }]\n";
+    Kup::new()
+        .with("c.toml", shape)
+        .run("capture --sim c.toml")
+        .exits(0)
+        .prints("cpu = \"8\"")
+        .prints("500m");
+}
+
+#[test]
+fn the_manual_and_the_shipped_playbooks_use_one_spelling_for_each_purpose() {
+    let others = ["allow undo-or-say-so", "at workers { approve", "at workers {\n  approve"];
+    let mut files = 0;
+    for folder in
+        ["docs", "docs/guides", "playbooks", "playbooks/examples", "playbooks/extensions", "src/commands/new"]
+    {
+        for entry in fs::read_dir(repository().join(folder)).unwrap() {
+            let path = entry.unwrap().path();
+            let Ok(text) = fs::read_to_string(&path) else { continue };
+            files += 1;
+            for other in others {
+                assert!(
+                    !text.contains(other),
+                    "{} has `{other}`; see docs/guides/customise.md",
+                    path.display()
+                );
+            }
+        }
+    }
+    assert!(files > 50);
 }

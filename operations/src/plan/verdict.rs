@@ -13,7 +13,7 @@ use super::reasons::ranked;
 use super::windows::{self, Overrun};
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::plan::{drain_problems, laws, logins, losses, snapshots};
+use crate::plan::{commands, drain_problems, laws, logins, losses, snapshots};
 use crate::record::summary::RunSummary;
 use crate::wording::count;
 
@@ -60,6 +60,9 @@ impl Verdict {
         verdict.warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
         verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
         verdict.warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
+        verdict
+            .warnings
+            .extend(commands::warnings(planned).iter().map(|text| reason("commands".into(), text)));
         verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
         verdict.warnings.extend(warnings_of_forecast(planned));
         verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
