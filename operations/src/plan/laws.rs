@@ -58,8 +58,12 @@ pub fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
     if is_shipped(sources) {
         return Vec::new();
     }
-    let mut notes: Vec<String> =
-        allowed(plan).into_iter().map(|(law, why)| format!("allowed: {law}: {}", one_line(why))).collect();
+    let mut notes = Vec::new();
+    for (law, why) in allowed(plan) {
+        let written = if law == Law::UndoOrSaySo.name() { "no-undo" } else { law };
+        notes.push(format!("allowed: {written}: {}", one_line(why)));
+    }
+
     let unjudged = law::unjudged(plan);
     let line = |id: &StepId| {
         let Place { file, line, .. } = place(sources, plan.step(*id).span);

@@ -99,7 +99,7 @@ impl Afterwards<'_> {
                 .count()
             {
                 0 => String::new(),
-                steps => format!("it does not undo {} with `allow undo-or-say-so`", count(steps, "step")),
+                steps => format!("it does not undo {} with `allow no-undo`", count(steps, "step")),
             },
         }];
         let later = self.later_runs().ways_back(&whole);
