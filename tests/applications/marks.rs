@@ -82,3 +82,90 @@ async fn no_mark_is_left_after_a_kill_at_any_change() {
         assert_eq!(trial.world(marks), [""; 0], "{outcome:?} after {changes} changes");
     }
 }
+
+/// Adds a Service whose traffic only these nodes get.
+fn add_ingress(world: &mut World, nodes: &[&str]) {
+    let metadata = json!({ "namespace": "shop", "name": "ingress" });
+    let spec = json!({ "type": "LoadBalancer", "externalTrafficPolicy": "Local" });
+    world.store.create(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }));
+
+    let labels = json!({ "kubernetes.io/service-name": "ingress" });
+    let metadata = json!({ "namespace": "shop", "name": "ingress", "labels": labels });
+    let slice = json!({ "apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata });
+    world.store.create(slice);
+    set_endpoints(world, nodes);
+}
+
+fn set_endpoints(world: &mut World, nodes: &[&str]) {
+    let endpoint =
+        |node: &&str| json!({ "addresses": ["10.1.0.1"], "conditions": { "ready": true }, "nodeName": node });
+    let endpoints: Vec<Value> = nodes.iter().map(endpoint).collect();
+    world.store.update("endpointslices", "shop", "ingress", |slice| slice["endpoints"] = json!(endpoints));
+}
+
+/// Returns the workers that get no traffic.
+fn excluded(world: &mut World) -> Vec<&'static str> {
+    let has_label = |name: &&str| !node(world, name)["metadata"]["labels"][NO_TRAFFIC].is_null();
+    ["w1", "w2", "w3"].into_iter().filter(has_label).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn of_two_nodes_with_the_ingress_in_one_batch_only_one_leaves_the_load_balancer() {
+    let trial =
+        Trial::prepared(&shape(3, &[]), &[("batch", "2")], |world| add_ingress(world, &["w1", "w2"])).await;
+    let seen = trial.follow(excluded);
+    assert_eq!(trial.begin().await, Outcome::Done);
+
+    let seen = lock(&seen).clone();
+    assert!(seen.iter().all(|nodes| !nodes.starts_with(&["w1", "w2"])), "{seen:?}");
+    assert!(seen.contains(&vec!["w1"]) || seen.contains(&vec!["w2"]), "{seen:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_returns_to_the_load_balancer_when_the_other_endpoint_fails() {
+    let trial = Trial::prepared(&shape(3, &[]), &[], |world| add_ingress(world, &["w1", "w2"])).await;
+    trial.at_cordon("w1", |world| set_endpoints(world, &["w1"]));
+    let seconds = trial.follow(|world| excluded(world).contains(&"w1").then(|| world.clock.now().as_secs()));
+    assert_eq!(trial.begin().await, Outcome::Done);
+
+    let outage = lock(&seconds).iter().flatten().count();
+    assert!((1..=6).contains(&outage), "{seconds:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_only_node_that_metallb_announces_from_stays_in_the_load_balancer() {
+    const CRD: &str = "l2advertisements.metallb.io";
+    let prepare = |world: &mut World| {
+        add_all(world);
+        let names = json!({ "kind": "L2Advertisement", "plural": "l2advertisements" });
+        let versions = json!([{ "name": "v1beta1", "served": true, "storage": true }]);
+        let spec =
+            json!({ "group": "metallb.io", "names": names, "scope": "Namespaced", "versions": versions });
+        let status = json!({ "conditions": [{ "type": "Established", "status": "True" }] });
+        let definition = json!({ "metadata": { "name": CRD }, "spec": spec, "status": status });
+        world.store.insert("customresourcedefinitions", definition);
+
+        let spec = json!({ "nodeSelectors": [{ "matchLabels": { "kubernetes.io/hostname": "w1" } }] });
+        let metadata = json!({ "namespace": "shop", "name": "edge" });
+        let object = json!({ "apiVersion": "metallb.io/v1beta1", "kind": "L2Advertisement", "metadata": metadata, "spec": spec });
+        world.store.insert(CRD, object);
+    };
+    let trial = Trial::prepared(&shape(3, &[]), &[], prepare).await;
+    let seen = trial.follow(excluded);
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(lock(&seen).concat(), ["w2", "w3"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_setting_turns_each_kind_of_mark_off() {
+    let cases: [(Given, &[&str]); 2] = [
+        (&[("turn_off", "balancer_mark")], &[NO_SCALE_DOWN, NO_DISRUPTION, "kup.dev/marks"]),
+        (&[("turn_off", "autoscaler_mark")], &[NO_TRAFFIC, "kup.dev/marks"]),
+    ];
+    for (given, wanted) in cases {
+        let trial = Trial::prepared(&shape(2, &[WEB]), given, add_all).await;
+        let seen = trial.follow(marks);
+        assert_eq!(trial.begin().await, Outcome::Done);
+        assert_eq!(lock(&seen).concat(), wanted);
+    }
+}

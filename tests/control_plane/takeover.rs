@@ -178,6 +178,25 @@ fn the_node_takes_its_address_back_by_itself_if_kup_is_killed_in_the_handover() 
 }
 
 #[test]
+fn of_three_nodes_that_leave_at_once_the_last_one_keeps_the_address_and_its_clients() {
+    sim::runtime().block_on(async {
+        let cluster = cluster(KEEPALIVED);
+        let outage = outage(&cluster);
+        let work = Work::on(&cluster, &[("which", "cp1,cp2,cp3"), LEAVE, JOIN]).await;
+        let (outcome, events) = work.result().await;
+
+        assert_eq!(outcome, Outcome::Done, "{events}");
+        assert_eq!(*lock(&outage), Duration::ZERO);
+        assert_eq!(
+            events.matches("\"keepalived runs on no other control plane node in service").count(),
+            1,
+            "{events}"
+        );
+        assert!(events.contains("stays in the load balancer"), "{events}");
+    });
+}
+
+#[test]
 fn a_node_returns_to_a_load_balancer_that_has_no_other_server() {
     sim::runtime().block_on(async {
         let cluster = cluster("");

@@ -22,6 +22,7 @@ mod pods;
 pub(crate) mod recovery;
 pub(crate) mod rounds;
 pub(crate) mod rules;
+mod traffic;
 mod turn;
 mod waiting;
 mod workloads;
@@ -61,6 +62,8 @@ pub(crate) struct Watch {
     state: Mutex<State>,
     /// What kup reads once for all lanes. A lane keeps the lock while it reads, so that no other one sends the same requests.
     shared: tokio::sync::Mutex<turn::Shared>,
+    /// See [`decide_alone`].
+    decisions: tokio::sync::Mutex<()>,
 }
 
 /// What the watch knows now.
@@ -109,7 +112,14 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
         is_at_work: watch::Sender::new(false),
         state: Mutex::new(state),
         shared: tokio::sync::Mutex::default(),
+        decisions: tokio::sync::Mutex::default(),
     }))
+}
+
+/// Locks out the other lanes while a step decides whether the cluster can spare something, and records this. Otherwise two
+/// lanes could each count on the node of the other.
+pub(crate) async fn decide_alone(cx: &Context) -> Option<tokio::sync::MutexGuard<'_, ()>> {
+    Some(Watch::of(cx)?.decisions.lock().await)
 }
 
 impl Watch {
@@ -207,7 +217,7 @@ impl Applications for Watch {
             }
             self.follow_pods().await;
         };
-        futures::join!(pods, self.measure(), self.record_lasting_shortages());
+        futures::join!(pods, self.measure(), self.record_lasting_shortages(), self.guard_traffic());
     }
 
     fn note(&self, event: &Event) {

@@ -151,6 +151,7 @@ impl Watch {
             return Ok(Look::Blocked(obstacle));
         }
         let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
+        let _lock = self.decisions.lock().await;
         let marks = self.marks_for(&live, step).await?;
         let objects = self.objects_of(node).await?;
         // Other lanes may have reserved pods in the meantime.

@@ -27,6 +27,18 @@ pub(crate) async fn add(kube: &kube::Client, node: &str, marks: &BTreeSet<String
     Ok(has_changed.await? && marks.contains(NO_TRAFFIC))
 }
 
+/// Returns a node to the load balancers, and leaves its other marks. Returns whether kup had taken it out.
+pub(crate) async fn return_to_balancers(kube: &kube::Client, node: &str) -> Result<bool> {
+    let patch = |node: &LiveNode| {
+        own(node).find(|mark| *mark == NO_TRAFFIC)?;
+        let others: Vec<&str> = own(node).filter(|mark| *mark != NO_TRAFFIC).collect();
+        let mut patch = json!({ "metadata": { "annotations": { MARKS: others.join(",") } } });
+        set(&mut patch, NO_TRAFFIC, Json::Null);
+        Some(patch)
+    };
+    cordon::change(kube, node, patch).await
+}
+
 /// Adds the removal of kup's marks to a patch of a node.
 pub(crate) fn remove(node: &LiveNode, patch: &mut Json) {
     own(node).for_each(|mark| set(patch, mark, Json::Null));

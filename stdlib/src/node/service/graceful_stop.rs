@@ -7,6 +7,7 @@
 
 use super::address::Endpoint;
 use super::{has_other_server, member_list, others};
+use crate::applications::decide_alone;
 use crate::components::shutdown;
 use crate::health::probe;
 use crate::host::containers;
@@ -57,6 +58,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<bool> {
         return Ok(true);
     }
     let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
+    let _lock = decide_alone(cx).await;
     if !can_others_serve(cx, host, &flags).await {
         return Ok(false);
     }

@@ -16,6 +16,7 @@ use dsl::node_command::for_node;
 pub(crate) use self::mark::MARK;
 use self::mark::Mark;
 use self::others::has_other_server;
+use crate::applications::decide_alone;
 use crate::etcd::move_leader;
 use crate::health::servers;
 use crate::verb::*;
@@ -68,6 +69,7 @@ impl Action for LeaveService {
         let mut results = Vec::new();
         let mut warnings = Vec::new();
         let others = {
+            let _lock = decide_alone(cx).await;
             let others = others::in_service(cx, &host).await;
             if args::is_on(cx, "hands_over") {
                 warnings.extend(handover::choose(cx, &host, &others, &mut mark).await?);

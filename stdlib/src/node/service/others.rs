@@ -1,4 +1,5 @@
 //! Finds out what can really take over from a control plane node. The inventory only says what exists, so kup asks the hosts.
+//! A caller holds the lock of [`crate::applications::decide_alone`] until it has recorded its decision on its node.
 
 use super::{MARK, graceful_stop};
 use crate::components::etcd::cluster::Etcd;
