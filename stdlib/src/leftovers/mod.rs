@@ -6,6 +6,7 @@
 //! pod outside its ReplicaSet     an annotation of the pod
 //! unfinished `after`             the Lease kube-system/kup-unfinished
 //! holds, out of service          files in /var/lib/kup
+//! list of etcd members           the file for "out of service"
 //! stopped static pods            /etc/kubernetes/kup-stopped
 //! stopped kubelet, commands      files in /run/kup
 //! ```
