@@ -98,6 +98,7 @@ impl<'a> Findings<'a> {
         print_risks(console, planned, unsendable);
         let broken = planned.violations.iter().map(|violation| laws::diagnostic(&planned.plan, violation));
         console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
+        print_budget_changes(console, planned);
         print_blockers(cli, planned, command, args);
         if !verdict.is_blocked() {
             print_failures(console, planned, "fails now", &planned.fails_now);
@@ -112,6 +113,17 @@ impl<'a> Findings<'a> {
         if self.verdict.is_blocked() || (has_checks && !comes_later) {
             self.cli.console.say(&verdict_line(&self.verdict));
         }
+    }
+}
+
+/// Prints one command for all budgets that block drains, if there are several.
+fn print_budget_changes(console: Console, planned: &Planned) {
+    let commands = Vec::from_iter(planned.drains.budget_commands());
+    if commands.len() > 1 {
+        console.note(&format!(
+            "this command changes all budgets that block drains: {}",
+            one_line(&commands.join(" && "))
+        ));
     }
 }
 
@@ -146,7 +158,12 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
     let again = line(args) + if command.yes && !command.is_reviewed { " --yes" } else { "" };
     print_how_to_accept(console, &accept::open(failures.clone()), &again);
     // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
-    let values = failures.flat_map(|failure| Hint::parse(&failure.hint).values);
+    let mut hints: Vec<&str> = failures.map(|failure| failure.hint.as_str()).collect();
+    if !hints.is_empty() {
+        // With these, the next plan does not stop at the next problem.
+        hints.extend(planned.drains.fixes());
+    }
+    let values = hints.into_iter().flat_map(|hint| Hint::parse(hint).values);
     if let Some(args) = with_suggested_values(args.clone(), &planned.plan, values) {
         console.next(&line(&args));
     }

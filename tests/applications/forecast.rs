@@ -49,6 +49,35 @@ fn the_forecast_includes_the_waits() {
 }
 
 #[test]
+fn the_drains_have_the_times_of_their_plan() {
+    let kup = with(5, &[r#"name = "db", kind = "StatefulSet", replicas = 8, startup = "5m""#]);
+    let plan = kup.run(&format!("plan {JOB} --set batch=2 --json")).exits(0).json().remove(0);
+    let end = plan["estimate"]["ms"].as_u64().unwrap();
+
+    for drain in plan["drains"].as_array().unwrap().iter().filter(|drain| drain["node"] != "cp1") {
+        let times = ["at", "waits_ms", "ms", "recovery_ms"].map(|field| drain[field].as_u64().unwrap());
+        assert!(times.iter().sum::<u64>() <= end, "the plan ends after {end} ms: {drain}");
+        assert!(drain["recovery_ms"].as_u64() > Some(60_000), "{drain}");
+    }
+}
+
+#[test]
+fn a_pod_with_a_local_volume_is_down_until_its_node_is_back() {
+    let kup = with(3, &[r#"name = "db", kind = "StatefulSet", local_volumes = ["w2"]"#, r#"name = "wiki""#]);
+    let plan = kup.run(&format!("plan {JOB} --json")).exits(0).json().remove(0);
+    let db =
+        plan["applications"].as_array().unwrap().iter().find(|app| app["application"] == "shop/db").unwrap();
+    assert_eq!((&db["node"], &db["lowest"], &db["until_back"]), (&"w2".into(), &0.into(), &true.into()));
+
+    let copy = kup.run("capture --sim c.toml").exits(0).prints("local_volumes = [\"w2\"]\n").stdout;
+    let kup = Kup::new().with("c.toml", copy);
+    let plan = kup.run(&format!("plan {JOB}")).exits(0).stdout;
+    let pinned: Vec<&str> = plan.lines().filter(|line| line.contains("until its node is back")).collect();
+    assert!(matches!(pinned[..], [line] if line.contains("shop/db ")), "{plan}");
+    kup.run(&format!("run {JOB} --yes")).exits(0).says("because of the drain of w2");
+}
+
+#[test]
 fn no_application_loses_its_last_pod_in_a_default_upgrade() {
     let workloads = [
         r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#,

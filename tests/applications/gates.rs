@@ -7,7 +7,7 @@ use super::*;
 const CRD: &str = "clusters.postgresql.cnpg.io";
 const HEALTHY: &str = "Cluster in healthy state";
 
-fn add_crd(world: &mut World, name: &str, kind: &str, version: &str) {
+pub(super) fn add_crd(world: &mut World, name: &str, kind: &str, version: &str) {
     let (plural, group) = name.split_once('.').unwrap();
     let names = json!({ "kind": kind, "plural": plural });
     let spec = json!({ "group": group, "names": names, "scope": "Namespaced", "versions": [{ "name": version, "served": true }] });

@@ -73,11 +73,15 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
 }
 
 impl PlanForecast {
+    /// Returns what helps against each blocked drain.
+    pub fn fixes(&self) -> impl Iterator<Item = &str> {
+        self.drains.iter().flat_map(|drain| &drain.causes).map(|cause| cause.fix.as_str())
+    }
+
     /// Returns the proposed commands that change budgets, each once. Those that delete a budget come first.
     pub fn budget_commands(&self) -> BTreeSet<&str> {
-        let causes = self.drains.iter().flat_map(|drain| &drain.causes);
-        let fixes = causes.filter(|cause| cause.fix.starts_with("kubectl ") && !cause.fix.contains("; "));
-        fixes.flat_map(|cause| cause.fix.split(" && ")).collect()
+        let commands = self.fixes().filter(|fix| fix.starts_with("kubectl ") && !fix.contains("; "));
+        commands.flat_map(|fix| fix.split(" && ")).collect()
     }
 }
 

@@ -5,6 +5,7 @@ use serde_json::{Value as Json, json};
 
 use super::*;
 
+mod applications;
 mod webhooks;
 
 /// The objects of a small cluster.
