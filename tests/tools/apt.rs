@@ -218,3 +218,28 @@ fn a_source_with_a_login_stays_private() {
         assert_eq!(file(), (old, 0o600));
     });
 }
+
+#[test]
+fn the_expired_key_of_another_vendor_stops_only_an_update_of_the_system() {
+    let Some((system, signer)) = System::new().zip(Signer::new()) else { return };
+    let server = system.mirror(&signer).host();
+    system.put(KEYRING, &signer.expired, 0o644);
+    system.put(LIST, system.source(&format!("ann:hunter2@{server}")), 0o600);
+    sim::runtime().block_on(async {
+        begin(&system.step("fetch"), "package repository").await.unwrap();
+        system.put(LIST, system.source(&format!("ann:hunter2@{server}")), 0o600);
+        system.put("/agent.gpg", &signer.expired, 0o644);
+        let key = system.file("/agent.gpg");
+        let source = format!("deb [signed-by={}] http://ann:hunter2@{server}/agent/ /\n", key.display());
+        system.put("/etc/apt/sources.list.d/agent.list", source, 0o600);
+
+        let failure = begin(&system.step("keep"), "os updates").await.unwrap_err();
+        assert!(failure.message.contains("/agent, which is not the repository of Kubernetes"), "{failure:?}");
+        assert!(!failure.hint.contains("key=fetch"), "{failure:?}");
+        begin(&system.step("keep"), "package repository").await.unwrap();
+        let index = fs::read_dir(system.file("/var/lib/apt/lists")).unwrap();
+        let names: Vec<String> =
+            index.map(|file| file.unwrap().file_name().to_string_lossy().into_owned()).collect();
+        assert!(names.iter().any(|name| name.contains("v1.34_deb_Packages")), "{names:?}");
+    });
+}

@@ -217,11 +217,16 @@ impl<'a> Packages<'a> {
     /// lock. dpkg only reports its ID, so kup looks up the name.
     async fn ask(&self, command: Command) -> Result<String> {
         let output = self.host.run(command.clone()).await?;
+        self.answer(&command, output).await
+    }
+
+    /// Evaluates the output of such a command.
+    async fn answer(&self, command: &Command, output: Output) -> Result<String> {
         if output.ok() {
             return Ok(output.stdout);
         }
         let said = failure::said(&output);
-        let failure = other_repository::explain(failure::classify(&words(&command), &output), &said);
+        let failure = other_repository::explain(failure::classify(&words(command), &output), &said);
         let Some((pid, "")) = failure::holder(&said).filter(|_| failure.busy) else { return Err(failure) };
         let named = self.host.run(Command::read(["cat", &format!("/proc/{pid}/comm")])).await;
         let name = named.ok().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
@@ -235,7 +240,14 @@ impl<'a> Packages<'a> {
     /// Updates the index of the Kubernetes repository.
     pub(crate) async fn update(&self) -> Result<()> {
         if self.manager == PackageManager::Apt {
-            return self.update_all().await;
+            // apt reads all repositories. A broken one of another vendor must not stop an upgrade halfway.
+            let command = Command::change([words_of(APT_UPDATE), self.options.clone()].concat());
+            let output = self.host.run(command.clone()).await?;
+            let is_of_others = !output.ok() && other_repository::explains_all(&failure::said(&output));
+            if is_of_others && self.repository().await?.is_some() {
+                return Ok(());
+            }
+            return self.answer(&command, output).await.map(drop);
         }
         // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
         let repository = self.repository().await?;

@@ -17,25 +17,36 @@ const ADVICE: [(&str, &str); 3] = [
 
 /// Names the repository in a failure, unless it can be that of Kubernetes. `said` is the output of the command.
 pub(super) fn explain(failure: Failure, said: &str) -> Failure {
-    let Some(known) = failure::known(said) else { return failure };
+    let Some((known, place)) = failure::known(said).zip(culprit(said)) else { return failure };
     let Some((_, advice)) = ADVICE.iter().find(|(name, _)| *name == known.name) else { return failure };
 
+    let place = failure::printable(place);
+    let message = format!("{}: {place}, which is not the repository of Kubernetes", failure.message);
+    let hint =
+        format!("{advice}, or turn this repository off in /etc/apt/sources.list.d or /etc/yum.repos.d");
+    Failure { message, hint, ..failure }
+}
+
+/// Returns whether `apt-get update` has failed only for the repositories of others. It has then read that of Kubernetes.
+pub(super) fn explains_all(said: &str) -> bool {
+    let is_explained = |line: &str| address(line).is_some() || line.starts_with("E: Some index files failed");
+    culprit(said).is_some() && said.lines().filter(|line| line.starts_with("E: ")).all(is_explained)
+}
+
+/// Returns the address of the first repository that has failed, unless one of them can be that of Kubernetes.
+fn culprit(said: &str) -> Option<&str> {
     let errors =
         said.lines().map(str::trim).filter(|line| ERRORS.iter().any(|start| line.starts_with(start)));
     // apt warns of many things that are no errors, such as the old place of a key.
     let errors =
         errors.filter(|line| !line.starts_with("W: ") || line.contains("error") || line.contains("failed"));
     let addresses: Vec<&str> = errors.filter_map(address).collect();
-    let Some(first) = addresses.first() else { return failure };
-    if addresses.iter().any(|address| repository::core(address).is_some()) {
-        return failure;
-    }
 
-    let place = failure::printable(first);
-    let message = format!("{}: {place}, which is not the repository of Kubernetes", failure.message);
-    let hint =
-        format!("{advice}, or turn this repository off in /etc/apt/sources.list.d or /etc/yum.repos.d");
-    Failure { message, hint, ..failure }
+    // pkgs.k8s.io also has the packages of CRI-O.
+    let is_own = |address: &&str| {
+        repository::core(address).is_some() || (address.contains("pkgs.k8s.io") && !address.contains("cri-o"))
+    };
+    if addresses.iter().any(is_own) { None } else { addresses.first().copied() }
 }
 
 /// Returns the address of a server in a line. The path of a key on the node does not show whose key it is.
