@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 
 use crate::components::settings::{self, Holds, Kubelet};
 use crate::dated_table::{DatedTable, table};
-use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME};
+use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME, UNNAMED};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
 use crate::host::try_together;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
+use crate::preflight::of_plan::boot::SELINUX_NOW;
 use crate::preflight::of_plan::start;
 use crate::preflight::tools;
 use crate::release::{Dated, Weight, numbers};
@@ -85,6 +86,7 @@ pub(crate) struct Table {
     runtime: Vec<Runtime>,
     cgroup: Since,
     kernel: Kernel,
+    selinux: Option<Since>,
 }
 
 #[derive(Deserialize)]
@@ -129,6 +131,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         start::kubelet(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
         id_ranges(&kubelet.facts, to, &mut findings);
+        selinux(&kubelet.facts, to, &mut findings);
         tools::judge(&kubelet.facts, &mut findings);
         certificate.named.into_iter().for_each(|finding| findings.refuse(finding));
         certificate.warnings.into_iter().for_each(|finding| findings.warn(finding));
@@ -162,6 +165,7 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)>
     queries.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
     queries.extend(Folders::of(node, None).queries());
     queries.extend(facts::queries(&ID_RANGES));
+    queries.push(facts::file(SELINUX_NOW));
     queries.extend(tools::queries(node));
     queries.push(kubelet_certificate::query());
     let mut kubelet = Kubelet::read(cx, node, queries).await?;
@@ -297,6 +301,20 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
     if to >= TABLE.kernel.from && older(&node.kernel, &TABLE.kernel.least) {
         let text = format!("kernel {}; control groups v2 need {} or later", node.kernel, TABLE.kernel.least);
         findings.warn(CGROUPS.on(&node.name, text));
+    }
+}
+
+/// Warns of the release from which a volume is mounted with one SELinux label.
+fn selinux(facts: &Facts, to: Minor, findings: &mut Findings) {
+    let Some(Since { from }) = &TABLE.selinux else { return };
+    let is_new = to >= *from && facts.node.kubelet.as_ref().is_none_or(|kubelet| kubelet.minor() < *from);
+    if is_new && facts.of(SELINUX_NOW).trim() == "1" {
+        let text = format!(
+            "SELinux is enforcing, and from {from} on, pods with different labels may not start if they share a volume"
+        );
+        let hint =
+            "give such pods `seLinuxChangePolicy: Recursive`; the `selinux-warning-controller` finds them";
+        findings.warn(UNNAMED.on(&facts.node.name, text).with_hint(hint));
     }
 }
 
@@ -497,6 +515,14 @@ mod tests {
         assert!(check(&first, "v1.34").await.is_ok());
         assert!(check(&first, "v1.35").await.unwrap_err().contains("control groups v1"));
         assert!(check(&Machine { config: "failCgroupV1: false\n", ..first }, "v1.35").await.is_ok());
+    }
+
+    #[tokio::test]
+    async fn warns_of_shared_volumes_with_selinux() {
+        for (mode, to, warns) in [("1", "v1.37", true), ("0", "v1.37", false), ("1", "v1.36", false)] {
+            let text = on(Fixture::default().file(SELINUX_NOW, mode), &WELL, to).await.unwrap();
+            assert_eq!(text.contains("n1: SELinux is enforcing"), warns, "{text}");
+        }
     }
 
     #[tokio::test]

@@ -72,6 +72,15 @@ mod tests {
         assert!(!check(other, Some(true)).await.unwrap().contains("warning"));
     }
 
+    #[tokio::test]
+    async fn a_webhook_for_other_operations_does_not_stop_new_pods() {
+        let change = |webhook: &mut Json| {
+            webhook["namespaceSelector"] = json!({});
+            webhook["rules"][0]["operations"] = json!(["DELETE"]);
+        };
+        assert!(!check(change, Some(true)).await.unwrap().contains("warning"));
+    }
+
     /// Returns the result for a webhook of all namespaces.
     async fn with_rule(policy: &str, timeout: u32, group: &str, resource: &str) -> String {
         let change = |webhook: &mut Json| {

@@ -13,7 +13,7 @@ pub(super) const FSTAB: &str = "/etc/fstab";
 const MOUNTS: &str = "/proc/mounts";
 const MODULES: &str = "/proc/modules";
 const FORWARDING: &str = "/proc/sys/net/ipv4/ip_forward";
-const SELINUX_NOW: &str = "/sys/fs/selinux/enforce";
+pub(crate) const SELINUX_NOW: &str = "/sys/fs/selinux/enforce";
 const SELINUX_AT_BOOT: &str = "/etc/selinux/config";
 const FIREWALL: &str = "firewalld";
 
@@ -111,7 +111,7 @@ fn services(host: &Host, node: &Node) -> Vec<String> {
     if start::has_own_kubelet(node) {
         units.push(host.unit("kubelet"));
         units.extend(systemd::runtime_units(node));
-    } else if !node.outside_cluster {
+    } else if rancher::distribution(node).is_some() {
         units.push(rancher::kubelet_unit(host));
     }
     if node.etcd && !node.stacked() {

@@ -19,7 +19,7 @@ use crate::scheduling::webhooks;
 use crate::sudo::node_of;
 use crate::verb::*;
 
-mod boot;
+pub(super) mod boot;
 pub(super) mod start;
 mod swap;
 

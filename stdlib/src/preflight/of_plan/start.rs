@@ -20,7 +20,7 @@ const CRI: [&str; 2] = ["cri", "io.containerd.grpc.v1.cri"];
 
 /// Returns whether a node has a kubelet with its own unit. k3s and RKE2 contain theirs, and allow swap.
 pub(super) fn has_own_kubelet(node: &Node) -> bool {
-    !node.outside_cluster && rancher::distribution(node).is_none()
+    node.kubelet.is_some() && !node.outside_cluster && rancher::distribution(node).is_none()
 }
 
 /// Returns the commands that [`kubelet`] needs.
