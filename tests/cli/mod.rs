@@ -53,6 +53,7 @@ mod maintenance_window;
 mod managed_clusters;
 mod mcp;
 mod modules;
+mod needs;
 mod new;
 mod new_templates;
 mod node_replace;

@@ -401,3 +401,19 @@ fn an_expired_key_in_the_database_of_rpm_is_reported_and_replaced() {
         assert!(system.installed().contains(&"kubeadm 1.34.2".to_string()));
     });
 }
+
+#[test]
+fn an_exclude_in_the_main_configuration_does_not_hide_a_version() {
+    let Some(system) = System::new() else { return };
+    system.offers("repo", &[("kubeadm", "1.34.4")]);
+    let file = format!("[kubernetes]\nname=Kubernetes\nbaseurl=file://{}\ngpgcheck=0\n", system.path("repo"));
+    fs::write(system.path("repos/kubernetes.repo"), file).expect("a file");
+    // dnf reads the file of the system into which it installs.
+    fs::create_dir_all(system.path("root/etc/dnf")).expect("a folder");
+    fs::write(system.path("root/etc/dnf/dnf.conf"), "[main]\nexclude=kube*\n").expect("a file");
+    assert_ne!(system.dnf(&["-q", "list", "kubeadm"]).code, 0, "the package is excluded");
+
+    let args = [packages(&["kubeadm"]), version("v1.34.4")];
+    sim::runtime().block_on(system.change("install", &args)).unwrap();
+    assert_eq!(system.installed(), ["kubeadm 1.34.4"]);
+}

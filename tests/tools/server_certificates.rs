@@ -103,7 +103,7 @@ fn serve(kup: &Kup, chain: &[&str], key: &str) -> (u16, Arc<AtomicBool>) {
         let mut stream = StreamOwned::new(ServerConnection::new(config.clone()).unwrap(), stream);
         if !read_request(&mut BufReader::new(&mut stream))["line"].is_empty() {
             noted.store(true, Ordering::SeqCst);
-            let _ = stream.write_all(b"HTTP/1.1 403 Forbidden\r\ncontent-length: 0\r\n\r\n");
+            let _ = stream.write_all(b"HTTP/1.1 401 Unauthorized\r\ncontent-length: 0\r\n\r\n");
         }
     }));
     (port, came)
@@ -136,5 +136,27 @@ fn kup_and_kubectl_accept_the_same_server_certificates() {
             let case = format!("{program:?} with {chain:?}, the key of {key}, {trusted} and {authority}");
             assert_eq!(came.load(Ordering::SeqCst), *is_accepted, "{case}: {}", ran.stderr);
         }
+    }
+}
+
+#[test]
+fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
+    let Some(kup) = certificates() else { return tool::missing("openssl") };
+    let kup = kup.with("p.kup", "playbook \"p\"\nstage s { soak 1s }\n");
+    for (server, client, cause, hint) in [
+        ("plain_expired", "plain", "its certificate expired on 2021-01-01", "kubeadm certs renew all"),
+        ("plain", "plain_expired", "`plain_expired` in the kubeconfig expired on 2021-01-01", "admin.conf"),
+        ("early", "plain", "its certificate is not valid before 2098-01-01", "compare the clock"),
+        ("plain", "plain", "it says 401", "kubectl version"),
+    ] {
+        let (port, _) = serve(&kup, &[server], server);
+        let config = format!(
+            "apiVersion: v1\nkind: Config\ncurrent-context: c\n\
+             clusters: [{{name: c, cluster: {{server: 'https://127.0.0.1:{port}', certificate-authority: root.crt}}}}]\n\
+             users: [{{name: u, user: {{client-certificate: {client}.crt, client-key: {client}.key}}}}]\n\
+             contexts: [{{name: c, context: {{cluster: c, user: u}}}}]\n"
+        );
+        fs::write(kup.path("config"), config).unwrap();
+        kup.run("plan p.kup --kubeconfig config").exits(8).says(cause).says(hint);
     }
 }
