@@ -2,7 +2,7 @@
 //! and the certificate key on another control plane node. They never appear in an argument or in the journal: kubeadm
 //! reads them from a file, which kup deletes when kubeadm has ended.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use k8s_openapi::api::core::v1 as core;
 
@@ -147,21 +147,40 @@ async fn joining(cx: &Context, host: &Host, node: &Node) -> Result<String> {
         document["patches"] = json!({ "directory": folder });
     }
     if node.control_plane {
-        let endpoint = like(write_static_pods::api_endpoint(&other).await?);
+        let addresses =
+            host.run(Command::read(["ip", "-o", "address", "show", "scope", "global"]).as_root()).await?;
+        let endpoint = like(write_static_pods::api_endpoint(&other).await?, &addresses.stdout);
         let key = certificate_key(cx, &other, &kept).await?;
         document["controlPlane"] = json!({ "certificateKey": key, "localAPIEndpoint": endpoint });
     }
     Ok(yaml(&document))
 }
 
-/// Returns the endpoint of a new API server, with the port and the family of another one. Otherwise kubeadm uses 6443, and
-/// prefers IPv4. For `::`, it chooses the address of the default route of IPv6 (apimachinery: util/net, `ResolveBindAddress`).
-fn like(other: SocketAddr) -> Json {
+/// Returns the endpoint of a new API server, with the port and in the network of another one. Otherwise kubeadm uses 6443 and the
+/// default route, and prefers IPv4. `addresses` is the output of `ip -o address` on the new host.
+fn like(other: SocketAddr, addresses: &str) -> Json {
     let mut endpoint = json!({ "bindPort": other.port() });
-    if other.is_ipv6() {
+    if let Some(own) = addresses.lines().find_map(|line| in_network(line, other.ip())) {
+        endpoint["advertiseAddress"] = json!(own.to_string());
+    } else if other.is_ipv6() {
+        // kubeadm then takes the default route of IPv6 (apimachinery: util/net, `ResolveBindAddress`).
         endpoint["advertiseAddress"] = json!("::");
     }
     endpoint
+}
+
+/// Returns the address in a line of `ip -o address`, if its network also has another address.
+fn in_network(line: &str, other: IpAddr) -> Option<IpAddr> {
+    let (own, length) = line.split_whitespace().nth(3)?.split_once('/')?;
+    let own: IpAddr = own.parse().ok()?;
+    let common = match (own, other) {
+        (IpAddr::V4(own), IpAddr::V4(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+        (IpAddr::V6(own), IpAddr::V6(other)) => (own.to_bits() ^ other.to_bits()).leading_zeros(),
+        _ => return None,
+    };
+    let is_lasting =
+        !line.split_whitespace().any(|word| ["secondary", "temporary", "deprecated"].contains(&word));
+    (is_lasting && common >= length.parse::<u32>().ok()?).then_some(own)
 }
 
 /// Creates a token on a control plane node, and returns the part of the configuration with which a node uses it.
@@ -261,6 +280,26 @@ mod tests {
         assert!(failure.message.contains("is not a complete node"), "{failure:?}");
         assert!(matches!(again(true, json!({ MARK: "" })).await, Ok(Progress::Done(_))));
         assert!(matches!(again(false, json!({})).await, Ok(Progress::Done(_))));
+    }
+
+    #[test]
+    fn a_new_api_server_is_in_the_network_of_the_others() {
+        let addresses = "2: eth0    inet 203.0.113.7/24 scope global eth0\n\
+                         3: eth1    inet 10.0.1.7/16 scope global eth1\n\
+                         3: eth1    inet6 fd00::a:b/64 scope global temporary dynamic\n\
+                         3: eth1    inet6 fd00::7/64 scope global\n";
+        for (other, own) in [
+            ("10.0.0.1:8443", Some("10.0.1.7")),
+            ("[fd00::1]:8443", Some("fd00::7")),
+            ("10.9.0.1:8443", None),
+            ("[fd99::1]:8443", Some("::")),
+        ] {
+            let endpoint = like(other.parse().unwrap(), addresses);
+            assert_eq!(
+                (endpoint["advertiseAddress"].as_str(), endpoint["bindPort"].as_u64()),
+                (own, Some(8443))
+            );
+        }
     }
 
     #[test]
