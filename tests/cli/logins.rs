@@ -71,7 +71,7 @@ fn the_manifests_of_a_fleet_keep_the_login_of_its_proxy() {
 
 #[test]
 fn a_password_in_a_command_or_a_query_is_masked_and_has_a_warning() {
-    let values = "api_leave = \"false -u ops:hunter2 -H 'Authorization: Bearer hunter2'\"\napi_join = \"true\"\n\
+    let values = "api_leave = \"cat /nothing -- -u ops:hunter2 -H 'Authorization: Bearer hunter2'\"\napi_join = \"true\"\n\
                   url = [\"https://shop.example/?token=hunter2\"]\n";
     let kup = Kup::new().with("v.toml", values);
     let upgrade = "upgrade v1.34.2 --sim 3+1@v1.33.4 --values v.toml";

@@ -5,7 +5,7 @@ use std::fs;
 use crate::support::{Kup, Ran, repository};
 
 const UPGRADE: &str = "upgrade v1.34.2 --sim 1+2@v1.33.4 --dry-run";
-const LEAVE: &str = "playbook \"p\"\nstage a { each node in nodes(\"cp3\") { leave service } }\n";
+const LEAVE: &str = "playbook \"p\"\nstage a { each node in nodes(\"cp3\") { leave service { retry 0 } } }\n";
 const CORDON: &str = "playbook \"p\"\nstage a { each node in nodes(\"w1\") {\n  cordon\n  uncordon\n} }\n";
 
 fn output(ran: &Ran) -> String {
@@ -62,8 +62,8 @@ fn api_leave_can_have_the_address_of_its_node() {
             "api_join=true",
         ])
     };
-    run("test '${node}/${node.internal_ip}' = cp3/ADDRESS").exits(0);
-    run("test '${node}' = cp2").exits(3);
+    // The error of `cat` shows what it has received.
+    run("cat '/${node}/${node.internal_ip}'").exits(3).prints("cat: /cp3/10.77.0.13: No such file");
     run("lbctl {node}").exits(4).says("the command in `api_leave` has `{node}`");
     run("true \"$NO_SUCH_TOKEN").says("the shell cannot parse `api_leave`");
     run("true $NO_SUCH_TOKEN").says("`$NO_SUCH_TOKEN`, which is not in the environment");

@@ -1,6 +1,8 @@
 //! `check addresses`: sends a GET request from this machine to each address. A plan sends nothing, and only checks the form of
 //! the addresses.
 
+use runtime::address::mask_logins;
+
 use crate::health::address::ask;
 pub use crate::health::address::mistake;
 use crate::verb::*;
@@ -23,17 +25,22 @@ impl Action for CheckAddresses {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let urls = args::words(cx, "url")?;
         let Some(http) = &cx.ports.http else {
-            return Ok(Progress::Noted(format!("simulated, so not sent: GET {}", urls.join(", ")).into()));
+            return Ok(noted(&format!("simulated, so not sent: GET {}", urls.join(", "))));
         };
         let asks: Vec<_> = urls.iter().map(|url| ask(http.as_ref(), url)).collect();
         let answers = futures::future::join_all(asks).await;
         let failed: Vec<String> = answers.iter().filter_map(|answer| answer.clone().err()).collect();
         if failed.is_empty() {
-            return Ok(Progress::Noted(answers.into_iter().flatten().collect::<Vec<_>>().join("; ").into()));
+            return Ok(noted(&answers.into_iter().flatten().collect::<Vec<_>>().join("; ")));
         }
         // The pods behind an address may just be starting.
         Err(Failure::transient(failed.join("; ")).with_hint("try it on this machine: curl --include ADDRESS"))
     }
+}
+
+/// The journal stores the result of a step as it is, and an address can have a token.
+fn noted(text: &str) -> Progress {
+    Progress::Noted(mask_logins(text).into_owned().into())
 }
 
 #[cfg(test)]
