@@ -1,7 +1,7 @@
 //! The inventory: the nodes of the cluster with their roles and versions. It is a snapshot that does not
 //! change during a run.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::eval::Facts;
 use dsl::program::Set;
@@ -39,6 +39,9 @@ pub struct Inventory {
     /// The contradictions between the hosts file and the cluster that do not stop a run.
     #[serde(skip)]
     pub warnings: Vec<String>,
+    /// The nodes that have a Machine of Cluster API.
+    #[serde(skip)]
+    pub of_cluster_api: BTreeSet<String>,
 }
 
 /// A node of the cluster, or a plain host.

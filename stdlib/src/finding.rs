@@ -73,6 +73,8 @@ kinds! {
     OTHER_CLUSTER: "other-cluster", Cluster, never "the checks read one cluster, and the upgrade would change the other";
     /// kup cannot confirm that the kubeconfig points to the cluster that the provider's command would upgrade.
     UNPROVEN_CLUSTER: "unproven-cluster", Cluster;
+    /// Another tool keeps its own record of the version, and would undo the change.
+    OTHER_TOOL: "other-tool", Cluster;
     /// The repository of a node does not have the packages.
     NO_PACKAGES: "no-packages", Node, never "the node cannot be upgraded without them";
     /// The repository of a node cannot be read.

@@ -62,6 +62,7 @@ mod notify;
 mod operator_commands;
 mod os_patch;
 mod other_playbooks;
+mod other_tools;
 mod packages;
 mod parameters;
 mod plan_output;

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 
 use dsl::value::Version;
 use engine::inventory::{Inventory, Node};
+use stdlib::inventory::must_not_run_talos;
 
 use crate::environment::Environment;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
-use crate::{Context, Error, Result};
+use crate::{Context, Error, Exit, Result};
 
 /// How a cluster was set up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -57,6 +58,7 @@ impl KnownCluster {
         })?;
         let name = name.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
         let inventory = inventory.without(&args.without);
+        must_not_run_talos(&inventory).map_err(|error| Error::of(Exit::Environment, error.hinted()))?;
         let version = inventory.version.clone().ok_or_else(|| unknown("the API reports no version"))?;
         Ok(KnownCluster { name, kind: ClusterKind::of(&inventory, &version)?, version, inventory })
     }

@@ -23,6 +23,7 @@ mod error;
 mod listing;
 mod live_cluster;
 mod node_identity;
+pub(crate) mod other_tools;
 pub(crate) mod presence;
 mod programs;
 mod roles;
@@ -32,6 +33,7 @@ pub use error::{InventoryError, UnreachableNode};
 pub use listing::{ClusterListing, ListedNode, guess, list};
 pub(crate) use node_identity::HostIdentity;
 pub use node_identity::{ChangedNode, changed_nodes};
+pub use other_tools::must_not_run_talos;
 pub(crate) use roles::addresses as server_addresses;
 pub use roles::etcd_servers;
 
@@ -98,6 +100,7 @@ pub async fn read_with_lost(
     let managed = ports.kube.is_some() && inventory.nodes.values().all(|node| !node.control_plane);
     let mut lost = Vec::new();
     if !managed || !hosts.is_empty() {
+        must_not_run_talos(&inventory)?;
         lost = node_identity::ask_all(ports, &mut inventory, &machines).await?;
         let settled = roles::settle(ports, &inventory, &claims).await;
         // A lost machine cannot show its role.
@@ -205,7 +208,9 @@ async fn read_api(kube: &kube::Client) -> Result<ApiInventory> {
     let mut inventory = Inventory { cluster, releases, ..Inventory::default() };
     for node in nodes {
         let seen = HostIdentity::of(&node);
+        let has_machine = other_tools::has_machine(&node);
         let node = from_api(node);
+        inventory.of_cluster_api.extend(has_machine.then(|| node.name.clone()));
         serving.extend(seen.has_address(&addresses).then(|| node.name.clone()));
         machines.insert(node.name.clone(), seen);
         inventory.nodes.insert(node.name.clone(), node);

@@ -5,6 +5,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use engine::claim::Name;
+use engine::component::versioned;
 use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
 use runtime::session::Session;
@@ -13,6 +14,7 @@ use crate::components::settings::Kubelet;
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, SWAP, UNHELD_PACKAGES};
 use crate::host::systemd::runtime_units;
 use crate::host::together;
+use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::os::holds;
 use crate::scheduling::webhooks;
@@ -98,10 +100,22 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         merge(&mut all, found);
     }
 
+    all.extend(other_tool(plan, &cx.inventory));
     if !has_check("check webhooks") {
         all.extend(dead_webhooks(&cx, plan).await);
     }
     all
+}
+
+/// Returns a finding if the plan changes a version on a node that another tool owns.
+fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Found> {
+    for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
+        let changed: Vec<&str> = versioned(step).collect();
+        if let Some(finding) = other_tools::cluster_api(inventory, &changed) {
+            return Some(Found { step: id, refuses: true, finding });
+        }
+    }
+    None
 }
 
 /// Returns what the steps with work do with each node.
