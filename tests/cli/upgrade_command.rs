@@ -92,6 +92,13 @@ fn the_list_has_the_newest_patch_of_each_minor_with_its_verdict() {
 }
 
 #[test]
+fn the_list_says_that_the_calendar_has_a_release_that_the_tables_lack() {
+    let ran = Kup::new().run("upgrade --sim 1+1@v1.37.3");
+
+    ran.exits(0).says("warning: v1.38 was planned for 2026-12-16, but kup's tables do not have this release");
+}
+
+#[test]
 fn the_list_names_what_is_in_the_way() {
     let budget =
         "[[workload]]\nname = \"db\"\nreplicas = 1\n[[budget]]\nname = \"db\"\nmax_unavailable = 0\n";

@@ -15,7 +15,7 @@ use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use runtime::port::Ports;
 use serde::Serialize;
-use stdlib::release::support_ended;
+use stdlib::release::{missing_release, support_ended};
 
 use super::{Options, dry_run_line, with_target};
 use crate::cli::Cli;
@@ -52,6 +52,9 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
     console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
     let support = support_text(support_ended(cluster.version.minor(), today()));
     console.result_for_people(&format!("version: {} ({}){support}", cluster.version, cluster.kind.name()));
+    if let Some(why) = missing_release(today()) {
+        console.warn(&format!("{why}; update kup, or its tables with `kup tables`"));
+    }
     if rows.is_empty() {
         console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
         return Ok(Exit::Done);

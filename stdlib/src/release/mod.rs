@@ -8,10 +8,14 @@ pub mod skew;
 
 use dsl::value::{Minor, Version};
 use engine::upgrade_path::ReleaseTable;
+use jiff::SignedDuration;
 use jiff::civil::Date;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};
+
+/// Kubernetes has three minor releases in a year. Source: website, releases/release.
+const RELEASE_CYCLE: SignedDuration = SignedDuration::from_hours(122 * 24);
 
 /// A minor release.
 #[derive(Debug, Deserialize)]
@@ -20,6 +24,10 @@ pub(crate) struct Release {
     pub(crate) minor: Minor,
     /// The pre-release that this row describes, as long as kup knows no release of the minor version.
     pub(crate) candidate: Option<Version>,
+    /// The day on which the release calendar expects the release of a candidate.
+    planned: Option<Date>,
+    /// The day of its release.
+    released: Option<Date>,
     /// The end of its support. A candidate has none.
     pub(crate) eol: Option<Date>,
     /// The newest patch release without known problems.
@@ -79,7 +87,24 @@ pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
     end_of_support(minor).filter(|eol| *eol < today.max(RELEASES.known_until))
 }
 
+/// Returns why a release can exist that the tables do not have.
+pub fn missing_release(today: Date) -> Option<String> {
+    let today = today.max(RELEASES.known_until);
+    RELEASES.missing_minor(today).or_else(|| patches::TABLE.missing_patches(today))
+}
+
 impl Table {
+    /// Returns why the minor version after the last released one of this table probably exists.
+    fn missing_minor(&self, today: Date) -> Option<String> {
+        let last = self.release.iter().rfind(|release| release.candidate.is_none())?;
+        let next = Minor { minor: last.minor.minor + 1, ..last.minor };
+        let (day, verb) = match self.of(next).and_then(|release| release.planned) {
+            Some(planned) => (planned, "was planned for"),
+            None => (last.released?.checked_add(RELEASE_CYCLE).ok()?, "was due around"),
+        };
+        (day < today).then(|| format!("{next} {verb} {day}, but kup's tables do not have this release"))
+    }
+
     /// Returns the versions at which a cluster can stop during an upgrade.
     pub(crate) fn upgrade_releases(&self) -> ReleaseTable {
         let stop = |release: &Release| {
@@ -177,6 +202,17 @@ pub(crate) fn numbers(release: &str) -> Vec<u32> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn without_a_planned_day_a_release_is_missing_after_one_cycle() {
+        let text = include_str!("versions.toml").replace("\nplanned =", "\n# planned =");
+        let table: Table = toml::from_str(&text).unwrap();
+        let released = table.release.iter().filter_map(|release| release.released).max().unwrap();
+        let after = |days: i64| released + SignedDuration::from_hours(days * 24);
+
+        assert_eq!(table.missing_minor(after(100)), None);
+        assert!(table.missing_minor(after(130)).unwrap().contains(" was due around "));
+    }
 
     #[test]
     fn the_table_has_every_minor_once_and_in_order() {

@@ -96,8 +96,19 @@ impl Patches {
         if let Some(eol) = RELEASES.of(minor).and_then(|release| release.eol).filter(|eol| *eol < until) {
             return Some(format!("{minor} gets no more patches: its support ended on {eol}"));
         }
-        let is_old = time_between(until, today).is_some_and(|time| time > MAX_TABLE_AGE);
-        is_old.then(|| format!("kup's table of patches is from {until}, so {minor} may have a newer patch"))
+        self.is_old(today)
+            .then(|| format!("kup's table of patches is from {until}, so {minor} may have a newer patch"))
+    }
+
+    /// Returns why there are probably patches that this table does not have.
+    pub(super) fn missing_patches(&self, today: Date) -> Option<String> {
+        self.is_old(today).then(|| {
+            format!("kup's table of patches is from {}, and new ones appear every month", self.known_until)
+        })
+    }
+
+    fn is_old(&self, today: Date) -> bool {
+        time_between(self.known_until, today).is_some_and(|time| time > MAX_TABLE_AGE)
     }
 }
 
