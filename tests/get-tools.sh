@@ -18,7 +18,7 @@ once() {
 }
 
 # Later versions of helm send protobuf, which the simulated API server does not support.
-conda_packages=(cargo-nextest=0.9.132 cargo-deny=0.19.0 shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
+conda_packages=(cargo-nextest=0.9.132 cargo-deny=0.19.0 actionlint=1.7.12 shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
   kubernetes-helm=3.16.4 kubernetes-server=1.34.3 kubernetes-client=1.34.3 tree-sitter-cli=0.26.7)
 from_conda() {
   local conda

@@ -8,6 +8,7 @@ use_this_checkout
 tests/get-tools.sh conda
 cargo fmt --all --check
 tests/lint-scripts.sh
+with_tools actionlint
 tests/lab/matrix/page.py --check
 with_tools cargo-deny --locked --log-level error check licenses bans sources
 cargo clippy --workspace --all-targets --locked --quiet -- -D warnings

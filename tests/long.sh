@@ -1,27 +1,29 @@
 #!/usr/bin/env bash
 # tests/long.sh [PART...]: the long tier, for the night and before a release. It needs what tests/all.sh needs.
+#   advisories  asks the database of RustSec about the dependencies; it needs the network, but not root
 #   install     installs kup from its packages and from git, and checks the packages for users
 #   seeds       the random tests with many more seeds
 #   timing      the tests that measure time; nothing else should run on the machine
 #   clusters    the tests on a real API server and on a real cluster
-# Without a PART, it runs all four.
+# Without a PART, it runs all five.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
 use_this_checkout
 
-[ $# -gt 0 ] || set -- install seeds timing clusters
+[ $# -gt 0 ] || set -- advisories install seeds timing clusters
 for part in "$@"; do
   case $part in
-    install | seeds | timing | clusters) ;;
-    *) echo "there is no part \`$part\`; the parts are install, seeds, timing and clusters" >&2; exit 2 ;;
+    advisories | install | seeds | timing | clusters) ;;
+    *) echo "there is no part \`$part\`; the parts are advisories, install, seeds, timing and clusters" >&2; exit 2 ;;
   esac
 done
 
-tests/get-tools.sh
+if [ "$*" = advisories ]; then tests/get-tools.sh conda; else tests/get-tools.sh; fi
 for part in "$@"; do
   say "$part"
   case $part in
+    advisories) with_tools cargo-deny --locked check advisories ;;
     install) KUP_INSTALL_GIT=1 tests/install.sh ;;
     seeds)
       KUP_TIER=full KUP_SEEDS=10000 KUP_FUZZ=100000 tests/run.sh random_runs random_plans no_input_causes

@@ -1,6 +1,19 @@
+# The full check, and the check with the oldest Rust that kup supports. A release calls this workflow too.
 name: ci
-on: [push, pull_request]
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+  workflow_call:
+permissions:
+  contents: read
 jobs:
+  oldest-rust:
+    runs-on: ubuntu-latest
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
+      - run: tests/oldest-rust.sh
   ci:
     runs-on: ubuntu-latest
     timeout-minutes: 90
