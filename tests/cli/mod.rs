@@ -88,7 +88,6 @@ mod signing_key;
 mod simulation;
 mod snapshot_folder;
 mod spellings;
-mod spellings;
 mod status;
 mod step_results;
 mod stops;
