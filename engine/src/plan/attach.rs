@@ -174,29 +174,28 @@ impl<'p> Draft<'p> {
                 let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
                 self.find(plan_error(code::K0903, Some(attachment.span), text, "not always a node", &hints));
             } else if is_match {
-                let found = self.with_lines(Match::new(index, attachment, frame), stage);
+                let found = self.with_lines(Match::new(index, attachment, frame), stage.is_some());
                 matches.all.push(found);
             }
         }
         matches
     }
 
-    /// Evaluates the values of a match, and begins to follow its lines.
-    fn with_lines(&mut self, mut found: Match<'p>, stage: Option<ScopeId>) -> Match<'p> {
-        let stage = stage.map(|stage| self.plan.scope(stage).key.clone());
+    /// Evaluates the values of a match, and begins to follow its lines if it `counts`.
+    fn with_lines(&mut self, mut found: Match<'p>, counts: bool) -> Match<'p> {
         for (line, (setting, written)) in found.attachment.settings.iter().enumerate() {
             let Some(value) = self.eval(written, &found.frame) else { continue };
-            if let Some(stage) = &stage {
+            if counts {
                 let text = format!("set {}={}", self.program.param(*setting).name, value.brief());
                 let node = found.frame.here.as_deref();
-                let used = self.effects.begin(found.index, Line::Set(line), text, node, stage);
+                let used = self.effects.begin(found.index, Line::Set(line), text, node);
                 found.sources.push(Source { setting: *setting, used });
             }
             found.values.push((*setting, value));
         }
 
-        if let Some(stage) = &stage {
-            self.begin_policies(found.index, &found.frame, stage);
+        if counts {
+            self.begin_policies(found.index, &found.frame);
         }
         found
     }

@@ -242,7 +242,7 @@ impl<'p> Draft<'p> {
             program,
             params,
             outages: Outages::default(),
-            effects: Effects::default(),
+            effects: Effects::new(program),
             node_settings: BTreeMap::new(),
             cluster: Cluster::new(program, inventory),
             plan: Plan {
@@ -299,6 +299,11 @@ impl<'p> Draft<'p> {
     pub(super) fn eval_in(&self, expr: &Expr, frame: &Frame) -> Result<Value> {
         self.effects.read(expr, frame);
         eval(expr, &self.env(frame))
+    }
+
+    /// Evaluates an expression whose value does not get into the plan, and records an error as a finding.
+    pub(super) fn eval_unused(&mut self, expr: &Expr, frame: &Frame) -> Option<Value> {
+        self.keep(eval(expr, &self.env(frame)))
     }
 
     /// Evaluates the parts of an expression that are already known.

@@ -200,8 +200,8 @@ impl<'p> Draft<'p> {
     /// Returns the batch sizes of an `each` as they are written. If they are `ignored`, no `set` has an effect through them.
     fn batch(&mut self, each: &Each, frame: &Frame, ignored: bool) -> Option<Vec<BatchSize>> {
         let Some(written) = &each.batch else { return Some(Vec::new()) };
-        let unread = ignored.then(|| Frame { sources: Vec::new(), ..frame.clone() });
-        Some(match self.eval(written, unread.as_ref().unwrap_or(frame))? {
+        let value = if ignored { self.eval_unused(written, frame) } else { self.eval(written, frame) };
+        Some(match value? {
             Value::Batch(Batch(sizes)) => sizes,
             Value::Number(n) => vec![BatchSize::Count(u32::try_from(n).unwrap_or(1))],
             Value::Share(share) => vec![BatchSize::Share(share)],

@@ -1,7 +1,7 @@
 //! Follows each `set` and each policy of an attachment while the plan is expanded, and finds out at each point whether a step has
 //! taken its value. The plan shows the values that apply, and a line without an effect is an error.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 
 use dsl::code;
 use dsl::diagnostic::Diagnostic;
@@ -71,27 +71,31 @@ pub(super) struct Effects {
     uses: Vec<Use>,
     /// The indexes of those whose points are being expanded, outermost first.
     open: Vec<usize>,
+    /// The settings that attachments set.
+    assigned: Vec<u32>,
+    /// The stage that is being expanded.
+    pub(super) stage: String,
+    /// The stages that read these settings, wherever their values come from.
+    readers: RefCell<IndexSet<(u32, String)>>,
 }
 
 impl Effects {
+    pub(super) fn new(program: &Program) -> Effects {
+        let lines = program.attachments.iter().flat_map(|attachment| &attachment.settings);
+        Effects { assigned: lines.map(|(setting, _)| *setting).collect(), ..Effects::default() }
+    }
+
     /// Returns the index of the next line that begins.
     pub(super) fn next(&self) -> usize {
         self.uses.len()
     }
 
     /// Begins a line at a point, and returns its index.
-    pub(super) fn begin(
-        &mut self,
-        attachment: usize,
-        line: Line,
-        text: String,
-        node: Option<&str>,
-        stage: &str,
-    ) -> usize {
+    pub(super) fn begin(&mut self, attachment: usize, line: Line, text: String, node: Option<&str>) -> usize {
         let node = node.map(String::from);
         let outcome = Cell::new(Outcome::NoStep);
         self.open.push(self.uses.len());
-        self.uses.push(Use { attachment, line, text, node, stage: stage.to_string(), outcome });
+        self.uses.push(Use { attachment, line, text, node, stage: self.stage.clone(), outcome });
         self.uses.len() - 1
     }
 
@@ -113,6 +117,7 @@ impl Effects {
 
     /// Records that the plan contains the value that a setting has in a frame.
     pub(super) fn read_setting(&self, setting: u32, frame: &Frame) {
+        self.note_reader(setting);
         let mut outcome = Outcome::Applied;
         for source in frame.sources.iter().rev().filter(|source| source.setting == setting) {
             self.raise(source.used, outcome);
@@ -122,9 +127,15 @@ impl Effects {
         }
     }
 
-    /// Does the same for each setting in an expression.
+    fn note_reader(&self, setting: u32) {
+        if self.assigned.contains(&setting) {
+            self.readers.borrow_mut().insert((setting, self.stage.clone()));
+        }
+    }
+
+    /// Records that the plan contains the values of the settings in an expression.
     pub(super) fn read(&self, expr: &Expr, frame: &Frame) {
-        if frame.sources.is_empty() {
+        if self.assigned.is_empty() {
             return;
         }
         for (setting, _) in expr.params() {
@@ -142,7 +153,7 @@ impl Effects {
 
 impl<'p> Draft<'p> {
     /// Begins the policies of an attachment at a point. A policy whose setting has no value is switched off on purpose.
-    pub(super) fn begin_policies(&mut self, index: usize, frame: &Frame, stage: &str) {
+    pub(super) fn begin_policies(&mut self, index: usize, frame: &Frame) {
         let policy = &self.program.attachments[index].policy;
         let mut lines = Vec::new();
         if let Some(time) = policies::timeout(policy, self.settings(frame)) {
@@ -163,7 +174,7 @@ impl<'p> Draft<'p> {
         }
 
         for (line, text) in lines {
-            self.effects.begin(index, line, text, frame.here.as_deref(), stage);
+            self.effects.begin(index, line, text, frame.here.as_deref());
         }
     }
 
@@ -183,12 +194,13 @@ impl<'p> Draft<'p> {
         let mut sources = outer.sources.clone();
         for (arg, param) in call.args.iter().zip(&self.task(call).params) {
             let Some(setting) = param.setting() else { continue };
-            if outer.sources.is_empty() || arg.kind == ExprKind::Param(setting) {
+            if self.effects.assigned.is_empty() || arg.kind == ExprKind::Param(setting) {
                 continue;
             }
 
             sources.retain(|source| source.setting != setting);
             let read = arg.params();
+            read.iter().for_each(|(id, _)| self.effects.note_reader(*id));
             for source in
                 outer.sources.iter().filter(|source| read.iter().any(|(id, _)| *id == source.setting))
             {
@@ -200,7 +212,7 @@ impl<'p> Draft<'p> {
 
     /// Records which attached policies a new step has taken. `header` is the policy of its verb.
     pub(super) fn read_policies(&self, step: &Step, policies: &Policies<'p>, header: &Policy, frame: &Frame) {
-        if self.effects.open.is_empty() {
+        if self.effects.open.is_empty() && self.effects.assigned.is_empty() {
             return;
         }
         let timeout = policies.innermost(|policy| policies::timeout(policy, self.settings(frame)).is_some());
@@ -267,7 +279,7 @@ impl<'p> Draft<'p> {
             for used in uses.iter().filter(|used| used.outcome.get() == Outcome::Applied) {
                 values.entry(used.text.trim_start_matches("set ")).or_default().insert(used.subject());
             }
-            self.plan.idle_lines.extend(idle_line(self.program, &uses, !values.is_empty()));
+            self.plan.idle_lines.extend(idle_line(self.program, &self.effects, &uses, !values.is_empty()));
 
             // The plan shows each approval at its gate.
             for (text, subjects) in values.into_iter().filter(|_| line != Line::Approve) {
@@ -279,7 +291,12 @@ impl<'p> Draft<'p> {
 }
 
 /// Returns the error for a line, if the steps of a point ignore it, or if it applies nowhere. `uses` is not empty.
-fn idle_line(program: &Program, uses: &[&Use], applies_somewhere: bool) -> Option<IdleLine> {
+fn idle_line(
+    program: &Program,
+    effects: &Effects,
+    uses: &[&Use],
+    applies_somewhere: bool,
+) -> Option<IdleLine> {
     let attachment = &program.attachments[uses[0].attachment];
     let span = match uses[0].line {
         Line::Set(index) => attachment.settings[index].1.span,
@@ -296,7 +313,7 @@ fn idle_line(program: &Program, uses: &[&Use], applies_somewhere: bool) -> Optio
         let subjects: IndexSet<String> = ignored.iter().map(|used| used.subject()).collect();
         let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
         let text = format!("`{}` changes no step of {}", first.text, names(&subjects));
-        let error = error(text, &hints_for_ignored(program, first, applies_somewhere));
+        let error = error(text, &[hint_for_ignored(program, effects, first, applies_somewhere)]);
         return Some(IdleLine { error, is_about_a_node: first.node.is_some() });
     }
     if applies_somewhere || attachment.may_miss.is_some() {
@@ -323,59 +340,51 @@ fn idle_line(program: &Program, uses: &[&Use], applies_somewhere: bool) -> Optio
 }
 
 /// Says where a line belongs that the steps of a point have ignored.
-fn hints_for_ignored(program: &Program, used: &Use, applies_elsewhere: bool) -> Vec<String> {
+fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_elsewhere: bool) -> String {
     let attachment = &program.attachments[used.attachment];
     let waits =
         program.recovery.as_ref().map(|call| Point::Verb(program.tasks[call.task.0 as usize].name.clone()));
-    let mut hints = vec![match used.line {
-        Line::Set(index) => place_of_setting(program, attachment.settings[index].0, &attachment.point, &used.stage),
-        Line::Timeout if waits.as_ref() == Some(&attachment.point) => {
-            "this step waits as long as its applications make progress; write `set recovery_timeout=TIME`".to_string()
-        }
-        Line::Window => "a block inside this point has its own `window`; attach the window to this block, or `at outage`".to_string(),
-        Line::Timeout | Line::Retry | Line::Approve => {
-            "each step inside this point has its own value; attach the line to the verb of the step, as in `at drain`".to_string()
-        }
-    }];
-
-    if applies_elsewhere {
-        hints.push(match used.node {
-            Some(_) => {
-                "it has an effect on other nodes; `where` can choose them, as in `where worker`".to_string()
+    match used.line {
+        Line::Set(index) => {
+            let place = place_of_setting(program, effects, attachment.settings[index].0);
+            if applies_elsewhere && used.node.is_some() {
+                return format!("add a `where` that leaves these nodes out, such as `where worker`; {place}");
             }
-            None => "it has an effect in another stage; `at stage NAME` can choose it".to_string(),
-        });
+            place
+        }
+        Line::Timeout if waits.as_ref() == Some(&attachment.point) => {
+            "this step waits as long as its applications make progress; write `set recovery_timeout=TIME`"
+                .into()
+        }
+        Line::Window => {
+            "a block inside this point has its own `window`; attach the window to this block, or `at outage`"
+                .into()
+        }
+        Line::Timeout | Line::Retry | Line::Approve => {
+            "each step inside this point has its own value; attach the line to its verb, as in `at drain`"
+                .into()
+        }
     }
-    hints
 }
 
 /// Says at which point a `set` has an effect.
-fn place_of_setting(program: &Program, id: u32, point: &Point, stage: &str) -> String {
+fn place_of_setting(program: &Program, effects: &Effects, id: u32) -> String {
     let param = program.param(id);
     let name = &param.name;
     if param.role == Some(ParamRole::Window) {
         return "write `window \"DAYS FROM-TO ZONE\"` instead of `set`".to_string();
     }
     if program.run_settings.contains(&id) {
-        return format!(
-            "a node has one `{name}` in the whole run, and only if it is drained; set it once, `at outage`"
-        );
+        return format!("a node that is drained has one `{name}` in the whole run; set it once, `at outage`");
     }
 
-    for task in program.called().filter(|task| !matches!(task.body, TaskBody::Steps { .. })) {
-        let reads = task.header.policy.timeout == Some(Timeout::Param(id))
-            || task.params.iter().any(|param| param.setting() == Some(id));
-        if reads && *point != Point::Verb(task.name.clone()) {
-            return format!(
-                "`{0}` reads `{name}`, unless its call has a value of its own; try `at {0}`",
-                task.name
-            );
-        }
+    let readers = effects.readers.borrow();
+    let mut stages = Vec::new();
+    for (_, stage) in readers.iter().filter(|(setting, _)| *setting == id) {
+        stages.push(format!("`at stage {stage}`"));
     }
-    match point {
-        Point::Stage(_) => {
-            format!("no step there reads `{name}`; a `set` at the top of the file holds for the whole run")
-        }
-        _ => format!("the playbook reads `{name}` before this point, or not at all; try `at stage {stage}`"),
+    if stages.is_empty() {
+        return format!("no step of this plan reads `{name}`; remove the line");
     }
+    format!("for all nodes, `{name}` has an effect {}", stages.join(" and "))
 }

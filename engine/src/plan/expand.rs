@@ -70,6 +70,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let key = draft.key_in(&playbook, &stage.name);
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
+        draft.effects.stage.clone_from(&stage.name);
         let frame = Frame::default().inner(Args::default(), stage.slots);
         let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
         let mut matches = draft.matches(&is_point, None, Some(scope), &frame);

@@ -81,7 +81,10 @@ impl Afterwards<'_> {
         let no_return = times.as_ref().and_then(|times| times.no_return);
         let whole = times.as_ref().map_or("unknown".to_string(), |times| times.whole.text());
         let has_windows = times.as_ref().is_some_and(|times| times.in_windows.is_some());
-        let start = if has_windows { "after the window opens" } else { "after the start" };
+        // A window of some workers comes after the point of no return.
+        let mut before_end = plan.ids().take_while(|id| ends.first().is_none_or(|(end, _)| id <= end));
+        let waits = has_windows && before_end.any(|id| plan.window_at(plan::Gate::Step(id)).is_some());
+        let start = if waits { "after the window opens" } else { "after the start" };
         let at = no_return.map_or(String::new(), |at| format!(" ({} {start})", about(at)));
         let mut phases = vec![Phase {
             when: if ends.is_empty() {

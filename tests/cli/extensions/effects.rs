@@ -92,8 +92,8 @@ fn the_summary_shows_each_value_of_an_attachment_with_its_nodes() {
 fn a_line_without_an_effect_is_refused_with_its_cause() {
     for (extension, cause) in [
         ("at outage { set gpu_drain_timeout=5h }", "changes no step of cache1 .. web4 (8)"),
-        ("at outage { set soak=5m }", "try `at stage workers`"),
-        ("at stage { set grace=5m }", "try `at drain`"),
+        ("at outage { set soak=5m }", "has an effect `at stage workers`"),
+        ("at stage { set grace=5m }", "has an effect `at stage workers`"),
         ("at drain { set batch=1 }", "set it `at outage`"),
         ("at outage { set window=\"Sun 01:00-05:00 UTC\" }", "instead of `set`"),
         ("at wait applications { timeout 1h }", "set recovery_timeout="),
