@@ -19,6 +19,7 @@ use dsl::value::{Secret, Value};
 use indexmap::IndexSet;
 
 use crate::address::mask_logins;
+use crate::credentials;
 use crate::port::Output;
 use engine::check::{Check, Returned};
 use engine::event::Failure;
@@ -43,6 +44,8 @@ struct Known {
     marks: Replacements,
     /// The text of each mark.
     texts: Replacements,
+    /// The passwords that the commands of the plan have as plain text. A program can repeat one in its error.
+    written: Replacements,
 }
 
 /// The texts of all secrets that this process has read.
@@ -69,7 +72,8 @@ const MIN_LENGTH: usize = 4;
 impl Secrets {
     /// Creates the secrets of a run.
     pub fn new(source: Arc<dyn SecretSource>) -> Secrets {
-        let known = Known { marks: Replacements::new(), texts: Replacements::new() };
+        let known =
+            Known { marks: Replacements::new(), texts: Replacements::new(), written: Replacements::new() };
         Secrets { source, known: Mutex::new(known) }
     }
 
@@ -104,6 +108,8 @@ impl Secrets {
 
     /// Reads all secrets of a plan, so that a missing one is reported before anything is started.
     pub async fn reveal_all(&self, plan: &Plan) -> Result<(), Failure> {
+        self.note_written(plan);
+
         let mut result = Ok(());
         for secret in secrets_in(plan.values()) {
             // The others must be known even if one is missing, because they are masked.
@@ -114,6 +120,15 @@ impl Secrets {
             let _ = self.reveal(secret).await;
         }
         result
+    }
+
+    fn note_written(&self, plan: &Plan) {
+        let mut known = self.known();
+        for text in plan.values().filter_map(Value::as_text) {
+            for at in credentials::positions(text).into_iter().filter(|at| at.len() >= MIN_LENGTH) {
+                known.written.add(&text[at], MASK);
+            }
+        }
     }
 
     /// Reads the secrets of a plan that are in variables and files, because the answers of its probes can contain them.
@@ -142,7 +157,8 @@ impl Secrets {
 
     /// Returns a message in which all known secrets and the logins of addresses are masked.
     pub fn mask(&self, text: String) -> String {
-        mask_logins(&self.mask_data(text)).into_owned()
+        let text = self.mask_data(text);
+        mask_logins(&self.known().written.mask(text)).into_owned()
     }
 
     /// Masks only the known secrets. This is for a text that later steps use, which may need an address with its login.

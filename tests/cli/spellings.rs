@@ -26,7 +26,7 @@ fn a_command_in_a_setting_gets_its_node() {
         ("lbctl -d node=$node --now", "lbctl -d node=w1 --now"),
         ("f() { node=$1; lbctl $node; }; f", "f() { node=$1; lbctl $node; }; f w1"),
     ] {
-        with_balancer(line).exits(0).prints(&format!("\"{expected}\""));
+        with_balancer(line).exits(0).prints(&format!("run command \\\"{expected}\\\""));
     }
 }
 
@@ -129,12 +129,11 @@ fn a_condition_can_read_a_part_of_a_text_and_the_version_of_the_kernel() {
         );
         Kup::new().with("p.kup", playbook).run("plan p.kup --sim 1+1@v1.33.4 --json")
     };
-    let matches = |condition: &str| plan(condition).exits(0).stdout.contains("at-w1");
-    assert!(matches("contains(os, \"Linux\") and kernel_version >= v5.13"));
-    assert!(!matches("contains(os, \"24.04\")"));
-    assert!(!matches("kernel_version < v5.13"));
-    plan("\"24.04\" in os").exits(2).prints("contains(os, ");
-    plan("kernel >= v5.13").exits(2).prints("kernel_version");
+    plan("contains(os, \"Linux\") and kernel_version >= v5.13").exits(0).prints("at-w1");
+    plan("contains(os, \"24.04\")").exits(4).says("no node matches");
+    plan("kernel_version < v5.13").exits(4).says("no node matches");
+    plan("\"24.04\" in os").exits(2).says("contains(os, \"24.04\")");
+    plan("kernel >= v5.13").exits(2).says("kernel_version");
 }
 
 #[test]
