@@ -22,8 +22,13 @@ impl Operators {
     /// Returns what each gate finds. `own` is the text of the user's file.
     pub(super) async fn found(&mut self, kube: &kube::Client, own: &str) -> Result<Found> {
         let active = self.rows(kube, own).await?;
+        let has_file = !own.is_empty();
         let own = own_rows(own).map_err(Failure::last)?;
         let mut found = Found::default();
+        if has_file && own.is_empty() {
+            found.warnings.push("the file in `gates` has no `[[gate]]`".to_string());
+        }
+
         let mut warn = |gate: &Gate, what: String| {
             if own.iter().any(|own| own.name == gate.name) {
                 found.warnings.push(format!("the gate `{}` {what}; correct the file in `gates`", gate.name));

@@ -111,11 +111,7 @@ pub(super) fn own_rows(own: &str) -> Result<Vec<Gate>, String> {
 /// Fails if a user's file has a mistake, or a part that could never match. Only a new plan is so strict, because a paused run of
 /// an older kup must continue with its file.
 pub fn check(own: &str) -> Result<(), String> {
-    let rows = own_rows(own)?;
-    if rows.is_empty() {
-        return Err("it has no `[[gate]]`".to_string());
-    }
-    for gate in rows {
+    for gate in own_rows(own)? {
         if let Some(mistake) = gate.wrong_part() {
             return Err(format!("the gate `{}` {mistake}", gate.name));
         }
