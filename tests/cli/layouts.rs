@@ -113,3 +113,10 @@ fn a_cluster_with_ipv6_another_port_and_another_folder_of_certificates_is_upgrad
         kup.run(&format!("run std/{book} --sim s.toml --yes")).exits(0);
     }
 }
+
+#[test]
+fn a_container_named_etcd_in_another_pod_is_not_the_member() {
+    let other = "name = \"etcd\"\nnamespace = \"kube-system\"\nkind = \"DaemonSet\"\n";
+    let kup = kup(&format!("control_plane = 1\n[[workload]]\n{other}"));
+    kup.run("run std/etcd-backup --sim s.toml --yes").exits(0);
+}
