@@ -73,7 +73,13 @@ impl Executor {
                     continues();
                     let node = undo.node.as_deref();
                     let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
-                    let waiting = |reason, _| self.send(Input::Waiting(step, attempt, reason));
+                    let waiting = |mut reason: Reason, _| {
+                        // The event names only the step that is undone.
+                        if steps.len() > 1 && !reason.is_empty() && reason.awaited.is_none() {
+                            reason = Reason::from(format!("`{}`", undo.text)).because(reason);
+                        }
+                        self.send(Input::Waiting(step, attempt, reason));
+                    };
                     let job = self.single(undo, call, attempt, context)?;
                     let mut check = job.check().await?;
                     if let Some(node) = undo.drained_node() {
