@@ -14,7 +14,7 @@ use crate::node::process::Killed;
 use crate::node::{power, static_pods};
 use crate::release::Release;
 use crate::world::manifests::manifest_path;
-use crate::world::{FaultKind, World};
+use crate::world::{FaultKind, World, emulation};
 
 const PHASE: &str = "control-plane";
 
@@ -53,7 +53,7 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
             return Err(fail_in_phase(PHASE, messages::etcd_unreachable(&endpoint)));
         }
         if phase.replace_manifest(component, to).await? {
-            phase.wait_for_restart(component).await?;
+            phase.wait_for_restart(component, to).await?;
             if component == "etcd" {
                 phase.wait_for_etcd().await?;
             }
@@ -67,6 +67,14 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
 impl Phase<'_, '_> {
     fn keeps_etcd(&self) -> bool {
         self.run.args.value(&["--etcd-upgrade"]) == Some("false")
+    }
+
+    /// Returns whether this command leaves an old etcd to the next one. An upgrade that emulates the old version keeps it.
+    fn is_etcd_next(&self, to: Release) -> bool {
+        let manifest = |component| self.run.process.on(|n| n.files.text(&manifest_path(component)));
+        let is_old = manifest("etcd").is_some_and(|text| !text.contains(&format!(":{}", to.etcd())));
+        let emulates = manifest("kube-apiserver").is_some_and(|text| emulation::of_manifest(&text).is_some());
+        self.keeps_etcd() && is_old && !emulates
     }
 
     fn backup_path(&self, component: &str) -> String {
@@ -109,7 +117,7 @@ impl Phase<'_, '_> {
     }
 
     /// Waits until the kubelet has restarted a component.
-    async fn wait_for_restart(&mut self, component: &'static str) -> Result<(), Output> {
+    async fn wait_for_restart(&mut self, component: &'static str, to: Release) -> Result<(), Output> {
         let process = self.run.process;
         if component == "kube-apiserver" && process.fault_occurs(FaultKind::PodHash) {
             process.sleep(TIMEOUT).await?;
@@ -121,7 +129,10 @@ impl Phase<'_, '_> {
         let reported = if is_quick { serving + 1 } else { reported };
         static_pods::restart_static_pod(process, component, exited, serving);
         process.sleep(Duration::from_secs(exited)).await?;
-        process.world(|w| lose_control_plane(w, &process.node));
+        // The loss of another node does the most harm while the member of this one restarts.
+        if !self.is_etcd_next(to) {
+            process.world(|w| lose_control_plane(w, &process.node));
+        }
         process.sleep(Duration::from_secs(reported - exited)).await?;
         process.busy(0, 4000).await?;
         let mut waited = Duration::from_secs(reported);
