@@ -21,13 +21,16 @@ const WORK: &str = r#"
 playbook "Work on control plane nodes"
 
 param which: nodes = control_plane where name == "cp1"
+param drains: bool = false
 
 stage work {
   each node in which batch=3 {
     allow one-control-plane-at-a-time "nothing stops"
+    if drains { drain }
     leave service
     run command "sleep 20" { undo { run command "true" } }
     return to service
+    if drains { uncordon }
   }
 }
 
@@ -178,22 +181,23 @@ fn the_node_takes_its_address_back_by_itself_if_kup_is_killed_in_the_handover() 
 }
 
 #[test]
-fn of_three_nodes_that_leave_at_once_the_last_one_keeps_the_address_and_its_clients() {
-    sim::runtime().block_on(async {
-        let cluster = cluster(KEEPALIVED);
-        let outage = outage(&cluster);
-        let work = Work::on(&cluster, &[("which", "cp1,cp2,cp3"), LEAVE, JOIN]).await;
-        let (outcome, events) = work.result().await;
+fn of_three_nodes_that_leave_at_once_one_keeps_the_address_and_its_clients() {
+    const ALL: (&str, &str) = ("which", "cp1,cp2,cp3");
+    // The lock for all lanes belongs to the watch of the applications. Here, only a run with drains has it.
+    let jobs: [(Given, usize); 2] = [(&[ALL, LEAVE, JOIN, ("drains", "true")], 1), (&[ALL, LEAVE, JOIN], 3)];
+    for (given, most) in jobs {
+        sim::runtime().block_on(async {
+            let cluster = cluster(&format!("{KEEPALIVED}\nworkload = []"));
+            let outage = outage(&cluster);
+            let (outcome, events) = Work::on(&cluster, given).await.result().await;
 
-        assert_eq!(outcome, Outcome::Done, "{events}");
-        assert_eq!(*lock(&outage), Duration::ZERO);
-        assert_eq!(
-            events.matches("\"keepalived runs on no other control plane node in service").count(),
-            1,
-            "{events}"
-        );
-        assert!(events.contains("stays in the load balancer"), "{events}");
-    });
+            assert_eq!(outcome, Outcome::Done, "{events}");
+            assert_eq!(*lock(&outage), Duration::ZERO);
+            let keeps = |node: &&str| !commands(&cluster, node).contains("systemctl stop keepalived");
+            assert!((1..=most).contains(&NODES.into_iter().filter(keeps).count()), "{events}");
+            assert!(events.contains("stays in the load balancer"), "{events}");
+        });
+    }
 }
 
 #[test]

@@ -70,15 +70,17 @@ impl Action for LeaveService {
         let mut warnings = Vec::new();
         let others = {
             let _lock = decide_alone(cx).await;
+            // The mark comes first. So even without the lock, two nodes never count on each other.
+            mark.write(&host).await?;
             let others = others::in_service(cx, &host).await;
             if args::is_on(cx, "hands_over") {
                 warnings.extend(handover::choose(cx, &host, &others, &mut mark).await?);
             }
-            mark.write(&host).await?;
             others
         };
 
         if !mark.holders.is_empty() {
+            mark.write(&host).await?;
             warnings.extend(handover::perform(cx, &host, &others, &mut mark).await?);
             results.extend(mark.holders.iter().map(|holder| format!("{holder} is stopped")));
         }
