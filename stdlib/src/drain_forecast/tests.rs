@@ -258,6 +258,13 @@ fn nodes_that_are_drained_together_need_one_change_of_their_budget() {
 }
 
 #[test]
+fn the_drain_that_has_begun_first_gets_the_spare_pod_of_a_budget() {
+    let table = Table::new();
+    assert_eq!(table.drains(&[&["w1", "w2"]])[0].verdict, DrainVerdict::Blocked);
+    assert!(table.proposed(&[&["w2", "w1"]]).is_empty());
+}
+
+#[test]
 fn a_budget_has_the_same_change_for_all_nodes() {
     let rows = [
         (json!({ "maxUnavailable": 0 }), r#"{"spec":{"maxUnavailable":2}}"#),

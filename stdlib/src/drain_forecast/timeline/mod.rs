@@ -200,6 +200,13 @@ struct Task {
     awaited: Option<usize>,
 }
 
+impl Task {
+    /// Returns the place of its drain among all drains. A recovery has none.
+    fn place(&self) -> Option<usize> {
+        self.drain.as_ref().map(|drain| drain.record)
+    }
+}
+
 #[derive(Default)]
 struct Drain {
     options: DrainStep,
@@ -367,8 +374,14 @@ impl Timeline {
             self.apply(change);
         }
         self.now = now;
-        while let Some(node) = self.due.pop_first() {
-            self.look(node);
+        while !self.due.is_empty() {
+            // If drains compete for a budget, the one that has begun first asks first.
+            let mut due = Vec::from_iter(self.due.iter().copied());
+            due.sort_by_key(|node| self.tasks.get(node).map(Task::place));
+            for node in due {
+                self.due.remove(&node);
+                self.look(node);
+            }
         }
         std::mem::take(&mut self.ended)
     }

@@ -89,9 +89,9 @@ impl Timeline {
                 Some(_) | None if task.awaited.is_some() => 2,
                 Some(_) | None => 3,
             };
-            ranked.push((rank, *node));
+            ranked.push((rank, task.place(), *node));
         }
-        ranked.into_iter().min().map(|(_, node)| node)
+        ranked.into_iter().min().map(|(_, _, node)| node)
     }
 
     /// Returns the pods of a drain, without those that only wait for others to go first.
