@@ -119,6 +119,7 @@ async fn with_machine(workers: usize, strategy: &str, can_migrate: &str) -> Tria
         world.store.update("pods", "shop", "launcher", |pod| {
             pod["metadata"]["ownerReferences"] = json!([owner]);
             pod["spec"]["nodeName"] = json!("w1");
+            pod["spec"]["restartPolicy"] = json!("Never");
         });
     })
     .await

@@ -50,7 +50,9 @@ fn the_forecast_includes_the_waits() {
 
 #[test]
 fn the_drains_have_the_times_of_their_plan() {
-    let kup = with(5, &[r#"name = "db", kind = "StatefulSet", replicas = 8, startup = "5m""#]);
+    // `ms` counts the whole grace period, and the estimate at most 5 seconds of it.
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 8, startup = "5m", grace_period = "5s""#;
+    let kup = with(5, &[database]);
     let plan = kup.run(&format!("plan {JOB} --set batch=2 --json")).exits(0).json().remove(0);
     let end = plan["estimate"]["ms"].as_u64().unwrap();
 
