@@ -6,6 +6,5 @@
 read -ra machines <<< "$NODES"
 each debian_packages "${machines[@]}"
 kubeadm_cluster "  extraArgs:
-  - {name: etcd-servers, value: '$(members https://%ip:2379)'}
   - {name: shutdown-delay-duration, value: 7s}
   - {name: shutdown-watch-termination-grace-period, value: 2s}"

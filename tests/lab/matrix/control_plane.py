@@ -12,6 +12,7 @@ from cluster import HERE
 
 PAUSED, KILLED = 3, -9
 KILLS = 10
+LEFTOVERS = "/var/lib/kup/{out-of-service,etcd-is-last} /etc/kubernetes/{kup-stopped/*,kup-manifest.yaml} /run/kup/patches"
 # The steps that take a node out of service or bring it back, with the most seconds until the kill.
 STEPS = {"leave-service": 1, "kubeadm-upgrade-apply": 60, "kubeadm-upgrade-node": 60, "restart-kubelet": 10, "return-to-service": 0.3}
 
@@ -62,8 +63,11 @@ def expect_in_service(trial) -> None:
     cluster = trial.cluster
     assert not cluster.call(HERE / "balancer.sh", "out").strip(), "an API server is out of the load balancer"
     for node in cluster.planes:
-        left = cluster.on(node, "ls -d /var/lib/kup/out-of-service /var/lib/kup/etcd-is-last /etc/kubernetes/kup-stopped/* 2> /dev/null", check=False)
+        left = cluster.on(node, f"ls -d {LEFTOVERS} 2> /dev/null", check=False)
         assert not left, f"{node} still has {left}"
+        if not cluster.vars["ETCDS"]:
+            servers = cluster.on(node, "grep -e --etcd-servers= /etc/kubernetes/manifests/kube-apiserver.yaml")
+            assert servers.count("https://") == 1, f"the API server of {node} uses other members of etcd: {servers}"
         units = ["kubelet"] + ["keepalived"] * (cluster.vars["LAYOUT"] == "keepalived")
         assert cluster.on(node, "systemctl is-active " + " ".join(units), check=False).split() == ["active"] * len(units), f"{node}: {units}"
 
@@ -81,8 +85,8 @@ def then_by_hand(trial) -> None:
     trial.run("std/kubeadm-minor", **trial.upgrade_parameters() | {"target": trial.old, "smooth": "true"})
     by_hand(trial)
     for node in trial.cluster.planes:
-        servers = trial.cluster.on(node, "grep -e --etcd-servers= /etc/kubernetes/manifests/kube-apiserver.yaml")
-        assert servers.count("https://") == len(trial.cluster.planes), f"{node} has {servers}"
+        manifest = trial.cluster.on(node, "cat /etc/kubernetes/manifests/kube-apiserver.yaml")
+        assert "--shutdown-delay-duration=" in manifest, f"{node} has lost the flags"
 
 
 class Killer:

@@ -223,7 +223,12 @@ def profile(runs: list[dict]) -> list[str]:
     for verb, total in runs[-1]["verb_seconds"].items():
         seconds[re.sub("-(plan|apply|node)$", "", verb).replace("-", " ")] += total / 3
     parts = ", ".join(f"`{verb}` {each:.0f} s" for verb, each in seconds.most_common(5))
-    return [f"On a cluster that has the flags of `smooth`, these steps took the longest on an average node: {parts}.", ""]
+    return [f"With kup {kup_of(runs[-1])}, on a cluster that has the flags of `smooth`, these steps took the longest on an average node: {parts}.", ""]
+
+
+def kup_of(run: dict) -> str:
+    """The timed runs of 0.4.0 do not name their kup."""
+    return run.get("kup", "0.4.0")
 
 
 def way(run: dict) -> str:
@@ -232,8 +237,7 @@ def way(run: dict) -> str:
         return "by hand, as in the Kubernetes documentation"
     parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else "default settings"]
     parts += ["with `api_leave`"] * ("--balancer" in run["command"]) + ["with keepalived"] * (run["layout"] == "keepalived")
-    # The results of 0.4.0 do not name their kup.
-    return f"kup {run.get('kup', '0.4.0')}, " + ", ".join(parts)
+    return f"kup {kup_of(run)}, " + ", ".join(parts)
 
 
 def measured(results: list[dict]) -> str:
