@@ -74,12 +74,9 @@ impl Scheduler {
         let is_last = self.lane_steps.get(&lane)?.rest.end == step.0 + 1;
         let is_alone = record.batch_size(lanes) == 1 && record.lanes_opened == record.lanes_closed + 1;
         let awaits_canaries = record.missing_canaries(lanes) > 0 || record.lanes_closed < lanes.canary;
-        if !is_last
-            || !is_alone
-            || awaits_canaries
-            || !lanes.questions.is_empty()
-            || self.is_out_of_service(lane)
-        {
+        // A question or a group of nodes can decide which lane is next.
+        let has_fixed_order = lanes.questions.is_empty() && lanes.pools.groups.is_empty();
+        if !is_last || !is_alone || awaits_canaries || !has_fixed_order || self.is_out_of_service(lane) {
             return None;
         }
 
