@@ -11,4 +11,6 @@ say "linters"
 tests/lint.sh
 say "tests"
 KUP_TIER=full tests/run.sh
+say "drains with churn"
+tests/testbed/churn.sh
 say "done"

@@ -17,8 +17,8 @@ for name in "${!folders[@]}"; do
   [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"
 done
 
-# shellcheck disable=SC2034
 controllers=,job-controller,cronjob-controller,persistentvolume-binder-controller
+# shellcheck source=tests/testbed/control-plane.sh
 . "$here/control-plane.sh"
 
 say "draining the workers"

@@ -50,7 +50,7 @@ start etcd --data-dir="$dir/etcd" --unsafe-no-fsync --quota-backend-bytes=858993
   --listen-client-urls="http://$ip:2379" --advertise-client-urls="http://$ip:2379" --listen-peer-urls="http://$ip:2380"
 answers etcd "http://$ip:2379/health"
 # Without the admission of service accounts, no controller has to create them.
-start kube-apiserver --etcd-servers="http://$ip:2379" --bind-address=$ip --advertise-address=$ip --secure-port=6443 \
+start kube-apiserver --etcd-servers="http://$ip:2379" --bind-address="$ip" --advertise-address="$ip" --secure-port=6443 \
   --cert-dir="$dir/certs" --token-auth-file="$dir/tokens" --authorization-mode=RBAC --disable-admission-plugins=ServiceAccount \
   --service-account-issuer=https://kubernetes.default.svc --service-account-key-file="$dir/key" \
   --service-account-signing-key-file="$dir/key" --service-cluster-ip-range=10.0.0.0/24 --endpoint-reconciler-type=none

@@ -26,9 +26,9 @@ tests/lab/go.sh install "$cache/tools/kwok-$kwok/kwok" "sigs.k8s.io/kwok/cmd/kwo
 compare=(cargo test --workspace --locked --test testbed)
 "${compare[@]}" --no-run || die "the test cannot be compiled"
 
-# shellcheck disable=SC2034
 declare -A folders=([etcd]=etcd-$etcd [kube-apiserver]=kubernetes-$kubernetes [kube-controller-manager]=kubernetes-$kubernetes
   [kube-scheduler]=kubernetes-$kubernetes [kwok]=kwok-$kwok)
+# shellcheck source=tests/testbed/control-plane.sh
 . "$here/control-plane.sh"
 start kwok --kubeconfig="$dir/kubeconfig" --config="$here/stages.yaml" --manage-all-nodes --node-lease-duration-seconds=40 \
   --cidr=10.244.0.0/16 --node-ip=$ip --server-address=$ip:10247
