@@ -80,7 +80,11 @@ impl Executor {
                         }
                         self.send(Input::Waiting(step, attempt, reason));
                     };
-                    let job = self.single(undo, call, attempt, context)?;
+                    let mut job = self.single(undo, call, attempt, context)?;
+                    if undo.drained_node().is_some() {
+                        // A drain waits this long for the end of a pod that it must not evict.
+                        job.cx.timeout = Duration::from_millis(undo.timeout);
+                    }
                     let mut check = job.check().await?;
                     if let Some(node) = undo.drained_node() {
                         check = self
@@ -131,7 +135,8 @@ impl Executor {
         let what = self.plan.step(drain);
         let node = what.node.as_deref().unwrap_or_default();
         let action = self.action(&what.action, &call, ScriptContext::default())?;
-        let job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
+        let mut job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
+        job.cx.timeout = Duration::from_millis(what.timeout);
         let drained = match job.check().await {
             Ok(Check::Done(_)) => return Ok(()),
             // The undo may repair the API, so it cannot wait for it.
