@@ -6,8 +6,8 @@ use crate::support::Kup;
 
 const UP: &str = "run std/kubeadm-minor --set target=v1.37.3 --set batch=1 --sim c.toml --yes --json";
 
-fn cluster() -> Kup {
-    let web = "{ name = \"web\", replicas = 8, startup = \"40s\" }";
+fn cluster(startup: &str) -> Kup {
+    let web = format!("{{ name = \"web\", replicas = 8, startup = \"{startup}\" }}");
     let shape = format!(
         "version = \"v1.36.8\"\ncontrol_plane = 1\npool = [{{ name = \"w\", count = 4 }}]\nworkload = [{web}]\n"
     );
@@ -29,7 +29,7 @@ fn is_prepared_ahead(events: &[Value], previous: &str, next: &str) -> bool {
 
 #[test]
 fn only_harmless_steps_begin_before_the_applications_have_recovered() {
-    let events = cluster().run(UP).exits(0).json();
+    let events = cluster("40s").run(UP).exits(0).json();
     assert!(!is_prepared_ahead(&events, "w1", "w2"), "w1 is the canary");
     assert!(is_prepared_ahead(&events, "w2", "w3"));
     assert!(is_prepared_ahead(&events, "w3", "w4"));
@@ -37,26 +37,26 @@ fn only_harmless_steps_begin_before_the_applications_have_recovered() {
 
 #[test]
 fn no_node_begins_early_in_a_window() {
-    let events = cluster().enter(&format!("{UP} --set 'window=Thu 00:00-12:00 UTC'")).exits(0).json();
+    let events = cluster("40s").enter(&format!("{UP} --set 'window=Thu 00:00-12:00 UTC'")).exits(0).json();
     assert!(!is_prepared_ahead(&events, "w2", "w3"));
 }
 
 #[test]
 fn a_prepared_node_is_not_drained_until_the_previous_one_has_recovered() {
-    let kup = cluster();
+    let kup = cluster("3h");
     let touches_w3 = |events: &[Value], action: &str| {
         events.iter().any(|event| {
             event["node"] == "w3" && event["action"] == action && event["type"] == "attempt_started"
         })
     };
 
-    let events = kup.run(&format!("{UP} --set recovery_timeout=5s --set canary=0")).exits(3).json();
+    let events = kup.run(&format!("{UP} --set canary=0")).exits(3).json();
     assert!(!touches_w3(&events, "package repository"));
     let started =
         |step: &str| events.iter().any(|event| event["step"] == step && event["type"] == "attempt_started");
     assert!(started("workers/w2/install") && !started("workers/w2/kubeadm-upgrade-node"));
 
-    let events = kup.run("resume --set recovery_timeout=10m --yes --json").exits(0).json();
+    let events = kup.run("resume --set health=warn --yes --json").exits(0).json();
     assert!(
         place(&events, "step_done", "w1/wait-applications")
             < place(&events, "attempt_started", "w2/kubeadm-upgrade-node")

@@ -99,7 +99,7 @@ fn the_forecast_of_500_applications_is_short_and_notices_one_that_suffers_more()
     let value = plan["forecast"].as_str().unwrap();
     assert!(value.len() <= 80, "{value}");
 
-    let run = format!("run {JOB} --forecast {value}");
+    let run = format!("run {JOB} --forecast {value} --plan {}", plan["hash"].as_str().unwrap());
     for (shape, why) in [
         (apps(499, &["name = \"db\""]), "default/db has no ready pod"),
         (apps(498, &["name = \"db\""]), "the forecast is worse"),
@@ -115,11 +115,15 @@ fn the_forecast_of_500_applications_is_short_and_notices_one_that_suffers_more()
 
 #[test]
 fn a_value_of_kup_0_4_0_still_decides() {
-    let run = format!("run {JOB} --set emptydir=delete --forecast 0m.43d1c4.fe5e92 --yes");
     let mut workloads =
         ["name = \"wiki\", startup = \"1m\"", "name = \"cache\", replicas = 2, emptydir = true"]
             .map(String::from)
             .to_vec();
+    let plan =
+        cluster(&workloads, "").run(&format!("plan {JOB} --set emptydir=delete --json")).json().remove(0);
+    let hash = plan["hash"].as_str().unwrap();
+
+    let run = format!("run {JOB} --set emptydir=delete --forecast 0m.43d1c4.fe5e92 --plan {hash} --yes");
     cluster(&workloads, "").run(&run).exits(0);
 
     workloads.push("name = \"blog\"".to_string());
