@@ -20,7 +20,7 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
           verbs: [list]
         - apiGroups: [""]
           resources: ["namespaces"]
-          verbs: [get]
+          verbs: [get, list]
         - apiGroups: [""]
           resources: ["nodes"]
           verbs: [get, list, patch]
