@@ -140,6 +140,7 @@ impl Reviewed {
                     "it has an outage, a pause or a loss of data that the review did not have".to_string(),
                 );
             }
+            Some(new) if new.len() == 1 => worse.push(texts(&new)),
             Some(new) => worse.push(format!("one of these is new: {}", texts(&new))),
             None => {}
         }
