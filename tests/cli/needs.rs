@@ -59,6 +59,8 @@ fn swap_that_returns_with_the_boot_blocks_a_reboot() {
     assert_one(&findings(REBOOT, &[SWAP], "true"), "blocked: w1: `UUID=2c3d` in /etc/fstab turns swap on");
     let cron = ("/var/spool/cron/crontabs/root", "@reboot /sbin/swapoff -a\n");
     assert_one(&findings(REBOOT, &[SWAP, cron], "true"), "risk: w1: `UUID=2c3d` in /etc/fstab turns swap on");
+    let unit = ("/etc/systemd/system/own-swap.service", "ExecStop=/sbin/swapoff -a\n");
+    assert_one(&findings(REBOOT, &[SWAP, unit], "true"), "blocked: w1: `UUID=2c3d`");
     assert!(!findings(UPGRADE, &[SWAP], "true").contains("swap"), "an upgrade does not reboot");
 }
 

@@ -83,7 +83,9 @@ async fn of_fstab(cx: &Context, facts: &mut Facts) -> Result<Vec<(String, String
         let is_deleted = !device.starts_with("/dev/") && !boot::is_there(facts, &device);
         if !is_deleted && systemd::property(facts.of(&unit(entry)), "LoadState") != "masked" {
             let source = format!("`{}` in {FSTAB}", failure::printable(&entry.source));
-            sources.push((source, format!("put a `#` before this line of {FSTAB}")));
+            // After the reload, the next plan sees a partition that systemd finds by its type.
+            sources
+                .push((source, "put a `#` before this line, and run `systemctl daemon-reload`".to_string()));
         }
     }
     Ok(sources)
@@ -123,7 +125,8 @@ async fn script_with_swapoff(cx: &Context, facts: &mut Facts) -> Result<Option<S
     for path in AT_BOOT {
         for line in facts.of(path).lines() {
             let (file, text) = boot::without_file(line, path);
-            if !text.trim_start().starts_with('#') {
+            // A service that turns swap on has `swapoff` for its stop.
+            if !text.trim_start().starts_with('#') && !text.contains("ExecStop") {
                 return Ok(Some(failure::printable(file)));
             }
         }
