@@ -55,25 +55,30 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "drain ¦",
         expect![
-            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet="
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers="
         ],
     );
     completes(
         "drain box gr¦",
         expect![
-            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`"
+            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`, job_wait= for `gr`, job_selector= for `gr`, marks_for_balancers= for `gr`, marks_for_autoscalers= for `gr`"
         ],
     );
     completes("drain emptydir=¦", expect!["refuse, delete, mode"]);
     completes(
         "drain emptydir=refuse ¦",
-        expect!["node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet="],
+        expect![
+            "node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers="
+        ],
     );
-    completes("install ¦", expect!["kubeadm, kubelet, kubectl, version=, packages=, node=, down="]);
+    completes(
+        "install ¦",
+        expect!["kubeadm, kubelet, kubectl, version=, packages=, node=, down=, stops_gracefully="],
+    );
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, v1.34"]);
     completes("wait healthy ¦", expect!["node, control_plane, etcd, cluster, scope=, node="]);
-    completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, "text""#]]);
+    completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, for_node, "text""#]]);
 }
 
 #[test]
@@ -82,7 +87,7 @@ fn completion_in_a_record_proposes_values_but_no_field_names() {
     completes(
         "calm note={ a: bo¦",
         expect![
-            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`"
+            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`, contains for `bo`, for_node for `bo`"
         ],
     );
     completes(
@@ -127,7 +132,7 @@ fn completion_in_a_test_proposes_test_lines_and_steps() {
     for wanted in ["expect", "on", "answer", "approve", "leave", "set", "playbook", "each", "drain"] {
         assert!(test("¦").split(", ").any(|p| p == wanted), "{wanted}");
     }
-    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, url=, harm=, api_harm=, api_leave=, api_join=, mirror=, key=, target="]
+    expect!["emptydir=, unmanaged=, grace=, drain_timeout=, gpu_drain_timeout=, job_wait=, job_selector=, health=, recovery_timeout=, surge=, balancer_wait=, gates=, url=, harm=, api_harm=, api_leave=, api_join=, turn_off=, mirror=, key=, target="]
         .assert_eq(&test("set ¦"));
     expect!["sim(, hosts("].assert_eq(&test("on ¦"));
     expect!["on, with"].assert_eq(&test("answer \"cat /version\" ¦"));
@@ -150,20 +155,20 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if ¦",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node"
         ],
     );
     completes(
         "if box.z¦",
         expect![
-            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, schedulable for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`"
+            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, schedulable for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`, kernel_version for `z`, internal_ip for `z`, external_ip for `z`"
         ],
     );
     completes("if mode == ¦", expect!["refuse, delete, mode"]);
     completes(
         "run command \"echo ${¦\" on=local",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node"
         ],
     );
     completes("run command \"echo ¦\"", expect![]);
@@ -175,13 +180,13 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "each x in nodes where ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops, contains, for_node"
         ],
     );
     completes(
         "each x in nodes order by ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip"
         ],
     );
     completes("each x in nodes ¦", expect!["where, order by, batch=, canary=, soak="]);
@@ -203,7 +208,7 @@ fn completion_at_the_top_level_proposes_items_and_their_parts() {
         .assert_eq(&completions("playbook \"p\"\nuse std/etcd, std/ku¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("param x: ¦"));
-    expect!["true, false"].assert_eq(&completions("param x: bool = ¦"));
+    expect!["true, false, contains"].assert_eq(&completions("param x: bool = ¦"));
     expect!["after"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b ¦"));
     expect!["a, start"].assert_eq(&completions("playbook \"p\"\nstage a { drain }\nstage b after ¦"));
     expect!["reads for `pre`, changes for `pre`, disrupts for `pre`, decides for `pre`, needs for `pre`, ensures for `pre`, follows for `pre`, ends for `pre`, gives for `pre`, prepares for `pre`, preflight for `pre`, long for `pre`, undo for `pre`, timeout for `pre`, retry for `pre`, kind for `pre`, takes for `pre`, rights for `pre`, root for `pre`, note for `pre`, source for `pre`"].assert_eq(&completions("native task x ()\n  pre¦"));
@@ -429,9 +434,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:239:13 `install`
+            std/node:260:13 `install`
             - test.kup:4:46 `install`
-            - std/node:239:13 `install`"#]],
+            - std/node:260:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),
