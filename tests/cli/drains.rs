@@ -14,7 +14,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
         .prints(&format!("drain of w3: it cannot finish, so the run will pause: {why}: default/stubborn-w3-0\n    to do: `{fix}`"));
     // The drain stays blocked if a person accepts the budget.
     let accept = "--accept disruption-budget@default/stubborn-w3 --why test";
-    kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).says(", drain of w3\n");
+    kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).says("warnings: drain of w3, ");
     let plan = kup.run(&format!("{PLAN} --fault F26@w3 --json")).json().remove(0);
     let drains = plan["drains"].as_array().unwrap();
     let nodes: Vec<&str> = drains.iter().map(|drain| drain["node"].as_str().unwrap()).collect();
@@ -25,8 +25,15 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
 
 #[test]
 fn a_plan_says_that_other_nodes_lack_room() {
-    let plan = Kup::new().run(&format!("{PLAN} --fault F31@w3")).exits(0);
-    plan.prints("drain of w3: it cannot finish").prints("every other node has its maximum number of pods");
+    let job = "std/kubeadm-minor --set target=v1.34.2 --sim 1+2@v1.33.4 --fault F31@w1";
+    let plan = Kup::new().run(&format!("plan {job}")).exits(0);
+    plan.prints("drain of w1: it cannot finish").prints("every other node has its maximum number of pods");
+    Kup::new().run(&format!("run {job} --yes")).exits(3);
+
+    // Here the pods of the budget get the little room, because they leave first.
+    let job = "std/kubeadm-minor --set target=v1.34.2 --sim 3+5@v1.33.4 --fault F31@w3";
+    let ran = Kup::new().run(&format!("run {job} --yes")).exits(0);
+    assert!(!ran.stderr.contains("cannot finish"), "{}", ran.stderr);
 }
 
 #[test]

@@ -489,7 +489,7 @@ fn a_drain_refuses_some_pods_unless_the_playbook_allows_it() {
         forecast.causes.iter().map(|cause| (cause.pods[0].as_str(), cause.fix.split(' ').next().unwrap()));
     assert_eq!(
         causes.collect::<Vec<_>>(),
-        [("shop/web-2", "`unmanaged=delete`"), ("shop/web-1", "`emptydir=delete`")]
+        [("shop/web-1", "`emptydir=delete`"), ("shop/web-2", "`unmanaged=delete`")]
     );
     let drain = DrainStep {
         emptydir: true,

@@ -417,7 +417,8 @@ fn reason(
     let there: Vec<&PodToEvict> = there.collect();
     let held: Vec<&&PodToEvict> = there.iter().filter(|victim| !victim.evicted).collect();
     if let Some(first) = held.first() {
-        let pod = format!("pod {}{}", first.target, and_more(held.len()));
+        let others = held.iter().skip(1).filter(|victim| !rounds::is_postponed(victim)).count();
+        let pod = format!("pod {}{}", first.target, and_more(1 + others));
         let workload = Watch::of(cx).and_then(|watch| watch.workload_name(&first.target.uid));
         let culprit =
             workload.map_or_else(|| culprit(&first.target), |name| Culprit::workload(name).blocking(node));

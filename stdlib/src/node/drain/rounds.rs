@@ -11,6 +11,9 @@ use crate::applications::Watch;
 use crate::applications::rounds::Round;
 use crate::verb::*;
 
+/// Why a pod stays that [`postpone`] has returned.
+const POSTPONED: &str = "the pods of a disruption budget leave first";
+
 /// The answer for one pod.
 pub(super) enum Turn {
     Now,
@@ -39,10 +42,14 @@ pub(super) async fn postpone(
     work.pods.sort_by_key(|victim| !order.first.contains(&victim.target.uid));
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
         // The pods that go first decide whether the timeout of the drain runs.
-        victim.why =
-            Reason::from("the pods of a disruption budget leave first").awaiting(Awaited::Applications);
+        victim.why = Reason::from(POSTPONED).awaiting(Awaited::Applications);
     }
     Ok(order.later)
+}
+
+/// Returns whether a pod only waits for the pods that go first.
+pub(super) fn is_postponed(victim: &PodToEvict) -> bool {
+    victim.why.parts() == [POSTPONED]
 }
 
 /// Decides whether a drain evicts a pod now. A run of an older version evicts all pods at once.
