@@ -339,7 +339,9 @@ mod tests {
                 ("balancer_wait", Some("15s")),
                 ("repairs_kubelet", Some("false")),
                 ("job_wait", Some("none")),
-                ("job_selector", Some("none"))
+                ("job_selector", Some("none")),
+                ("marks_for_balancers", Some("not balancer_mark in turn_off")),
+                ("marks_for_autoscalers", Some("not autoscaler_mark in turn_off"))
             ]
         );
         let header: Vec<&str> = drain.header.lines().collect();
