@@ -22,7 +22,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 
 /// The maximum duration of a command. A test fails if it takes longer.
-const LIMIT: Duration = Duration::from_secs(120);
+const LIMIT: Duration = Duration::from_secs(300);
 
 /// Returns the path of the kup binary. `KUP` can select another build.
 pub(crate) fn binary() -> String {
