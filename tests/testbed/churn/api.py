@@ -45,13 +45,17 @@ class Api:
 
     def watch(self, path: str, handle: Callable[[str, Json], None]) -> None:
         """Calls a function with the type and the object of each event, in a thread of its own."""
-        response = self._ask("GET", f"{path}?watch=true", None)
 
         def follow() -> None:
-            for line in response:
-                event = json.loads(line)
-                handle(event["type"], event["object"])
-            raise RuntimeError(f"the watch of {path} has ended")
+            # The server ends the watch of a slow client. The next one continues after the last event, so none is lost.
+            since = ""
+            while True:
+                for line in self._ask("GET", f"{path}?watch=true&resourceVersion={since}", None):
+                    event = json.loads(line)
+                    if event.get("type", "ERROR") == "ERROR":
+                        raise RuntimeError(f"the watch of {path} has failed: {event}")
+                    since = event["object"]["metadata"]["resourceVersion"]
+                    handle(event["type"], event["object"])
 
         threading.Thread(target=follow, daemon=True).start()
 

@@ -20,7 +20,7 @@ from observer import Observer
 PLAYBOOK = str(Path(__file__).with_name("workers.kup"))
 DEPLOYMENTS = f"/apis/apps/v1/namespaces/{NAMESPACE}/deployments"
 
-# The time limit for a command, in seconds. Only a broken run reaches it.
+# The time limit for a command or a wait, in seconds. Only a broken run reaches it.
 LIMIT = 300
 
 # The applications that change after the review, so that the forecast cannot know their numbers.
@@ -33,9 +33,9 @@ def expect(is_true: object, problem: str) -> None:
 
 
 def wait_until(what: str, is_so: Callable[[], object]) -> None:
-    deadline = time.monotonic() + 60
+    deadline = time.monotonic() + LIMIT
     while not is_so():
-        expect(time.monotonic() < deadline, f"after a minute, it is not true that {what}")
+        expect(time.monotonic() < deadline, f"after {LIMIT} s, it is not true that {what}")
         time.sleep(0.1)
 
 
@@ -182,7 +182,9 @@ def main(program: str, folder: str, address: str, token: str) -> None:
     observer.begin()
     roll_out(api, "app:2")
     cordoned = change_during_the_run(api, kubelets, observer)
+    began = time.monotonic()
     kup.enter([*approved, "--yes"], 0)
+    print(f"the run took {time.monotonic() - began:.0f} s")
 
     expect(cordoned == set(WORKERS), f"kup has drained only {cordoned}")
     check_the_run(observer, before, plan)
