@@ -345,18 +345,26 @@ fn older(version: &str, than: &str) -> bool {
     !version.is_empty() && version < numbers(than)
 }
 
-/// Compares the clocks of all nodes and kup's own clock. The median counts as correct. With an even
+/// Returns the clock that counts as correct, with its uncertainty: the median of these clocks and kup's own. With an even
 /// number of clocks, the middle one that is closer to kup's clock counts.
+fn median_clock(of_nodes: impl Iterator<Item = (f64, f64)>) -> (f64, f64) {
+    let mut clocks: Vec<(f64, f64)> = of_nodes.chain([(0.0, 0.0)]).collect();
+    clocks.sort_by(|one, other| one.0.total_cmp(&other.0));
+    let (low, high) = (clocks[(clocks.len() - 1) / 2], clocks[clocks.len() / 2]);
+    if low.0.abs() < high.0.abs() { low } else { high }
+}
+
+/// Returns how far a clock is ahead of the median, if this is too far for certain. Slow answers make both readings uncertain.
+fn clock_error((ahead, doubt): (f64, f64), (median, median_doubt): (f64, f64)) -> Option<f64> {
+    let off = ahead - median;
+    (off.abs() > MOST_CLOCK_OFFSET + doubt + median_doubt).then_some(off)
+}
+
+/// Compares the clocks of all nodes and kup's own clock.
 fn clocks(all: &[Facts], findings: &mut Findings) {
-    let mut ahead: Vec<f64> =
-        all.iter().filter_map(|facts| facts.ahead).map(|(ahead, _)| ahead).chain([0.0]).collect();
-    ahead.sort_by(f64::total_cmp);
-    let (low, high) = (ahead[(ahead.len() - 1) / 2], ahead[ahead.len() / 2]);
-    let middle = if low.abs() < high.abs() { low } else { high };
+    let median = median_clock(all.iter().filter_map(|facts| facts.ahead));
     for facts in all {
-        let Some((ahead, doubt)) = facts.ahead else { continue };
-        let off = ahead - middle;
-        if off.abs() > MOST_CLOCK_OFFSET + doubt {
+        if let Some(off) = facts.ahead.and_then(|clock| clock_error(clock, median)) {
             let way = if off > 0.0 { "ahead of" } else { "behind" };
             let text = format!("its clock is {:.1} s {way} the others", off.abs());
             findings.refuse(CLOCK.on(&facts.node.name, text));
@@ -532,6 +540,16 @@ mod tests {
         let text = check(&Machine { clock: 300.0, ..WELL }, "v1.34").await.unwrap_err();
         assert_eq!(text, "n1: its clock is 300.0 s ahead of the others");
         assert!(check(&Machine { clock: 0.9, ..WELL }, "v1.34").await.is_ok());
+    }
+
+    #[test]
+    fn slow_answers_of_most_nodes_do_not_make_the_clock_of_a_fast_one_wrong() {
+        let (slow, fast, wrong) = ((2.8, 3.0), (0.3, 0.4), (-60.0, 0.4));
+        let median = median_clock([slow, slow, slow, fast].into_iter());
+
+        assert_eq!(median, slow);
+        assert_eq!(clock_error(fast, median), None);
+        assert!(clock_error(wrong, median).is_some());
     }
 
     #[test]
