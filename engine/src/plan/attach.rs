@@ -73,7 +73,7 @@ pub(super) struct Match<'p> {
     frame: Frame,
     /// The values of its `set` lines, by the IDs of their settings.
     values: Vec<(u32, Value)>,
-    /// These lines, unless the point is in an `undo` block.
+    /// These lines.
     sources: Vec<Source>,
     /// The index of its `before` in [`Plan::attached`].
     before: Option<usize>,
@@ -185,12 +185,13 @@ impl<'p> Draft<'p> {
     fn with_lines(&mut self, mut found: Match<'p>, counts: bool) -> Match<'p> {
         for (line, (setting, written)) in found.attachment.settings.iter().enumerate() {
             let Some(value) = self.eval(written, &found.frame) else { continue };
+            let mut source = Source { setting: *setting, attachment: found.index, used: None };
             if counts {
                 let text = format!("set {}={}", self.program.param(*setting).name, value.brief());
                 let node = found.frame.here.as_deref();
-                let used = self.effects.begin(found.index, Line::Set(line), text, node);
-                found.sources.push(Source { setting: *setting, used });
+                source.used = Some(self.effects.begin(found.index, Line::Set(line), text, node));
             }
+            found.sources.push(source);
             found.values.push((*setting, value));
         }
 

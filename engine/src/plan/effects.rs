@@ -61,8 +61,9 @@ impl Use {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
     pub(super) setting: u32,
-    /// The index in [`Effects::uses`].
-    pub(super) used: usize,
+    pub(super) attachment: usize,
+    /// The index in [`Effects::uses`]. `None` in an `undo` block, where a `set` only replaces others.
+    pub(super) used: Option<usize>,
 }
 
 /// The lines of all attachments at all their points.
@@ -120,9 +121,11 @@ impl Effects {
         self.note_reader(setting);
         let mut outcome = Outcome::Applied;
         for source in frame.sources.iter().rev().filter(|source| source.setting == setting) {
-            self.raise(source.used, outcome);
+            if let Some(used) = source.used {
+                self.raise(used, outcome);
+            }
             if outcome == Outcome::Applied {
-                outcome = Outcome::Replaced(self.uses[source.used].attachment);
+                outcome = Outcome::Replaced(source.attachment);
             }
         }
     }

@@ -96,7 +96,15 @@ impl Edits {
         }
 
         // An older kup can have made the stored plan, so its steps can have other places.
-        Edits::between(plans, stored)
+        let mut edits = Edits::between(plans, stored)?;
+        if let (Some(settings), Some(known)) = (&mut edits.applications, &stored.applications) {
+            // An earlier change can have removed the values of some nodes.
+            if old.applications.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
+                settings.of_nodes.clone_from(&known.of_nodes);
+            }
+            settings.relax_nodes(known);
+        }
+        Ok(edits)
     }
 
     /// Returns the differences between the plans, for the steps of `target` that have the same keys.
@@ -123,12 +131,7 @@ impl Edits {
         if let (Some(settings), Some(known)) = (&new.applications, &target.applications)
             && new.applications != old.applications
         {
-            let mut settings = Settings { gates: known.gates.clone(), ..settings.clone() };
-            if old.applications.as_ref().is_some_and(|old| old.of_nodes == settings.of_nodes) {
-                settings.of_nodes.clone_from(&known.of_nodes);
-            }
-            settings.relax_nodes(known);
-            applications = Some(settings);
+            applications = Some(Settings { gates: known.gates.clone(), ..settings.clone() });
         }
         Ok(Edits { params, steps: shared.into_values().collect(), applications })
     }
