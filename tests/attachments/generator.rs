@@ -170,7 +170,7 @@ pub(super) fn extension(random: &mut Random) -> Vec<Block> {
         }
 
         let sides = random.below(5);
-        let has_before = sides % 2 == 0;
+        let has_before = sides.is_multiple_of(2);
         let has_after = sides < 3 || (!has_before && lines.is_empty());
         blocks.push(Block {
             point,

@@ -137,7 +137,8 @@ fn turns<'p>(
 
         let work = own.get(&id).unwrap_or(&no_work);
         let writes_settings = step.action == "write kubelet configuration";
-        if !turn.boots && !(work.text.is_empty() && written_file(step).is_empty()) {
+        let has_own_text = !work.text.is_empty() || !written_file(step).is_empty();
+        if has_own_text && !turn.boots {
             turn.earlier += &format!(" {} {}", work.text, written_file(step)).to_lowercase();
         }
         if writes_settings || Name::KubeletConfigured.is_in(&step.ensures) {
