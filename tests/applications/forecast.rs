@@ -50,15 +50,15 @@ fn the_forecast_includes_the_waits() {
 
 #[test]
 fn the_drains_have_the_times_of_their_plan() {
-    // `ms` counts the whole grace period, and the estimate at most 5 seconds of it.
-    let database = r#"name = "db", kind = "StatefulSet", replicas = 8, startup = "5m", grace_period = "5s""#;
-    let kup = with(5, &[database]);
+    // `ms` counts the whole grace period of 30 seconds, and the estimate 5 of them.
+    const UNUSED_GRACE: u64 = 25_000;
+    let kup = with(5, &[r#"name = "db", kind = "StatefulSet", replicas = 8, startup = "5m""#]);
     let plan = kup.run(&format!("plan {JOB} --set batch=2 --json")).exits(0).json().remove(0);
     let end = plan["estimate"]["ms"].as_u64().unwrap();
 
     for drain in plan["drains"].as_array().unwrap().iter().filter(|drain| drain["node"] != "cp1") {
         let times = ["at", "waits_ms", "ms", "recovery_ms"].map(|field| drain[field].as_u64().unwrap());
-        assert!(times.iter().sum::<u64>() <= end, "the plan ends after {end} ms: {drain}");
+        assert!(times.iter().sum::<u64>() - UNUSED_GRACE <= end, "the plan ends after {end} ms: {drain}");
         assert!(drain["recovery_ms"].as_u64() > Some(60_000), "{drain}");
     }
 }
