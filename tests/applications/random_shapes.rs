@@ -49,6 +49,8 @@ struct Totals {
     ranges_as_expected: usize,
     pauses: usize,
     warnings_of_pauses: usize,
+    /// The runs that ended before their shortest time.
+    early: usize,
     /// The errors of the durations, in percent.
     errors: Vec<u64>,
 }
@@ -82,10 +84,11 @@ fn differences(result: &Value, totals: &mut Totals) -> Vec<String> {
         let [shortest, usual, longest] =
             ["shortest_ms", "ms", "longest_ms"].map(|field| number(&result["estimate"][field]));
         totals.errors.push(took.abs_diff(usual) * 100 / took);
-        wrong.extend(
-            (!(shortest..=longest).contains(&took))
-                .then(|| format!("the run took {took} ms, not {shortest} to {longest}")),
-        );
+        // With luck, a slow pod lands on a node that is done, and saves a wait that the forecast has at each pace.
+        totals.early += usize::from(took < shortest);
+        if !(shortest * 9 / 10..=longest).contains(&took) {
+            wrong.push(format!("the run took {took} ms, not {shortest} to {longest}"));
+        }
     }
     wrong
 }
@@ -118,6 +121,7 @@ fn a_run_keeps_to_its_forecast() {
         errors.last()
     );
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+    assert!(totals.early <= seeds.len().div_ceil(100), "{} runs were faster than their range", totals.early);
     // A forecast with only wide ranges would always be right.
     assert!(seeds.len() < 100 || (totals.exact > 4 * totals.ranges && errors[errors.len() / 2] < 15));
 }
