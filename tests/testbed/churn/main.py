@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shlex
+import signal
 import subprocess
 import sys
 import threading
@@ -193,9 +194,11 @@ def main(program: str, folder: str, address: str, token: str) -> None:
 def fail(problem: threading.ExceptHookArgs) -> None:
     """Ends the test if a thread has failed, because its checks would then pass without seeing anything."""
     print(f"wrong: {problem.exc_value!r}", file=sys.stderr, flush=True)
-    os._exit(1)
+    os.kill(os.getpid(), signal.SIGTERM)
 
 
 if __name__ == "__main__":
+    # The exception of `exit` also ends a kup that is running.
+    signal.signal(signal.SIGTERM, lambda *_: sys.exit(1))
     threading.excepthook = fail
     main(*sys.argv[1:])

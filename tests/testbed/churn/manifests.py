@@ -3,7 +3,7 @@
 from api import Json
 
 VERSION = "v1.34.3"
-WORKERS = ["w1", "w2", "w3", "w4"]
+WORKERS = ["w1", "w2", "w3"]
 NAMESPACE = "shop"
 HOSTNAME = "kubernetes.io/hostname"
 
@@ -91,12 +91,12 @@ def applications() -> list[Json]:
     with_emptydirs = [workload("Deployment", template(name, path), 1) for name, path in (WITH_DATA | WITH_SCRATCH).items()]
     return [
         *on_local_volumes("db", ["w2", "w3"]),
-        *on_local_volumes("vault", ["w4"]),
+        *on_local_volumes("vault", ["w1"]),
         workload("Deployment", template("web"), 4),
         workload("Deployment", template("gateway"), 1),
         workload("Deployment", template("search"), 4),
         workload("Deployment", apart("queue"), 2, minReadySeconds=6),
-        workload("StatefulSet", apart("redis"), 4, podManagementPolicy="Parallel"),
+        workload("StatefulSet", apart("redis"), 3, podManagementPolicy="Parallel"),
         workload("Deployment", apart("ledger"), 3),
         budget("ledger", minAvailable=2),
         activator,
