@@ -11,6 +11,4 @@ say "linters"
 tests/lint.sh
 say "tests"
 KUP_TIER=full tests/run.sh
-say "drains with churn"
-tests/testbed/churn.sh
 say "done"

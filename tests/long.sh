@@ -34,6 +34,7 @@ for part in "$@"; do
     timing) KUP_TIER=long tests/run.sh ;;
     clusters)
       tests/testbed/run.sh
+      tests/testbed/churn.sh
       tests/lab/run.sh
       KUP=$CARGO_TARGET_DIR/debug/kup tests/lab/careful.sh
       ;;
