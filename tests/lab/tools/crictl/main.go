@@ -1,4 +1,4 @@
-// crictl: a small replacement for sigs.k8s.io/cri-tools, which is neither on the Go proxy nor in Debian 12. It has
+// crictl: a small replacement for sigs.k8s.io/cri-tools, which only LAYOUT=tutorial builds. It has
 // the commands version, info, images, inspecti, pull, rmi, ps, pods, inspect, exec, logs --tail, stop, rm, stopp and
 // rmp, and the options -o table|json and -q.
 package main
