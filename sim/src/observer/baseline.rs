@@ -169,12 +169,31 @@ fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<Str
 /// Returns the upgrades by kubeadm that have succeeded twice.
 fn repeated(node: &Node) -> Option<String> {
     let mut seen = BTreeSet::new();
-    let upgrades = node
-        .transcript
-        .iter()
-        .filter(|command| command.code == Some(0) && command.line.starts_with("kubeadm upgrade apply "));
-    let again = upgrades.map(|command| command.line.as_str()).find(|line| !seen.insert(*line))?;
-    Some(Mistake::DoneTwice.line(format!("{} has run `{again}` twice", node.name)))
+    for command in node.transcript.iter().filter(|command| command.code == Some(0)) {
+        let Some(upgrade) = upgrade_in(&command.line) else { continue };
+        if !seen.insert(upgrade.clone()) {
+            return Some(Mistake::DoneTwice.line(format!("{} has run `{upgrade}` twice", node.name)));
+        }
+    }
+    None
+}
+
+/// Returns the `kubeadm upgrade apply` in a command or in a chain of commands, without the options that only put etcd last.
+fn upgrade_in(line: &str) -> Option<String> {
+    const APPLY: &str = "kubeadm upgrade apply ";
+    if !line.contains(APPLY) {
+        return None;
+    }
+
+    let words = shlex::split(line)?;
+    let commands = match words.as_slice() {
+        [shell, option, script] if shell == "sh" && option == "-c" => script.split(" && ").collect(),
+        _ => vec![line],
+    };
+    let upgrade = commands.into_iter().find(|command| command.starts_with(APPLY))?;
+
+    let is_about_order = |word: &&str| word.contains("--patches") || word.contains("--etcd-upgrade");
+    Some(upgrade.split(' ').filter(|word| !is_about_order(word)).collect::<Vec<&str>>().join(" "))
 }
 
 /// Returns the UID of an object that would be empty if it were created again.
