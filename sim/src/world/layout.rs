@@ -5,7 +5,7 @@ use crate::shape::{Components, Shape};
 /// The port of an API server, unless its configuration names another one.
 pub(crate) const API_PORT: u16 = 6443;
 
-/// What `kubeadm init` was told.
+/// The options of `kubeadm init`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Layout {
     /// Whether IPv6 is the first family of addresses.
