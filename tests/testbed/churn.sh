@@ -11,11 +11,7 @@ ip=127.0.7.2 # an address of its own, so that the usual ports are free
 say() { printf '== [%4ds] %s\n' "$SECONDS" "$*" >&2; }
 die() { say "ERROR: $*"; exit 1; }
 
-declare -A folders=([etcd]=etcd-3.6.5 [kube-apiserver]=conda/bin [kube-controller-manager]=conda/bin [kube-scheduler]=conda/bin)
 [ -x "$kup" ] || die "$kup is missing; tests/run.sh builds it"
-for name in "${!folders[@]}"; do
-  [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"
-done
 
 controllers=,job-controller,cronjob-controller,persistentvolume-binder-controller
 # shellcheck source=tests/testbed/control-plane.sh

@@ -1,7 +1,12 @@
 # Sourced by the scripts in this folder: starts etcd, the API server, the controller manager and the scheduler on the address `ip`,
-# and stops them at the end. `folders` has the folder of each program below "$cache/tools", and `controllers` the controllers that
-# a test needs besides those for drains. The kubeconfig is "$dir/kubeconfig".
+# and stops them at the end. `controllers` has the controllers that a test needs besides those for drains.
+# The kubeconfig is "$dir/kubeconfig".
 # shellcheck shell=bash disable=SC2154
+declare -A folders=([etcd]=etcd-3.6.5 [kube-apiserver]=conda/bin [kube-controller-manager]=conda/bin [kube-scheduler]=conda/bin)
+for name in "${!folders[@]}"; do
+  [ -x "$cache/tools/${folders[$name]}/$name" ] || die "$name is missing; tests/get-tools.sh installs it"
+done
+
 dir=$(mktemp -d)
 declare -A pids=()
 stop() {

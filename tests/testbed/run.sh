@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # run.sh: compares the forecast of drains with real drains on a real API server, and prints a table of both.
-# Takes about 15 minutes on two cores. The first run also builds the programs, which takes up to 15 minutes.
+# Takes about 15 minutes on two cores. It needs the programs of tests/get-tools.sh, and the first run builds kwok.
 #   KUP_SEEDS=20    the number of random clusters, instead of 200
 #   KUP_SEED=7      only this cluster
 set -euo pipefail
@@ -8,7 +8,7 @@ cd "$(dirname "$0")/../.."
 here=$PWD/tests/testbed
 cache=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
-kubernetes=1.34.4 etcd=3.6.5 kwok=0.8.0
+kwok=0.8.0
 ip=127.0.7.1 # an address of its own, so that the usual ports are free
 say() { printf '== [%4ds] %s\n' "$SECONDS" "$*" >&2; }
 die() { say "ERROR: $*"; exit 1; }
@@ -16,20 +16,15 @@ die() { say "ERROR: $*"; exit 1; }
 [ "$(uname -s)" = Linux ] || die "the address $ip exists only on Linux"
 for program in cargo curl go ssh-keygen; do command -v "$program" > /dev/null || die "$program is missing"; done
 
-say "building the programs"
-export KUBEBUILDER_ASSETS=${KUBEBUILDER_ASSETS:-${LAB:-/var/lib/kup-lab}/bin/v$kubernetes}
-tests/lab/go.sh etcd $etcd "$cache/tools/etcd-$etcd" server || die "etcd $etcd cannot be built; this needs Go 1.24 and the Go module proxy"
-tests/lab/go.sh k8s $kubernetes "$cache/tools/kubernetes-$kubernetes" kube-apiserver kube-controller-manager kube-scheduler \
-  || die "Kubernetes $kubernetes cannot be built; this needs Go 1.24 and the Go module proxy"
+say "building kwok and the test"
 tests/lab/go.sh install "$cache/tools/kwok-$kwok/kwok" "sigs.k8s.io/kwok/cmd/kwok@v$kwok" \
   || die "kwok $kwok cannot be built; this needs Go 1.26, or a Go that may download it (GOTOOLCHAIN=auto)"
 compare=(cargo test --workspace --locked --test testbed)
 "${compare[@]}" --no-run || die "the test cannot be compiled"
 
-declare -A folders=([etcd]=etcd-$etcd [kube-apiserver]=kubernetes-$kubernetes [kube-controller-manager]=kubernetes-$kubernetes
-  [kube-scheduler]=kubernetes-$kubernetes [kwok]=kwok-$kwok)
 # shellcheck source=tests/testbed/control-plane.sh
 . "$here/control-plane.sh"
+folders[kwok]=kwok-$kwok
 start kwok --kubeconfig="$dir/kubeconfig" --config="$here/stages.yaml" --manage-all-nodes --node-lease-duration-seconds=40 \
   --cidr=10.244.0.0/16 --node-ip=$ip --server-address=$ip:10247
 sleep 3
