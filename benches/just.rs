@@ -105,7 +105,7 @@ fn plan(path: &str) {
     let values = engine::params::resolve(&program, &Default::default(), &nobody);
     let values = values.unwrap_or_else(|e| panic!("{e:?}"));
     let mut plan = engine::plan::build(&program, &nobody, &values).unwrap_or_else(|e| panic!("{e:?}"));
-    engine::plan::forecast(&mut plan, &Default::default());
+    engine::plan::expect_work(&mut plan, &Default::default());
     println!("{} {}", plan.steps.len(), engine::plan::digest(&plan));
     std::mem::forget((program, plan)); // kup does the same
 }

@@ -74,7 +74,7 @@ fn plan(text: String, inventory: &Inventory, given: &[(&str, &str)]) -> (Duratio
     let given = given.iter().map(|(k, v)| (k.to_string(), engine::params::GivenValue::set(*v))).collect();
     let params = engine::params::resolve(&program, &given, inventory).unwrap_or_else(|e| panic!("{e:?}"));
     let mut plan = engine::plan::build(&program, inventory, &params).unwrap_or_else(|e| panic!("{e:?}"));
-    engine::plan::forecast(&mut plan, &Default::default());
+    engine::plan::expect_work(&mut plan, &Default::default());
     let digest = engine::plan::digest(&plan);
     assert_eq!(digest.len(), 64);
     (checked, start.elapsed(), plan.steps.len())

@@ -74,7 +74,7 @@ fn judge(program: &Program, given: &[(&str, &str)], inventory: &Inventory) -> Ju
             return Judgement { digest: String::new(), broken };
         }
     };
-    plan::forecast(&mut plan, &HashMap::new());
+    plan::expect_work(&mut plan, &HashMap::new());
     Judgement { digest: plan::digest(&plan), broken: broken_laws(&plan, inventory) }
 }
 

@@ -362,7 +362,7 @@ fn planned(program: &Program, given: &[(&str, &str)], inventory: &Inventory) -> 
     let given = given.iter().map(|(name, value)| (name.to_string(), GivenValue::set(*value))).collect();
     let values = params::resolve(program, &given, inventory).unwrap();
     let mut plan = plan::build(program, inventory, &values).unwrap();
-    plan::forecast(&mut plan, &HashMap::new());
+    plan::expect_work(&mut plan, &HashMap::new());
     assert_eq!(plan::digest(&plan).len(), 64);
     plan
 }

@@ -311,7 +311,7 @@ async fn perform(name: &str, given: &[(&str, &str)]) -> (Outcome, Arc<Guarded>) 
         inventory: inventory.clone(),
         secrets: secrets(),
     };
-    let (plan, _) = driver::forecast(plan, &operations::library::actions(), &session).await;
+    let (plan, _) = driver::expect_work(plan, &operations::library::actions(), &session).await;
     if plan.steps.iter().any(|step| step.action == "drain") {
         stdlib::drain_forecast::read(&looking).await.unwrap();
     }

@@ -93,10 +93,10 @@ fn planning(program: &Program, workers: usize) {
     let inventory = inventory(workers);
     let (build, mut plan) = best(3, || plan::build(program, &inventory, &[]).expect("a plan"));
     let probes = probes(&plan);
-    let (forecast, _) = best(3, || plan::forecast(&mut plan, &probes));
+    let (work, _) = best(3, || plan::expect_work(&mut plan, &probes));
     let (digest, _) = best(3, || black_box(plan::digest(&plan)));
     println!(
-        "{:>7} steps  build {build:>9.2?}  forecast {forecast:>9.2?}  digest {digest:>9.2?}  peak {} MiB",
+        "{:>7} steps  build {build:>9.2?}  work {work:>9.2?}  digest {digest:>9.2?}  peak {} MiB",
         plan.steps.len(),
         peak()
     );

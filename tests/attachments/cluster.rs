@@ -73,14 +73,14 @@ impl Cluster {
     }
 
     /// Finds out which steps of a new plan have work.
-    pub(super) fn forecast(&self, mut plan: Plan) -> Arc<Plan> {
+    pub(super) fn expect_work(&self, mut plan: Plan) -> Arc<Plan> {
         let mut probes = HashMap::new();
         for (id, step) in plan.ids().zip(&plan.steps) {
             if step.later.is_empty() && (step.can_change() || step.preflight) {
                 probes.insert(id, Ok(self.probe(&plan, id)));
             }
         }
-        plan::forecast(&mut plan, &probes);
+        plan::expect_work(&mut plan, &probes);
         Arc::new(plan)
     }
 

@@ -141,7 +141,7 @@ impl<'u> Trial<'u> {
         }
         let has_updates = |node: &&str| !cluster.upgraded.contains(*node) && random.below(2) == 0;
         cluster.with_updates = WORKERS.into_iter().filter(has_updates).map(String::from).collect();
-        let plan = cluster.forecast(plan);
+        let plan = cluster.expect_work(plan);
         for violation in engine::law::violations(&plan, &self.upgrade.inventory) {
             self.mistakes.push(format!("the plan breaks a law: {}", violation.text));
         }
@@ -181,7 +181,7 @@ impl<'u> Trial<'u> {
         let Some(plan) = self.accepted(&inventory) else {
             return self.mistakes.push(format!("kup refuses to finish the job with `--only {node}`"));
         };
-        let plan = cluster.forecast(plan);
+        let plan = cluster.expect_work(plan);
         let mut events = Vec::new();
         let outcome = cluster.run(&plan, &mut events, None, random);
         self.read(&plan, &events, outcome, Some(node));

@@ -68,7 +68,7 @@ fn planned(cluster: &Inventory, stages: &str, done: &[&str]) -> Plan {
     let is_done = |id: &StepId| done.contains(&plan.step(*id).action.as_str());
     let answer = |id: StepId| (id, Ok(Check::Done("done before".into())));
     let probes: HashMap<StepId, ProbeResult> = plan.ids().filter(is_done).map(answer).collect();
-    plan::forecast(&mut plan, &probes);
+    plan::expect_work(&mut plan, &probes);
     // So the tests of each law also test this condition.
     assert!(applies_to(&program) || violations(&plan, cluster).is_empty(), "{stages}");
     plan

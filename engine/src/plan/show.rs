@@ -481,7 +481,7 @@ fn summary(out: &mut String, plan: &Plan) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::plan::forecast;
+    use crate::plan::expect_work;
     use crate::plan::tests::{inventory, plan, probes, upgrade};
 
     #[test]
@@ -489,7 +489,7 @@ mod tests {
         let inventory = inventory(1, 1);
         let mut plan = plan(&upgrade(), &inventory);
         let probes = probes(&plan, |_| false);
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         let legend = legend(&plan);
         assert!(legend.starts_with("marks: `+` changes something; `?` runs, "), "{legend}");
         assert!(legend.contains("; `=` is done already") && !legend.contains("`~`"), "{legend}");

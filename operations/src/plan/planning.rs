@@ -185,7 +185,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         ports: ports.clone(),
         inventory: Arc::new(inventory),
     };
-    let (mut plan, mut probes) = driver::forecast(plan, &crate::library::actions(), &session).await;
+    let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
     leave_out_budget_check(&mut plan, &mut probes);
     let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
     needs::check(&mut plan, &session, &mut blockers, &mut risks).await;

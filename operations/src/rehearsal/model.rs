@@ -219,7 +219,7 @@ impl<'p> Model<'p> {
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();
         let actions = crate::library::actions();
         self.follow_real_probes(&mut plan, &actions, &session).await;
-        let (mut plan, _) = driver::forecast(plan, &actions, &session).await;
+        let (mut plan, _) = driver::expect_work(plan, &actions, &session).await;
         for (step, _) in plan.steps.iter_mut().zip(skipped).filter(|(_, is_skipped)| *is_skipped) {
             step.work = Work::NotNeeded(String::new());
         }

@@ -48,7 +48,7 @@ use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Operation, Scheduler};
 
 use self::executor::{Calls, Executor};
-pub use self::probe::{forecast, probe};
+pub use self::probe::{expect_work, probe};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;
 pub use self::window::Windows;

@@ -96,7 +96,7 @@ async fn probe_with_retries(executor: &Executor, id: StepId) -> Result<Check, Fa
 /// Probes all steps that can be probed, and records in the plan whether each step has work, and which local files it reads.
 /// The results leave out checks that come after a change, because these checks run again during the run. The exceptions
 /// are in [`Plan::fails_now`].
-pub async fn forecast(
+pub async fn expect_work(
     mut plan: Plan,
     actions: &Actions,
     session: &Session,
@@ -108,7 +108,7 @@ pub async fn forecast(
     if !plan.accepted.is_empty() {
         accept(&mut plan, &mut probes);
     }
-    for check in plan::forecast(&mut plan, &probes) {
+    for check in plan::expect_work(&mut plan, &probes) {
         probes.remove(&check);
     }
     (plan, probes)

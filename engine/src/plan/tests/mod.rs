@@ -2,7 +2,7 @@
 
 mod build;
 pub(crate) mod dice;
-mod forecast;
+mod expected_work;
 mod longer;
 pub(crate) mod playbook;
 mod show;

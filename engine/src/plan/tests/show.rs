@@ -3,13 +3,13 @@
 use expect_test::{Expect, expect};
 
 use super::*;
-use crate::plan::{forecast, show};
+use crate::plan::{expect_work, show};
 
 fn check(nodes: (usize, usize), done: impl Fn(&crate::plan::Step) -> bool, expect: Expect) {
     let inventory = inventory(nodes.0, nodes.1);
     let mut plan = plan(&upgrade(), &inventory);
     let probes = probes(&plan, done);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     expect.assert_eq(&show(&plan, &inventory));
 }
 

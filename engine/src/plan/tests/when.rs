@@ -4,7 +4,7 @@ use dsl::value::Type;
 use expect_test::expect;
 
 use super::*;
-use crate::plan::{ScopeKind, Undo, Work, digest, forecast, show};
+use crate::plan::{ScopeKind, Undo, Work, digest, expect_work, show};
 
 fn lane(body: Vec<Stmt>) -> Program {
     program(vec![stage("s", &[], vec![Stmt::Each(Box::new(each(set(Set::Workers), body)))])])
@@ -19,16 +19,16 @@ fn command(line: &str) -> Stmt {
 }
 
 /// Makes a plan in which each step finds work.
-fn forecasted(program: &Program) -> Plan {
+fn with_expected_work(program: &Program) -> Plan {
     let mut plan = plan(program, &inventory(1, 1));
     let probes = probes(&plan, |_| false);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     plan
 }
 
 #[test]
 fn both_sides_are_planned_and_counted_as_maybe() {
-    let plan = forecasted(&lane(vec![
+    let plan = with_expected_work(&lane(vec![
         todo(),
         when(wanted(), vec![call(DRAIN, vec![here()]), command("patch")], vec![command("say")]),
         call(UNCORDON, vec![here()]),
@@ -64,7 +64,7 @@ fn an_argument_that_waits_is_shown_as_what_it_waits_for() {
         kind: ExprKind::Text(vec![text("patch "), of_todo("count", Type::Number), text(" on "), here()]),
         ..text("")
     };
-    let plan = forecasted(&lane(vec![todo(), call(COMMAND, vec![line, here()])]));
+    let plan = with_expected_work(&lane(vec![todo(), call(COMMAND, vec![line, here()])]));
     let step = plan.step(id(&plan, "s/w1/run-command"));
     assert_eq!(step.text, "run command \"patch ‹todo.count› on w1\"");
     assert_eq!(step.args["line"], Value::None);
@@ -81,7 +81,7 @@ fn a_result_goes_through_the_parameter_of_a_task_and_into_an_undo() {
     let body = Block(vec![Stmt::Step(inner)]);
     task.body = TaskBody::Steps { policy: Policy::default(), body, gives: None, slots: 2 };
     program.tasks.push(task);
-    let plan = forecasted(&program);
+    let plan = with_expected_work(&program);
     let step = plan.step(id(&plan, "s/w1/run-command"));
     assert_eq!(step.text, "run command ‹todo.count›");
     let Undo::Steps(undo) = &step.undo else { panic!("no undo steps") };
@@ -93,7 +93,8 @@ fn a_side_that_is_known_to_be_left_out_is_no_maybe() {
     let no_gpu = || binary(Op::And, lit(Value::Bool(false)), wanted());
     let mut never = no_gpu();
     never.ty = Type::Bool;
-    let plan = forecasted(&lane(vec![todo(), when(never, vec![command("patch")], vec![command("say")])]));
+    let plan =
+        with_expected_work(&lane(vec![todo(), when(never, vec![command("patch")], vec![command("say")])]));
     let work = |key| &plan.step(id(&plan, key)).work;
     assert_eq!(work("s/w1/run-command"), &Work::NotNeeded("todo.wanted is false".into()));
     assert!(work("s/w1/run-command#2").is_wanted());
@@ -102,7 +103,7 @@ fn a_side_that_is_known_to_be_left_out_is_no_maybe() {
 
 #[test]
 fn what_only_follows_a_maybe_is_a_maybe_too() {
-    let plan = forecasted(&lane(vec![
+    let plan = with_expected_work(&lane(vec![
         todo(),
         when(wanted(), vec![command("patch")], vec![]),
         call(HEALTHY, vec![word("node"), here()]),
@@ -158,7 +159,7 @@ fn a_drain_is_wanted_by_any_change_of_its_node_up_to_the_uncordon() {
     let of = |body: Vec<Stmt>| {
         let mut plan = plan(&lane(body), &inventory(1, 1));
         let probes = probes(&plan, |step| step.action == "restart kubelet");
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         plan.step(id(&plan, "s/w1/drain")).work.is_wanted()
     };
     let drain = || call(DRAIN, vec![here()]);
@@ -177,7 +178,7 @@ fn a_drain_is_wanted_by_any_change_of_its_node_up_to_the_uncordon() {
 #[test]
 fn a_drain_is_wanted_by_what_may_have_work() {
     let uncordon = || call(UNCORDON, vec![here()]);
-    let plan = forecasted(&lane(vec![
+    let plan = with_expected_work(&lane(vec![
         todo(),
         call(DRAIN, vec![here()]),
         when(wanted(), vec![command("patch"), uncordon()], vec![]),

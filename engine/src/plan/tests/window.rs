@@ -1,7 +1,7 @@
 //! Tests of the maintenance windows of stages, nodes and other steps.
 
 use super::*;
-use crate::plan::{Gate, Work, digest, forecast, show};
+use crate::plan::{Gate, Work, digest, expect_work, show};
 
 fn in_window(text: &str) -> Policy {
     Policy { window: Some(dsl::program::WindowPolicy::Text(text.into())), ..Policy::default() }
@@ -21,7 +21,7 @@ fn pairs(all: &[(&str, &str)]) -> Vec<(String, String)> {
 
 fn found(plan: &mut Plan) {
     let probes = probes(plan, |_| true);
-    forecast(plan, &probes);
+    expect_work(plan, &probes);
 }
 
 fn drained() -> Stmt {

@@ -18,7 +18,7 @@ fn a_restart_has_new_settings_if_the_command_before_it_had_work_also_after_a_cra
     let program = plans::program(vec![stage("s", &[], vec![lanes])]);
     let mut plan = plans::plan(&program, &inventory(1, 1));
     let probes = plans::probes(&plan, |step| step.action == "restart kubelet");
-    crate::plan::forecast(&mut plan, &probes);
+    crate::plan::expect_work(&mut plan, &probes);
     let plan = Arc::new(plan);
     for has_work in [true, false] {
         let mut driver = TestDriver::started(&plan);

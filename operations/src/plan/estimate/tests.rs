@@ -21,7 +21,7 @@ pub(crate) fn planned(text: &str, workers: usize) -> (Arc<Plan>, Inventory, Dura
     let inventory = Inventory { nodes, ..Inventory::default() };
     let values = params::resolve(&program, &IndexMap::new(), &inventory).unwrap();
     let mut plan = plan::build(&program, &inventory, &values).unwrap();
-    plan::forecast(&mut plan, &HashMap::new());
+    plan::expect_work(&mut plan, &HashMap::new());
     let commands = plan.steps.iter().filter(|step| step.action == "run command");
     let measured = commands.map(|step| (kind(&inventory, step), (1, MINUTE))).collect();
     let durations = Durations { measured, ..Durations::default() };

@@ -222,7 +222,7 @@ fn plan_without_probes(
         .collect();
     let values = params::resolve(program, &given, inventory).map_err(|_| Vec::new())?;
     let mut plan = plan::build(program, inventory, &values)?;
-    plan::forecast(&mut plan, &HashMap::new());
+    plan::expect_work(&mut plan, &HashMap::new());
     Ok(plan)
 }
 

@@ -29,7 +29,7 @@ pub type ProbeResult = Result<Check, Failure>;
 /// Records for each step whether it has work. Steps that were not probed will run. Returns the checks whose probes count
 /// neither as passed nor as failed, because they come after a change, or check an older version than that of the cluster.
 /// Those in [`Plan::fails_now`] are not among them.
-pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<StepId> {
+pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<StepId> {
     let mut branches: Vec<InBranch> = plan.steps.iter().map(|step| InBranch::of(plan, step)).collect();
     let known = usable_probes(probes, &branches);
     let order = Order::of(plan);
@@ -38,26 +38,26 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
-    let mut forecast =
-        Forecast::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
-    forecast.blocks.note_unfinished(&known);
-    let purposes = forecast.purposes();
+    let mut expectation =
+        Expectation::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
+    expectation.blocks.note_unfinished(&known);
+    let purposes = expectation.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
-    let blocks = &forecast.blocks;
-    let counts = blocks.settle(&in_plan, |counts| forecast.wanted_with_reopened(counts, &purposes).0);
-    let (wanted, is_any_reopened) = forecast.wanted_with_reopened(&counts, &purposes);
+    let blocks = &expectation.blocks;
+    let counts = blocks.settle(&in_plan, |counts| expectation.wanted_with_reopened(counts, &purposes).0);
+    let (wanted, is_any_reopened) = expectation.wanted_with_reopened(&counts, &purposes);
     // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
     let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
     let mut certain = match is_any_reopened || in_any_case != in_plan {
         true => {
-            let wanted_of = |counts: &[bool]| forecast.wanted(counts, &purposes, &[]);
+            let wanted_of = |counts: &[bool]| expectation.wanted(counts, &purposes, &[]);
             wanted_of(&blocks.settle(&in_any_case, wanted_of))
         }
         false => vec![true; plan.steps.len()],
     };
     blocks.of_later_canaries(&wanted).into_iter().for_each(|id| certain[id.0 as usize] = false);
     blocks.of_repeated_points(&wanted).into_iter().for_each(|index| certain[index] = false);
-    let (later, too_early) = late_checks(&forecast, &wanted, &counts);
+    let (later, too_early) = late_checks(&expectation, &wanted, &counts);
     mark_unused(&mut branches, blocks, &in_plan, &counts);
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
@@ -86,7 +86,7 @@ pub fn forecast(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<S
     plan.ids().filter(|id| ignored(id) && !plan.fails_now.contains(id)).collect()
 }
 
-/// Returns the probe of each step, if the forecast can rely on it.
+/// Returns the probe of each step, if it is reliable.
 fn usable_probes<'a>(
     probes: &'a HashMap<StepId, ProbeResult>,
     branches: &[InBranch],
@@ -103,8 +103,8 @@ fn usable_probes<'a>(
 }
 
 /// Does the same as [`repeats::checks_after_changes`], with the rules for attached steps.
-fn late_checks(forecast: &Forecast<'_>, wanted: &[bool], counts: &[bool]) -> (Vec<bool>, Vec<bool>) {
-    let Forecast { plan, order, blocks, .. } = forecast;
+fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) -> (Vec<bool>, Vec<bool>) {
+    let Expectation { plan, order, blocks, .. } = expectation;
     let (mut later, too_early) = repeats::checks_after_changes(plan, order, &blocks.without_attached(wanted));
     if !plan.attached.is_empty() {
         // Only an attached check can wait for an attached change. A check of the playbook still blocks the run.
@@ -205,7 +205,7 @@ fn is_done(probe: Option<&ProbeResult>) -> bool {
     matches!(probe, Some(Ok(Check::Done(_))))
 }
 
-/// Returns the work of a step from its probe, and from whether the forecast found that it has work.
+/// Returns the work of a step from its probe, and from whether it is expected to have work.
 fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
     let found = match probe {
         Some(Ok(Check::Needs { current, desired, .. })) if step.effect != Effect::Reads => {
@@ -252,7 +252,7 @@ fn changes(follows: &[Claim]) -> String {
 }
 
 /// Finds the steps that have work.
-struct Forecast<'a> {
+struct Expectation<'a> {
     plan: &'a Plan,
     order: &'a Order,
     facts: Facts<'a>,
@@ -263,9 +263,9 @@ struct Forecast<'a> {
     previous: Vec<Option<StepId>>,
 }
 
-impl<'a> Forecast<'a> {
+impl<'a> Expectation<'a> {
     fn new(plan: &'a Plan, order: &'a Order, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
-        Forecast { plan, order, facts: Facts::of(plan), blocks: Blocks::of(plan), is_done, previous }
+        Expectation { plan, order, facts: Facts::of(plan), blocks: Blocks::of(plan), is_done, previous }
     }
 
     /// Returns for each step whether it has work, and whether this includes work that is done, but that an earlier

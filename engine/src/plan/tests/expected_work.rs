@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use super::playbook::Folders;
 use super::*;
 use crate::event::Failure;
-use crate::plan::{Step, Work, forecast, show};
+use crate::plan::{Step, Work, expect_work, show};
 
 fn works(plan: &Plan, prefix: &str) -> Vec<(String, bool)> {
     let of = plan.steps.iter().filter(|s| s.key.starts_with(prefix));
@@ -19,7 +19,7 @@ fn works(plan: &Plan, prefix: &str) -> Vec<(String, bool)> {
 fn a_second_run_on_an_upgraded_cluster_has_no_work() {
     let mut plan = plan(&upgrade(), &inventory(3, 5));
     let probes = probes(&plan, |step| step.effect != Effect::Reads && !step.prepares);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert_eq!(plan.changes(), 0, "{:#?}", plan.steps.iter().find(|s| s.changes()));
     assert!(!plan.has_work());
     let why = |key| plan.step(id(&plan, key)).work.clone();
@@ -35,7 +35,7 @@ fn one_worker_left_is_drained_upgraded_and_uncordoned_and_no_other() {
     let mut plan = plan(&upgrade(), &inventory(3, 5));
     let left = |step: &Step| step.node.as_deref() == Some("w3") && step.action == "install kubelet";
     let probes = probes(&plan, |step| step.effect != Effect::Reads && !step.prepares && !left(step));
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     let wanted = |action: &str| {
         matches!(action, "drain" | "install kubelet" | "restart kubelet" | "wait healthy" | "uncordon")
     };
@@ -54,7 +54,7 @@ fn one_worker_left_is_drained_upgraded_and_uncordoned_and_no_other() {
 fn a_fresh_cluster_has_all_of_it_to_do() {
     let mut plan = plan(&upgrade(), &inventory(1, 2));
     let probes = probes(&plan, |step| step.action == "uncordon" || step.action == "restart kubelet");
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     let idle: Vec<&str> = plan.steps.iter().filter(|s| !s.work.is_wanted()).map(|s| s.key.as_str()).collect();
     assert_eq!(idle, ["preflight/check-nodes-ready"]);
     assert_eq!(
@@ -99,7 +99,7 @@ fn a_run_over_several_versions_does_not_go_back_to_one_of_them() {
         let mut probes = probes(&plan, |step| step.action == "restart kubelet" || step.action == "uncordon");
         probes.insert(id(&plan, "s/w1/install-kubelet"), first);
         probes.insert(id(&plan, "s/w1/install-kubelet#2"), second);
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         let wanted: Vec<bool> = plan.steps.iter().map(|step| step.work.is_wanted()).collect();
         assert_eq!(wanted, [[is_first; 4], [is_second; 4]].concat());
     }
@@ -110,7 +110,7 @@ fn what_could_not_be_asked_runs() {
     let mut plan = plan(&upgrade(), &inventory(1, 1));
     let mut probes = probes(&plan, |step| step.effect != Effect::Reads && !step.prepares);
     probes.insert(id(&plan, "workers/w1/install-kubelet"), Err(Failure::transient("no route")));
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert_eq!(plan.step(id(&plan, "workers/w1/install-kubelet")).work, Work::Runs);
     assert!(plan.step(id(&plan, "workers/w1/drain")).work.is_wanted());
 }
@@ -122,7 +122,7 @@ fn a_change_in_another_lane_is_not_earlier() {
     let probes = probes(&plan, |step| {
         step.effect != Effect::Reads && !step.prepares && step.key != "workers/w1/install-kubelet"
     });
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert!(plan.step(first).work.is_wanted());
     assert!(plan.step(id(&plan, "workers/w1/wait-healthy")).work.is_wanted());
     assert!(!plan.step(id(&plan, "workers/w2/wait-healthy")).work.is_wanted());
@@ -140,7 +140,7 @@ fn one_lane_at_a_time_is_one_after_the_other() {
     for (batch, sees) in [(1, true), (2, false)] {
         let mut plan = plan(&lanes(batch), &inventory(1, 3));
         let probes = probes(&plan, |step| step.effect != Effect::Reads && step.node.as_deref() != Some("w1"));
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         let wanted = |key| plan.step(id(&plan, key)).work.is_wanted();
         assert!(!wanted("s/w1/wait-healthy"), "nothing is before it");
         assert!(wanted("s/w1/restart-kubelet"));
@@ -159,7 +159,7 @@ fn what_stands_behind_a_change_in_the_text_but_beside_it_in_the_graph_does_not_f
     ]);
     let mut plan = plan(&beside, &inventory(1, 2));
     let probes = probes(&plan, |step| step.effect != Effect::Reads && step.node.as_deref() == Some("w2"));
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     let wanted = |key| plan.step(id(&plan, key)).work.is_wanted();
     assert!(!wanted("look/w1/wait-healthy"));
     assert!(wanted("later/w1/wait-healthy"));
@@ -176,7 +176,7 @@ fn in_a_parallel_nothing_is_earlier_than_its_neighbors() {
     let after = call(HEALTHY, vec![word("node"), w1()]);
     let mut plan = plan(&program(vec![stage("s", &[], vec![free, after])]), &inventory(1, 1));
     let probes = probes(&plan, |_| false);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     let wanted: Vec<bool> = plan.steps.iter().map(|s| s.work.is_wanted()).collect();
     assert_eq!(wanted, [true, false, true]);
 }
@@ -191,7 +191,7 @@ fn a_change_without_a_node_is_a_change_of_anything() {
     ];
     let mut plan = plan(&program(vec![stage("s", &[], steps)]), &inventory(1, 1));
     let probes = probes(&plan, |_| false);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     let wanted: Vec<bool> = plan.steps.iter().map(|s| s.work.is_wanted()).collect();
     assert_eq!(wanted, [false, true, true]);
 }
@@ -208,7 +208,7 @@ fn stages_may_be_written_in_any_order() {
         &inventory(1, 1),
     );
     let probes = probes(&plan, |_| false);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert!(plan.step(id(&plan, "look/wait-healthy")).work.is_wanted());
 }
 
@@ -223,7 +223,7 @@ fn what_a_check_has_seen_before_the_run_says_nothing_behind_a_change() {
     for is_done in [false, true] {
         let mut plan = plan(&program(stages.clone()), &inventory(1, 1));
         let probes = probes(&plan, |_| is_done);
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         let work = |key| plan.step(id(&plan, key)).work.clone();
         let seen = Work::Done("5 nodes ready".into());
         assert_eq!(work("before/check-nodes-ready"), seen);
@@ -258,7 +258,7 @@ fn a_check_that_fails_now_is_reported_even_after_a_change_unless_it_waits_for_an
         }
         let mut probes = probes(&plan, |_| false);
         probes.insert(check, Err(Failure::last("w1 is not ready")));
-        let ignored = forecast(&mut plan, &probes);
+        let ignored = expect_work(&mut plan, &probes);
         assert_eq!(plan.fails_now.contains(&check), is_reported);
         assert_eq!(ignored.contains(&check), !is_reported);
         let shown = show(&plan, &inventory(1, 1));
@@ -275,7 +275,7 @@ fn a_drained_node_is_drained_again_after_an_uncordon() {
     let lanes = each(set(Set::Workers), [upgrade(), upgrade()].concat());
     let mut plan = plan(&program(vec![stage("s", &[], vec![Stmt::Each(Box::new(lanes))])]), &inventory(1, 1));
     let probes = probes(&plan, |step| step.action == "drain");
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert!(!plan.step(id(&plan, "s/w1/drain")).work.is_wanted());
     assert!(plan.step(id(&plan, "s/w1/drain#2")).work.is_wanted());
     assert_eq!(plan.holds, ["drained(w1)"]);
@@ -302,7 +302,7 @@ fn planned(lane: &'static str, is_done: impl Fn(&Step) -> bool) -> Plan {
     let program = checked.program.unwrap_or_else(|| panic!("{lane}\n{:#?}", checked.diagnostics));
     let mut plan = crate::plan::build(&program, &inventory(1, 1), &[]).expect("a plan");
     let probes = probes(&plan, is_done);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     plan
 }
 
@@ -372,7 +372,7 @@ fn a_snapshot_is_for_any_change_after_it() {
         let steps = [vec![call(SNAPSHOT, vec![on("cp1")])], later].concat();
         let mut plan = plan(&program(vec![stage("s", &[], steps)]), &inventory(1, 1));
         let probes = probes(&plan, |step| done.contains(&step.action.as_str()));
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         plan.step(id(&plan, "s/etcd-snapshot")).work.is_wanted()
     };
     assert!(is_saved(vec![command("cp1")], &[]));
@@ -401,7 +401,7 @@ fn a_run_for_one_worker_saves_nothing_for_the_nodes_that_are_left_out() {
     inventory.only = vec!["w2".into()];
     let mut plan = plan(&upgrade(), &inventory);
     let probes = probes(&plan, |_| false);
-    forecast(&mut plan, &probes);
+    expect_work(&mut plan, &probes);
     assert!(plan.step(id(&plan, "workers/w2/install-kubelet")).work.is_wanted());
     assert!(!plan.step(id(&plan, "backup/etcd-snapshot")).work.is_wanted());
 }
@@ -506,7 +506,7 @@ fn a_new_verb_restarts_after_a_change_of_settings_if_its_header_has_the_kind() {
         let program = checked.program.unwrap_or_else(|| panic!("{:#?}", checked.diagnostics));
         let mut plan = crate::plan::build(&program, &inventory(1, 1), &[]).expect("a plan");
         let probes = probes(&plan, |step| step.action == "restart runtime");
-        forecast(&mut plan, &probes);
+        expect_work(&mut plan, &probes);
         let stored: Plan = serde_json::from_str(&serde_json::to_string(&plan).unwrap()).unwrap();
         assert_eq!(stored.steps, plan.steps, "a stored plan keeps the kind of a new verb");
         plan.step(id(&plan, "s/w1/restart-runtime")).work.is_wanted()

@@ -16,12 +16,12 @@
 
 use std::collections::HashSet;
 
-use super::{Forecast, StepFacts};
+use super::{Expectation, StepFacts};
 use crate::claim::Name;
 use crate::plan::expand::changes_node;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, service};
 
-impl Forecast<'_> {
+impl Expectation<'_> {
     /// Marks the preparations that have work: those that a step with work uses, and those that are a `purpose`.
     pub(super) fn prepare(&self, counts: &[bool], purposes: &[bool], wanted: &mut [bool]) {
         let is_ready = self.ready(wanted);

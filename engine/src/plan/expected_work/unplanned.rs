@@ -1,6 +1,6 @@
-//! Continues the forecast during a run, when a step has work although the plan expected none.
+//! Finds the other steps that get work during a run, when a step has work although the plan expected none.
 
-use super::{Forecast, Order, stands_alone};
+use super::{Expectation, Order, stands_alone};
 use crate::plan::{Plan, StepId, Work};
 
 /// Returns the steps that get work because the probe of `found` has found some, in the order in which they run: its
@@ -11,17 +11,17 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     let at = found.0 as usize;
     let order = Order::of(plan);
     let is_done = |id: StepId| id != found && matches!(plan.step(id).work, Work::Done(_));
-    let forecast =
-        Forecast::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
+    let expectation =
+        Expectation::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
     let is_planned = |id: StepId| plan.step(id).work.is_wanted();
     let is_open = |id: StepId| matches!(plan.step(id).work, Work::Done(_) | Work::Unused(_)) && can_run(id);
     let open: Vec<bool> = plan.ids().map(is_open).collect();
-    let mut counts = forecast.blocks.without_attached(&open);
+    let mut counts = expectation.blocks.without_attached(&open);
     counts[at] = true;
 
     if plan.step(found).prepares {
         let mut wanted: Vec<bool> = plan.ids().map(|id| is_planned(id) && can_run(id)).collect();
-        forecast.prepare(&counts, &forecast.purposes(), &mut wanted);
+        expectation.prepare(&counts, &expectation.purposes(), &mut wanted);
         if !wanted[at] {
             return Vec::new();
         }
@@ -30,8 +30,8 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     let mut wanted = vec![false; plan.steps.len()];
     wanted[at] = true;
     loop {
-        forecast.complete(&counts, &vec![false; plan.steps.len()], &mut wanted);
-        if !add_attached(&forecast, found, &open, (&mut counts, &mut wanted)) {
+        expectation.complete(&counts, &vec![false; plan.steps.len()], &mut wanted);
+        if !add_attached(&expectation, found, &open, (&mut counts, &mut wanted)) {
             return order.steps.iter().copied().filter(|id| wanted[id.0 as usize]).collect();
         }
     }
@@ -39,12 +39,12 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
 
 /// Adds the attached steps whose points have got work to the steps that count and that are wanted. Returns whether there are any.
 fn add_attached(
-    forecast: &Forecast<'_>,
+    expectation: &Expectation<'_>,
     found: StepId,
     open: &[bool],
     (counts, wanted): (&mut [bool], &mut [bool]),
 ) -> bool {
-    let Forecast { plan, blocks, .. } = forecast;
+    let Expectation { plan, blocks, .. } = expectation;
     let can_run: Vec<bool> = plan.steps.iter().map(|step| !matches!(step.work, Work::NotNeeded(_))).collect();
     let needed = blocks.all().zip(blocks.needed(&can_run, wanted)).filter(|(_, is_needed)| *is_needed);
     // A point that only reads is not repeated.
