@@ -25,6 +25,30 @@ pub struct Finding {
     /// A suggestion for the user.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub hint: String,
+    /// The value of a parameter that settles the finding.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub offer: Option<Box<Offer>>,
+}
+
+/// The value of a parameter that settles a finding. At a terminal, kup asks whether to set it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Offer {
+    /// The name of the parameter.
+    pub param: String,
+    /// Its value, as `--set` takes it.
+    pub value: String,
+    /// One short question. A yes sets the value.
+    pub question: String,
+    /// What was found. [`Finding::offered`] fills it in.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub reason: String,
+}
+
+impl Offer {
+    /// Creates an offer.
+    pub fn new(param: impl Into<String>, value: impl Into<String>, question: impl Into<String>) -> Offer {
+        Offer { param: param.into(), value: value.into(), question: question.into(), reason: String::new() }
+    }
 }
 
 /// A finding that a person has accepted for one run.
@@ -50,6 +74,17 @@ impl Finding {
     /// Adds what a person can do about it.
     pub fn with_hint(self, hint: impl Into<String>) -> Finding {
         Finding { hint: hint.into(), ..self }
+    }
+
+    /// Adds the value that settles it. The hint must name this value too, because kup asks only at a terminal.
+    pub fn with_offer(self, offer: Offer) -> Finding {
+        Finding { offer: Some(Box::new(offer)), ..self }
+    }
+
+    /// Returns its offer, with the finding as the reason.
+    pub fn offered(&self) -> Option<Offer> {
+        let offer = self.offer.as_deref()?.clone();
+        Some(Offer { reason: self.message(), ..offer })
     }
 
     /// Returns the sentence with the places.
@@ -125,6 +160,7 @@ mod tests {
             text: text.into(),
             never: String::new(),
             hint,
+            offer: None,
         }
     }
 

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::culprit::Culprit;
 use crate::event::{Class, Failure};
+use crate::finding::Offer;
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
@@ -169,6 +170,7 @@ impl Failure {
 pub struct Note {
     sentence: String,
     warnings: Vec<String>,
+    offers: Vec<Offer>,
 }
 
 impl Note {
@@ -176,7 +178,18 @@ impl Note {
     pub fn of_step(value: &Value, warnings: Option<&[String]>) -> Note {
         let sentence = if *value == Value::None { String::new() } else { value.to_string() };
         let warnings = warnings.map_or_else(|| old::warnings(&sentence), <[String]>::to_vec);
-        Note { sentence, warnings }
+        Note { sentence, warnings, offers: Vec::new() }
+    }
+
+    /// Adds the values that settle its warnings.
+    pub fn with_offers(mut self, offers: impl IntoIterator<Item = Offer>) -> Note {
+        self.offers.extend(offers);
+        self
+    }
+
+    /// Returns the values that settle its warnings.
+    pub fn offers(&self) -> &[Offer] {
+        &self.offers
     }
 
     /// Adds warnings.
@@ -201,7 +214,9 @@ impl Note {
 
     /// Changes the message and each warning.
     pub fn map(&self, change: impl Fn(&str) -> String) -> Note {
-        Note::from(change(self.text())).with_warnings(self.warnings.iter().map(|warning| change(warning)))
+        let warnings = self.warnings.iter().map(|warning| change(warning));
+        let offers = self.offers.iter().map(|offer| Offer { reason: change(&offer.reason), ..offer.clone() });
+        Note::from(change(self.text())).with_warnings(warnings).with_offers(offers)
     }
 }
 
@@ -222,7 +237,9 @@ like_text!(Note, sentence);
 
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {
-    use super::{Awaited, BECAUSE, Culprit, Deserialize, Note, Reason, Serialize, WAITING_FOR, WARNING};
+    use super::{
+        Awaited, BECAUSE, Culprit, Deserialize, Note, Offer, Reason, Serialize, WAITING_FOR, WARNING,
+    };
 
     /// A journal has only the sentence, unless it needs the parts to be read correctly.
     #[derive(Clone, Serialize, Deserialize)]
@@ -257,28 +274,39 @@ mod old {
         }
     }
 
-    /// A stored plan has only the sentence, unless it needs the list to be read correctly.
+    /// A stored plan has only the sentence, unless it needs the lists to be read correctly.
     #[derive(Serialize, Deserialize)]
     #[serde(untagged)]
     pub(super) enum StoredNote {
         Sentence(String),
-        Parts { sentence: String, warnings: Vec<String> },
+        Parts {
+            sentence: String,
+            warnings: Vec<String>,
+            #[serde(default, skip_serializing_if = "Vec::is_empty")]
+            offers: Vec<Offer>,
+        },
     }
 
     impl From<StoredNote> for Note {
         fn from(stored: StoredNote) -> Note {
             match stored {
-                StoredNote::Sentence(sentence) => Note { warnings: warnings(&sentence), sentence },
-                StoredNote::Parts { sentence, warnings } => Note { sentence, warnings },
+                StoredNote::Sentence(sentence) => {
+                    Note { warnings: warnings(&sentence), sentence, offers: Vec::new() }
+                }
+                StoredNote::Parts { sentence, warnings, offers } => Note { sentence, warnings, offers },
             }
         }
     }
 
     impl From<Note> for StoredNote {
         fn from(note: Note) -> StoredNote {
-            match warnings(&note.sentence) == note.warnings {
+            match warnings(&note.sentence) == note.warnings && note.offers.is_empty() {
                 true => StoredNote::Sentence(note.sentence),
-                false => StoredNote::Parts { sentence: note.sentence, warnings: note.warnings },
+                false => StoredNote::Parts {
+                    sentence: note.sentence,
+                    warnings: note.warnings,
+                    offers: note.offers,
+                },
             }
         }
     }

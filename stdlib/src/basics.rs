@@ -10,7 +10,7 @@ pub use async_trait::async_trait;
 pub use dsl::value::{Minor, Value, Version};
 pub use engine::culprit::Culprit;
 pub use engine::event::{Class, Failure};
-pub use engine::finding::Finding;
+pub use engine::finding::{Finding, Offer};
 pub use engine::inventory::{Inventory, Node, PackageManager};
 pub use engine::reason::{Note, Reason};
 pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};

@@ -129,10 +129,11 @@ impl Findings {
         let warnings: Vec<Finding> = self.warnings.into_iter().map(hinted).collect();
         let against = self.named.into_iter().chain(self.against.into_iter().map(nameless));
         let against: Vec<Finding> = against.map(hinted).collect();
+        let offers: Vec<Offer> = warnings.iter().filter_map(Finding::offered).collect();
         let warnings = advised(warnings, &against);
         if against.is_empty() {
             let text = std::iter::once(summary).chain(notes).collect::<Vec<_>>().join("; ");
-            return Ok(Note::from(text).with_warnings(warnings));
+            return Ok(Note::from(text).with_warnings(warnings).with_offers(offers));
         }
         let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
         let more = warnings.chain(notes).collect::<Vec<_>>().join("\n");

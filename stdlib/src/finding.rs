@@ -201,6 +201,7 @@ impl FindingKind {
             leads: false,
             never: self.never.to_string(),
             hint: String::new(),
+            offer: None,
         }
     }
 

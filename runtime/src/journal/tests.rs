@@ -202,6 +202,7 @@ fn events() -> Vec<(u64, Event)> {
         leads: true,
         never: "it cannot work".into(),
         hint: "free some space".into(),
+        offer: None,
     };
     let failure = Failure { findings: vec![finding], ..Failure::unknown("ssh \"ended\"\nwith 255") };
     let failure = failure.with_output("a\tb").with_hint("look at w1");

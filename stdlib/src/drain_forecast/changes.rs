@@ -4,6 +4,8 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use engine::finding::Offer;
+
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
 use super::timeline::{BlockedPods, Seen};
@@ -72,7 +74,25 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     drains
 }
 
+/// Returns the offer for [`SURGE`].
+pub(crate) fn surge_offer() -> Offer {
+    let question =
+        "Start a second pod first? Each Deployment with one replica then runs two pods for a moment.";
+    Offer::new("surge", "true", question)
+}
+
 impl PlanForecast {
+    /// Returns an offer for each blocked drain that a second pod frees.
+    pub fn offers(&self) -> Vec<Offer> {
+        let mut offers = Vec::new();
+        for cause in self.drains.iter().flat_map(|drain| &drain.causes) {
+            if cause.fix == SURGE {
+                offers.push(Offer { reason: cause.text.clone(), ..surge_offer() });
+            }
+        }
+        offers
+    }
+
     /// Returns what helps against each blocked drain.
     pub fn fixes(&self) -> impl Iterator<Item = &str> {
         self.drains.iter().flat_map(|drain| &drain.causes).map(|cause| cause.fix.as_str())

@@ -47,7 +47,7 @@ use crate::scheduling::webhooks::{self, Webhook};
 use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
-pub(crate) use self::changes::SURGE;
+pub(crate) use self::changes::{SURGE, surge_offer};
 pub use self::cluster::Cluster;
 pub use self::dangers::{Danger, DangerKind};
 pub use self::impact::Impact;

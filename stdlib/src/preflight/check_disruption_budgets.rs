@@ -9,7 +9,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 
 use crate::checks::MOST_NAMED;
-use crate::drain_forecast::{self, SURGE};
+use crate::drain_forecast::{self, SURGE, surge_offer};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
 use crate::scheduling::budget_operators::{self, Operator};
@@ -106,7 +106,7 @@ async fn try_surge(
         if freed.contains(&name) {
             findings.note(format!("{}; a second pod starts first", refusal.text));
         } else if freed_with_setting.contains(&name) {
-            findings.refuse(refusal.with_hint(SURGE));
+            findings.refuse(refusal.with_hint(SURGE).with_offer(surge_offer()));
         } else {
             findings.refuse(refusal);
         }

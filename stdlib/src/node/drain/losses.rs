@@ -220,6 +220,21 @@ impl Losses {
         Some(Reason::from(pod).because(limit))
     }
 
+    /// Returns the offer to delete the emptyDirs, if a drain refuses some.
+    pub fn offer(&self) -> Option<Offer> {
+        let refused = self.with(Decision::Refused);
+        let number = refused.iter().filter(|loss| loss.kind == LossKind::EmptyDirs).count();
+        if number == 0 {
+            return None;
+        }
+
+        let reason = format!(
+            "A drain deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
+            count(number, "application")
+        );
+        Some(Offer { reason, ..Offer::new("emptydir", "delete", "Delete the data in these emptyDirs?") })
+    }
+
     /// Returns the one failure that names all pods which must not be evicted, if there are any.
     pub fn refusal(&self) -> Option<Failure> {
         let refused = self.with(Decision::Refused);
