@@ -54,6 +54,9 @@ pub(crate) struct GlobalArgs {
     /// Prints only results and errors.
     #[arg(long, short, global = true)]
     pub(crate) quiet: bool,
+    /// Prints a row for each step of a run, and all details of its result.
+    #[arg(long, short, global = true, conflicts_with = "quiet")]
+    pub(crate) verbose: bool,
     /// The kubeconfig [default: $KUBECONFIG or ~/.kube/config].
     #[arg(long, global = true, value_name = "FILE")]
     pub(crate) kubeconfig: Option<PathBuf>,

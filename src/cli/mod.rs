@@ -36,12 +36,12 @@ impl Cli {
             (false, false) if std::io::stdout().is_terminal() => Style::Human,
             (false, _) => Style::Plain,
         };
-        Cli::with_style(style, args.quiet, global)
+        Cli::with_style(style, args.quiet, args.verbose, global)
     }
 
     /// Creates a console, and a context that reports to it.
-    pub(crate) fn with_style(style: Style, quiet: bool, global: GlobalOptions) -> Cli {
-        let console = Console::new(style, quiet, &global);
+    pub(crate) fn with_style(style: Style, quiet: bool, verbose: bool, global: GlobalOptions) -> Cli {
+        let console = Console::new(style, quiet, verbose, &global);
         Cli {
             context: Context { global, listener: Arc::new(console), passwords: Arc::new(console) },
             console,

@@ -40,7 +40,7 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
     let (sim, cluster) = choose_cluster(cli, &args.run.options())?;
     let run = RunOptions { seed: None, sim: Some(sim), ..args.run.options() };
     let global = GlobalOptions { cluster: run.cluster(), ..cli.context.global.clone() };
-    let cli = Cli::with_style(cli.console.style, cli.console.quiet, global);
+    let cli = Cli::with_style(cli.console.style, cli.console.quiet, cli.console.verbose, global);
     Job { cli, args, run, cluster }.perform()
 }
 

@@ -9,8 +9,9 @@ use operations::error::reason;
 use operations::options::GlobalOptions;
 use operations::{Error, Exit, Result, one_line, printable};
 use runtime::address::mask_logins;
-use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
+use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetwinsize, tcsetattr};
 
+use crate::layout::Layout;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
 use crate::terminal::live_view::LiveView;
 
@@ -20,6 +21,16 @@ static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
 /// Whether stdout was a terminal when kup started. A person can close it during a run.
 static IS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stdout().is_terminal());
 
+/// Whether the locale has no UTF-8. The first of these variables that has a value decides, as for the C library.
+static IS_ASCII: LazyLock<bool> = LazyLock::new(|| {
+    let values = ["LC_ALL", "LC_CTYPE", "LANG"].map(|name| std::env::var(name).unwrap_or_default());
+    let locale = values.into_iter().find(|value| !value.is_empty()).unwrap_or_default();
+    !locale.to_lowercase().replace('-', "").contains("utf8")
+});
+
+/// The width of a terminal that does not report its size, such as a serial console.
+const DEFAULT_WIDTH: usize = 80;
+
 /// The output of the process.
 #[derive(Clone, Copy)]
 pub(crate) struct Console {
@@ -27,6 +38,8 @@ pub(crate) struct Console {
     pub(crate) style: Style,
     /// Whether only results and errors are printed.
     pub(crate) quiet: bool,
+    /// Whether a terminal gets a row for each step.
+    pub(crate) verbose: bool,
     /// The options of this process, for the commands in hints.
     options: &'static GlobalOptions,
     /// The last lines of the terminal. While they show a run, all text is printed above them.
@@ -35,11 +48,20 @@ pub(crate) struct Console {
 
 impl Console {
     /// Creates the console of this process.
-    pub(crate) fn new(style: Style, quiet: bool, global: &GlobalOptions) -> Console {
+    pub(crate) fn new(style: Style, quiet: bool, verbose: bool, global: &GlobalOptions) -> Console {
         LazyLock::force(&IS_TERMINAL);
         // A console lives until the process ends.
         let options = Box::leak(Box::new(global.clone()));
-        Console { style, quiet, options, view: Box::leak(Box::default()) }
+        Console { style, quiet, verbose, options, view: Box::leak(Box::default()) }
+    }
+
+    /// Returns what the output can show now. A person can resize a terminal at any time.
+    pub(crate) fn layout(&self) -> Layout {
+        if self.style != Style::Human {
+            return Layout::UNLIMITED;
+        }
+        let columns = tcgetwinsize(io::stdout()).map_or(0, |size| usize::from(size.ws_col));
+        Layout::new(if columns == 0 { DEFAULT_WIDTH } else { columns }, *IS_ASCII)
     }
 
     /// Prints a result to stdout. The colors of kup are removed if the output does not support them. Text
@@ -48,7 +70,8 @@ impl Console {
         /// Whether stdout takes colors. A run prints many lines, and this needs several questions to the system.
         static COLORS: LazyLock<ColorChoice> = LazyLock::new(|| AutoStream::choice(&std::io::stdout()));
         // JSON and proposed commands do not pass through `printable`.
-        let text = &*mask_logins(text);
+        let text = mask_logins(text);
+        let text = &*self.layout().symbols(&text);
         if self.view.print_above(text) {
             return;
         }
@@ -83,7 +106,8 @@ impl Console {
 
     /// Prints a message to stderr, even if `--quiet` is set.
     pub(crate) fn alarm(&self, text: &str) {
-        let text = &*mask_logins(text);
+        let text = mask_logins(text);
+        let text = &*self.layout().symbols(&text);
         if !std::io::stderr().is_terminal() || !self.view.print_above(text) {
             let _ = put(anstream::stderr(), text);
         }
@@ -91,7 +115,7 @@ impl Console {
 
     /// Prints a warning on one line, unless `--quiet` is set. The text is escaped.
     pub(crate) fn warn(&self, text: &str) {
-        self.say(&format!("{YELLOW}warning{RESET}: {}", one_line(text)));
+        self.say(&self.labeled(YELLOW, "warning", &one_line(text)));
     }
 
     /// Prints a warning on one line, even if `--quiet` is set. The text is escaped.
@@ -101,7 +125,13 @@ impl Console {
 
     /// Prints a note, unless `--quiet` is set.
     pub(crate) fn note(&self, text: &str) {
-        self.say(&format!("{YELLOW}note{RESET}: {text}"));
+        self.say(&self.labeled(YELLOW, "note", text));
+    }
+
+    /// Returns a message after its label. On a terminal, it wraps.
+    fn labeled(&self, color: &str, label: &str, text: &str) -> String {
+        let text = format!("{color}{label}{RESET}: {text}");
+        if io::stderr().is_terminal() { self.layout().line(&text) } else { text }
     }
 
     /// Proposes a command, unless `--quiet` is set.
@@ -112,11 +142,11 @@ impl Console {
     /// Prints an error with its hints. The commands in the hints get the options of this process.
     pub(crate) fn error(&self, error: &Error) {
         if !error.message.is_empty() {
-            self.alarm(&format!("{RED}error{RESET}: {}", printable(&error.message)));
+            self.alarm(&self.labeled(RED, "error", &printable(&error.message)));
         }
         for hint in &error.hints {
             let hint = self.options.complete_hint(hint);
-            self.alarm(&format!("{CYAN}hint{RESET}: {}", printable(&hint)));
+            self.alarm(&self.labeled(CYAN, "hint", &printable(&hint)));
         }
     }
 
@@ -175,6 +205,7 @@ impl Console {
         // Do not lock stderr while waiting for the answer, because other threads print messages in the
         // meantime.
         let mut stderr = anstream::stderr();
+        let question = self.layout().line(question);
         let _ = write!(stderr, "{question}").and_then(|()| stderr.flush());
         let mut answer = String::new();
         let read = std::io::stdin().read_line(&mut answer);

@@ -27,8 +27,10 @@ impl<'k> Terminal<'k> {
         static OPENED: AtomicU32 = AtomicU32::new(0);
         let socket = kup.path(&format!("tmux-{}", OPENED.fetch_add(1, Ordering::Relaxed)));
         let terminal = Terminal { kup, socket };
-        let script =
-            format!("kup() {{ \"{}\" \"$@\"; }}\n{line}\necho \"exit $?\"\nexec sleep 600\n", binary());
+        let script = format!(
+            "unset LC_ALL LC_CTYPE\nexport LANG=C.UTF-8\nkup() {{ \"{}\" \"$@\"; }}\n{line}\necho \"exit $?\"\nexec sleep 600\n",
+            binary()
+        );
         std::fs::write(kup.path("in-terminal.sh"), script).unwrap();
         let size = [columns.to_string(), rows.to_string()];
         let [columns, rows] = &size;
@@ -53,6 +55,26 @@ impl<'k> Terminal<'k> {
     /// Types a line and presses Enter.
     pub(crate) fn types(&self, text: &str) {
         self.tmux(&["send-keys", text, "Enter"]);
+    }
+
+    /// Presses a key, such as `C-c`.
+    pub(crate) fn presses(&self, key: &str) {
+        self.tmux(&["send-keys", key]);
+    }
+
+    /// Returns all rows that the output has filled, also those that have left the screen.
+    pub(crate) fn rows(&self) -> Vec<String> {
+        let all = self.tmux(&["capture-pane", "-p", "-S", "-"]);
+        all.trim_end().lines().map(|row| row.trim_end().to_string()).collect()
+    }
+
+    /// Returns the lines that were too long for the terminal, so that it had to break them.
+    pub(crate) fn broken_rows(&self) -> Vec<String> {
+        let rows = self.rows();
+        let mut lines: Vec<String> =
+            self.scrolled().lines().map(|line| line.trim_end().to_string()).collect();
+        lines.retain(|line| !line.is_empty() && !rows.contains(line));
+        lines
     }
 
     /// Returns the text on the screen, without empty rows at the end.
