@@ -129,7 +129,7 @@ fn the_command_refuses_a_worse_forecast_although_the_steps_are_the_same() {
     let with_budget =
         |startup: &str| database(&format!("startup = \"{startup}\"\none_per_node = true\n{BUDGET}"));
     let mut kup = Kup::new().with("c.toml", with_budget("2m"));
-    let run = command(&request(&kup, &format!("{UP} --set health=warn")), "run std/kubeadm-minor") + " --yes";
+    let run = command(&request(&kup, &format!("{UP} --set health=warn")), "upgrade v1.3") + " --yes";
     for (shape, why) in [
         (database("startup = \"2m\"\none_per_node = true"), "db/postgres has no ready pod"),
         (with_budget("10m"), "the run takes about "),
@@ -159,7 +159,7 @@ fn each_command_after_the_run_works_with_the_settings_of_the_run() {
     let page =
         request(&kup, &format!("{UP} --values v.toml --set url=https://a.example/,https://b.example/"));
     kup.enter(&(command(&page, "rehearse") + " --seeds 0")).exits(0);
-    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0);
+    kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(0);
     let run = last_run(&kup);
     let afterwards = |playbook: &str| command(&page, &format!("run std/{playbook}")).replace("RUN", &run);
     kup.enter(&(afterwards("validate") + " --yes")).exits(0).says("https://b.example/");
@@ -174,7 +174,7 @@ fn each_command_after_the_run_works_with_the_settings_of_the_run() {
 fn the_cluster_can_go_back_from_a_paused_run() {
     let kup = Kup::new().with("c.toml", database(""));
     let page = request(&kup, &format!("{UP} --set 'canary_question=Is all well?'"));
-    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(3);
+    kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(3);
     let run = last_run(&kup);
     kup.enter(&(command(&page, "abort") + " --yes"));
     kup.enter(&(command(&page, "run std/rollback-control-plane").replace("RUN", &run) + " --yes")).exits(3);
@@ -214,9 +214,9 @@ fn a_request_says_what_a_playbook_lacks() {
 #[test]
 fn no_proposal_runs_another_plan_than_the_reviewed_one() {
     let kup = Kup::new().with("c.toml", database(BUDGET));
-    let run = command(&request(&kup, UP), "run std/kubeadm-minor") + " --yes";
+    let run = command(&request(&kup, UP), "upgrade v1.3") + " --yes";
     let ran = kup.with("c.toml", database(&BUDGET.replace("= 1", "= 0"))).enter(&run).exits(4);
-    let ran = ran.says("needs a new review").says(": kup plan std/kubeadm-minor ");
+    let ran = ran.says("needs a new review").says(": kup upgrade v1.36.8 ").says(" --dry-run");
     assert!(!ran.stderr.contains("kup run"), "{}", ran.stderr);
 }
 
@@ -228,7 +228,7 @@ fn an_accepted_loss_of_data_stays_at_the_top_with_its_reason() {
         &format!("{UP} --set emptydir=delete --accept data-loss@db/postgres --why 'only a cache'"),
     );
     has(&page, &["**medium**. Accepted loss of data in db/postgres.", ": only a cache\n"]);
-    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0);
+    kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(0);
 }
 
 #[test]
@@ -248,5 +248,5 @@ fn after_a_patch_of_etcd_the_request_names_the_tag_and_its_own_snapshot() {
     let page = request(&kup, &format!("upgrade v1.37.3 --sim run:{}", last_run(&kup)));
     has(&page, &["keeps etcd at 3.6.11-0, although v1.37 comes with 3.7", "edit configmap kubeadm-config"]);
     let snapshot = page.lines().find(|line| line.ends_with(".db")).unwrap().trim();
-    kup.enter(&(command(&page, "run std/kubeadm-minor") + " --yes")).exits(0).prints(snapshot);
+    kup.enter(&(command(&page, "upgrade v1.3") + " --yes")).exits(0).prints(snapshot);
 }

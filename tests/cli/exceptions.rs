@@ -29,8 +29,7 @@ fn every_view_warns_of_a_node_that_was_left_out() {
     let kup = Kup::new().env("CLICOLOR_FORCE", "1");
     let yellow = "\x1b[33mdone, except w2";
     let ran = without_broken_worker(&kup).prints(" finished done, except w2\n").says(yellow);
-    let command =
-        format!("kup run std/kubeadm-minor --set target=v1.37.3 --only w2 --sim run:{}", run_id(&kup));
+    let command = format!("kup upgrade v1.37.3 --only w2 --sim run:{}", run_id(&kup));
     ran.says(&command);
     kup.run("status").prints(yellow).prints(&command);
     kup.run("runs").prints(yellow);
@@ -84,7 +83,7 @@ fn a_node_that_is_left_out_from_the_start_is_an_exception_too() {
 fn a_lost_node_is_named_also_with_quiet() {
     let kup = Kup::new();
     kup.run(&format!("{UPGRADE} --fault F57@w2 --quiet")).exits(0).says(" is done, except w2\n");
-    let command = "if the lost node joins again: kup run std/kubeadm-minor --set target=v1.37.3 --only w2 ";
+    let command = "if the lost node joins again: kup upgrade v1.37.3 --only w2 ";
     kup.run("status").prints("nodes: 3 of 4 done, 1 lost\n").prints(command);
     let status = kup.run("status --json").json().remove(0);
     assert_eq!((&status["except"], &status["next"]), (&json!({"w2": "lost"}), &json!([])));

@@ -150,7 +150,7 @@ impl GlobalOptions {
         if *kind != Some(Kind::Upgrade) && playbook.is_none() {
             return line.clone();
         }
-        let has_cluster = ["--sim", "--hosts"].iter().any(|option| has_option(line, option));
+        let has_cluster = ["--sim", "--ssh", "--hosts"].iter().any(|option| has_option(line, option));
         let cluster = if has_cluster { "" } else { self.cluster.as_str() };
         self.complete(&format!("{line}{cluster}"))
     }

@@ -5,6 +5,8 @@ pub mod hint;
 pub mod run;
 pub mod sim;
 pub mod stored;
+mod upgrade_form;
 
 pub use self::global::GlobalOptions;
 pub use self::run::RunOptions;
+pub use self::upgrade_form::UpgradeForm;

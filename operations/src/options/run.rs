@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::global::GlobalOptions;
 use crate::options::sim::{DEFAULT_SHAPE, with_path};
+use crate::options::upgrade_form::UpgradeForm;
 use crate::shell_word;
 
 /// A playbook with its parameters and its cluster. Each field has the name of its option.
@@ -44,12 +45,18 @@ pub struct RunOptions {
     pub accept: Vec<String>,
     /// The reasons for `accept`: one for all findings, or one for each.
     pub why: Vec<String>,
+    /// How ssh reaches the nodes, such as `ubuntu@InternalIP`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ssh: Option<String>,
     /// The hosts file.
     pub hosts: Option<PathBuf>,
     /// Whether kup uses only the hosts file and no kubeconfig.
     pub no_cluster: bool,
     /// Whether each approval gets a code.
     pub approval_codes: bool,
+    /// What the user has written, if `kup upgrade` has chosen the playbook.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub upgrade: Option<UpgradeForm>,
 }
 
 impl RunOptions {
@@ -83,17 +90,34 @@ impl RunOptions {
 
     /// Returns the same command without the options by which it reaches its cluster.
     pub fn words(&self, verb: &str) -> String {
-        format!("kup {verb}{}", self.arguments())
+        match (&self.upgrade, verb) {
+            (Some(form), "run") => form.words(self),
+            (Some(form), "plan") => form.words(self) + " --dry-run",
+            _ => format!("kup {verb}{}", self.arguments()),
+        }
+    }
+
+    /// Returns the same options for a command that names the playbook, also if `kup upgrade` has chosen it.
+    pub fn as_playbook(&self) -> RunOptions {
+        RunOptions { upgrade: None, ..self.clone() }
+    }
+
+    /// Returns the same options for a command that is entered days later. Then `v1.37` can mean a newer patch.
+    pub fn with_exact_version(mut self) -> RunOptions {
+        if let Some(form) = &mut self.upgrade {
+            form.version = form.target.clone();
+        }
+        self
     }
 
     /// Returns the options that choose the cluster of a new run, such as ` --sim 3+5@v1.33.4`. They begin with a space.
     pub fn cluster(&self) -> String {
-        let RunOptions { sim, hosts, no_cluster, .. } = self.clone().corrected();
-        RunOptions { sim, hosts, no_cluster, ..RunOptions::default() }.arguments()
+        let RunOptions { sim, ssh, hosts, no_cluster, .. } = self.clone().corrected();
+        RunOptions { sim, ssh, hosts, no_cluster, ..RunOptions::default() }.arguments()
     }
 
     /// Returns the playbook and the options, each after a space.
-    fn arguments(&self) -> String {
+    pub(super) fn arguments(&self) -> String {
         // Without `..`, the compiler reports a new field that is missing here.
         let RunOptions {
             file,
@@ -110,9 +134,11 @@ impl RunOptions {
             seed,
             accept,
             why,
+            ssh,
             hosts,
             no_cluster,
             approval_codes,
+            upgrade: _,
         } = self.clone().corrected();
         let flag = |name: &str, is_set: bool| if is_set { format!(" {name}") } else { String::new() };
         [
@@ -130,6 +156,7 @@ impl RunOptions {
             option("--seed", seed.filter(|seed| *seed != 0).map(|seed| seed.to_string())),
             option("--accept", accept),
             option("--why", why),
+            option("--ssh", ssh),
             option("--hosts", hosts),
             flag("--no-cluster", no_cluster),
             flag("--approval-codes", approval_codes),

@@ -69,7 +69,7 @@ pub fn save_run_options(folder: &RunDir, args: &RunOptions) {
 /// Returns the options that started a run, with paths relative to the current folder. They do not include `--key`, because
 /// the key belongs to that run: kup refuses it for another request. Runs of kup 0.1.0 have no such file.
 pub fn load_run_options(folder: &RunDir) -> Option<RunOptions> {
-    let args = folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.with_paths(short);
+    let args = folder.read_json::<RunOptions>(COMMAND_FILE).ok()?.with_paths(short).with_exact_version();
     Some(if args.sim.is_some() { on_same_cluster(args, folder) } else { args })
 }
 
@@ -78,14 +78,18 @@ pub(crate) fn is_run_of(folder: &RunDir, args: &RunOptions) -> bool {
     load_run_options(folder).is_some_and(|run| run.sim.is_none()) && has_playbook_of(folder, args)
 }
 
-/// Returns whether a stored run has the same playbook.
+/// Returns whether a stored run has the same playbook. `kup upgrade` can choose another one for the nodes that are left.
 pub(crate) fn has_playbook_of(folder: &RunDir, args: &RunOptions) -> bool {
     let named = |file: PathBuf| match file.exists() {
         true => short(absolute(&file).unwrap_or(file)),
         false => file,
     };
     let file = args.clone().corrected().file.map(named);
-    load_run_options(folder).is_some_and(|run| run.file == file)
+    let Some(run) = load_run_options(folder) else { return false };
+    match (&run.upgrade, &args.upgrade) {
+        (Some(one), Some(other)) if one.target == other.target => true,
+        _ => run.file == file,
+    }
 }
 
 /// Stores options in the folder of a run. A user can also give them again, so an error does not stop the run.

@@ -320,6 +320,7 @@ impl LaterRuns<'_> {
             path: if with.is_empty() { Vec::new() } else { self.args.path.clone() },
             with,
             without: self.args.without.clone(),
+            ssh: self.args.ssh.clone(),
             hosts: self.args.hosts.clone(),
             sim: self.args.sim.clone(),
             ..RunOptions::default()

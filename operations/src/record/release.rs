@@ -36,6 +36,7 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
         file: Some(PLAYBOOK.into()),
         without: old.without.clone(),
         sim: old.sim.clone(),
+        ssh: old.ssh.clone(),
         hosts: old.hosts.clone(),
         no_cluster: old.no_cluster,
         ..RunOptions::default()

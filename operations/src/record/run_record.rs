@@ -17,11 +17,11 @@ use runtime::local_files;
 use crate::options::stored::load_run_options;
 use crate::options::{GlobalOptions, RunOptions};
 use crate::record::cluster_name::ClusterName;
-use crate::record::key;
 use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
 use crate::record::summary::{Attempt, FailedAttempt, RunSummary};
 use crate::record::time_spent::TimeSpent;
+use crate::record::{key, node_progress};
 use crate::wording::said_by;
 use crate::{Context, Error, Exit, Result, one_line};
 
@@ -254,6 +254,13 @@ impl RunRecord {
             if let Event::SettingsChanged(new) = event {
                 new.settings.iter().for_each(|(name, value)| args.set_value(name, value));
             }
+        }
+
+        // Once all nodes have the version, `kup upgrade` chooses the playbook for a patch, which cannot finish this run.
+        if let Some(form) = &args.upgrade
+            && node_progress::of_run(self).iter().all(|node| node.version.as_ref() == Some(&form.target))
+        {
+            args.upgrade = None;
         }
         Some(args)
     }

@@ -55,6 +55,9 @@ pub(crate) struct RunArgs {
     /// The reason for `--accept`, for the plan and the report. Once for all findings, or once for each.
     #[arg(long, value_name = "TEXT", requires = "accept")]
     pub(crate) why: Vec<String>,
+    /// How ssh reaches the nodes, e.g. `ubuntu@InternalIP`; also with ExternalIP, Hostname or Name [default: Name].
+    #[arg(long, value_name = "DESTINATION", conflicts_with = "no_cluster")]
+    pub(crate) ssh: Option<String>,
     /// A hosts file with ssh names and roles of nodes; see `kup doc hosts`.
     #[arg(long, value_name = "FILE", conflicts_with = "sim")]
     pub(crate) hosts: Option<PathBuf>,
@@ -98,6 +101,7 @@ impl RunArgs {
             seed,
             accept,
             why,
+            ssh,
             hosts,
             no_cluster,
             approval_codes,
@@ -117,9 +121,11 @@ impl RunArgs {
             seed,
             accept,
             why,
+            ssh,
             hosts,
             no_cluster,
             approval_codes,
+            upgrade: None,
         }
     }
 }

@@ -41,7 +41,7 @@ fn a_proposed_command_has_the_same_hosts_and_cluster() {
 fn a_proposed_command_has_all_options() {
     let line = "kup run a.kup --with std/ceph --set a=1 --set b=2 --set-file c=c.txt --values v.toml --path lib --without w1 \
                 --without w2 --only w3,w4 --sim 1+4 --fault F26@w2 --answer date=today --seed 3 --accept swap@w3 \
-                --why off --approval-codes";
+                --why off --ssh ops@InternalIP --approval-codes";
     let Command::Run(run) = Args::parse_from(line.split(' ')).command else { panic!("not run") };
     assert_eq!(run.args.options().words("run"), line);
 }

@@ -17,7 +17,7 @@ use runtime::port::Ports;
 use serde::Serialize;
 use stdlib::release::{missing_release, support_ended};
 
-use super::{Options, dry_run_line, with_target};
+use super::{Options, with_target};
 use crate::cli::Cli;
 use crate::report::typed_line;
 use crate::style::{BOLD, RESET, Style, YELLOW};
@@ -77,8 +77,9 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
     }
     checked?;
     for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
-        let args = row.args.map(|args| RunOptions { file: Some(row.version.into()), ..args });
-        args.into_iter().for_each(|args| console.next(&dry_run_line(cli, args)));
+        if let Some(args) = row.args {
+            console.next(&args.command("plan", &cli.context.global));
+        }
     }
     Ok(Exit::Done)
 }
@@ -117,7 +118,7 @@ impl Row {
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
-            with_target(args, &target, options)
+            with_target(args, &target.version, &target, options)
         });
         match args {
             Ok(args) => row.args = Some(args),

@@ -6,7 +6,7 @@ mod list;
 use std::path::Path;
 
 use operations::library::shipped::Shipped;
-use operations::options::RunOptions;
+use operations::options::{RunOptions, UpgradeForm};
 use operations::plan::params::today;
 use operations::playbook::compile;
 use operations::upgrade::cluster_kind::read_cluster;
@@ -47,7 +47,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
         Some(target) => target,
         None => Target::choose(&read_cluster(&cli.context, &command.args)?, &wanted)?,
     };
-    command.args = with_target(&command.args, &target, &options)?;
+    command.args = with_target(&command.args, &version.to_string_lossy(), &target, &options)?;
     target.reasons.iter().for_each(|reason| cli.console.note(&one_line(reason)));
     let minor = wanted.minor();
     let ended = support_ended(minor, today()).map(|day| {
@@ -55,19 +55,19 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     });
     ended.or(target.warning).iter().for_each(|warning| cli.console.warn(warning));
     let same_as = |line: &str| cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
-    let plan_line = command.args.command("plan", &cli.context.global);
+    let plan_line = command.args.as_playbook().command("plan", &cli.context.global);
     if dry_run || form.markdown || form.steps {
         same_as(&format!("{plan_line}{}", form.words()));
         return plan::plan(cli, &command.args, &form, false);
     }
     same_as(&run_line(cli, &command));
-    let with_dry_run = RunOptions { file: Some(version), ..command.args.clone() };
-    cli.console.must_be_able_to_ask(command.yes, &dry_run_line(cli, with_dry_run))?;
+    cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;
     run::run(cli, &command)
 }
 
-/// Returns the options of the run for a target. Fails if its playbook has no parameter for one of the options.
-fn with_target(args: &RunOptions, target: &Target, options: &Options) -> Result<RunOptions> {
+/// Returns the options of the run for a target, which the user has written as `typed`.
+/// Fails if its playbook has no parameter for one of the options.
+fn with_target(args: &RunOptions, typed: &str, target: &Target, options: &Options) -> Result<RunOptions> {
     let Target { playbook: playbook @ Shipped { name, .. }, version, .. } = target;
     let mut set = vec![format!("target={version}")];
     for (param, value) in options {
@@ -81,12 +81,15 @@ fn with_target(args: &RunOptions, target: &Target, options: &Options) -> Result<
         set.push(format!("{param}={value}"));
     }
     set.extend(args.set.iter().cloned());
-    Ok(RunOptions { file: Some(Path::new("std").join(name)), set, ..args.clone() })
+
+    let options = options.iter().map(|(param, _)| param.to_string()).collect();
+    let upgrade = Some(UpgradeForm { version: typed.to_string(), target: version.clone(), options });
+    Ok(RunOptions { file: Some(Path::new("std").join(name)), set, upgrade, ..args.clone() })
 }
 
 /// Returns the `kup run` command with all its options.
 fn run_line(cli: &Cli, command: &NewRun) -> String {
-    let mut line = command.args.command("run", &cli.context.global);
+    let mut line = command.args.as_playbook().command("run", &cli.context.global);
     line.extend(command.forecast.as_ref().map(|forecast| format!(" --forecast {forecast}")));
     for (option, value) in
         [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)]
@@ -97,10 +100,4 @@ fn run_line(cli: &Cli, command: &NewRun) -> String {
         [(command.stay, " --stay"), (command.yes, " --yes"), (cli.console.style == Style::Json, " --json")];
     line.extend(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
     line
-}
-
-/// Returns the command that shows the plan for the version in `args.file`.
-fn dry_run_line(cli: &Cli, mut args: RunOptions) -> String {
-    args.set.retain(|pair| !pair.starts_with("target="));
-    args.command("upgrade", &cli.context.global) + " --dry-run"
 }
