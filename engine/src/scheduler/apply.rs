@@ -85,6 +85,7 @@ impl State {
         self.changes.add(plan, event);
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
+
         match event {
             Event::RunStarted => self.started = true,
             Event::RunResumed { .. } => self.resume(),
@@ -103,7 +104,9 @@ impl State {
                 self.close_gates();
             }
             Event::NodeRollbackEnded { complete, .. } => {
-                if let Some(lane) = self.node_rollback.take().filter(|_| *complete) {
+                if let Some(lane) = self.node_rollback.take()
+                    && *complete
+                {
                     self.rolled_back_lanes.insert(lane);
                     self.scope_mut(lane).begun = false;
                 }
@@ -215,6 +218,7 @@ impl State {
         self.mode = if self.rollback_started { Mode::RollingBack } else { Mode::Going };
         self.failed_in_a_row = 0;
         self.close_gates();
+
         for open in self.hooks.values_mut() {
             open.stopped = false;
             open.waits.clear();
@@ -225,6 +229,7 @@ impl State {
         for scope in &mut self.scopes {
             scope.failed = false;
         }
+
         for record in &mut self.steps {
             record.tries.outages = 0;
             // The work may have started again before kup ended, so the user must decide once more.
@@ -249,11 +254,13 @@ impl State {
             self.passed_checks.retain(|(check, _)| *check != step);
             self.repeated_checks.insert(step);
         }
+
         let record = self.set(step, StepState::Running { phase: Phase::Probing });
         record.attempt = attempt;
         record.handle = None;
         record.failed = false;
         record.gave_way_to = None;
+
         if was == StepState::Undone {
             // Nothing of the earlier attempt is left, so the next probe records the state that an undo needs.
             record.undo_state = None;
@@ -284,9 +291,11 @@ impl State {
         self.absent_nodes.retain(|node| plan.step(step).node.as_ref() != Some(node));
         // Downloads can run days before the window. The checks must still run again when it opens.
         let keeps_checks = plan.step(step).only_downloads() && !plan.windows.is_empty();
+
         if plan.step(step).touches_cluster() && !keeps_checks {
             self.passed_checks.clear();
         }
+
         let record = self.set(step, StepState::Running { phase: Phase::Starting });
         record.undo_round = record.undo_attempt;
         if record.undo_state.is_none() {
@@ -320,6 +329,7 @@ impl State {
         let was_probed = self.step(step).state == StepState::Running { phase: Phase::Probing };
         self.failed_in_a_row = 0;
         self.end(now, step, StepState::Done);
+
         let record = self.step_mut(step);
         record.changed = changed;
         if plan.step(step).gives.is_some() && !was_probed {
@@ -328,6 +338,7 @@ impl State {
         if was_probed && plan.step(step).effect == Effect::Reads {
             self.passed_checks.push_back((step, Some(now)));
         }
+
         self.pass(plan, step)
     }
 
@@ -335,18 +346,22 @@ impl State {
         self.note_absence(failure);
         self.end(now, step, StepState::Failed);
         self.step_mut(step).failed = true;
+
         if let Some(lane) = plan.lane_of(plan.step(step).scope) {
             self.scope_mut(lane).failed = true;
         }
+
         if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, step)) {
             self.stops.add_failure(plan.step(step));
         }
     }
 
     fn note_absence(&mut self, failure: &Failure) {
-        self.absent_nodes.extend(
-            failure.culprit.iter().filter(|culprit| culprit.is_down).map(|culprit| culprit.name.clone()),
-        );
+        if let Some(culprit) = &failure.culprit
+            && culprit.is_down
+        {
+            self.absent_nodes.insert(culprit.name.clone());
+        }
     }
 
     fn undo_ended(&mut self, now: u64, step: StepId, state: StepState) {
@@ -399,10 +414,15 @@ impl State {
     /// Records in the scopes around a step that it starts its work.
     fn note_change(&mut self, plan: &Plan, id: StepId) {
         let step = plan.step(id);
-        if step.can_change() && !step.only_downloads() {
+        if !step.can_change() {
+            return;
+        }
+
+        if !step.only_downloads() {
             self.rolled_back_lanes.retain(|lane| plan.node_of(*lane) != plan.node_of(plan.lane_or_stage(id)));
         }
-        for scope in plan.around(step.scope).filter(|_| step.can_change()) {
+
+        for scope in plan.around(step.scope) {
             let record = self.scope_mut(scope);
             // An attached change alone makes no canary.
             record.changed |= !plan.is_attached(id);
@@ -412,11 +432,11 @@ impl State {
 
     /// Records that the node of a step has left the cluster, if the step is in the lane of this node.
     fn leave_lane_out(&mut self, plan: &Plan, id: StepId) {
-        let node = plan.subject(id);
-        for lane in
-            plan.around(plan.step(id).scope).filter(|lane| node.is_some() && plan.node_of(*lane) == node)
-        {
-            self.scope_mut(lane).left_out = true;
+        let Some(node) = plan.subject(id) else { return };
+        for lane in plan.around(plan.step(id).scope) {
+            if plan.node_of(lane) == Some(node) {
+                self.scope_mut(lane).left_out = true;
+            }
         }
     }
 
@@ -424,9 +444,11 @@ impl State {
     fn exclude_node(&mut self, plan: &Plan, node: &str, by: &str, why: &str) {
         self.excluded_nodes.push(node.to_string());
         let why = if why.is_empty() { String::new() } else { format!(": {why}") };
+
         for lane in plan.scope_ids().filter(|lane| plan.node_of(*lane) == Some(node)) {
             self.scope_mut(lane).left_out = true;
         }
+
         for id in plan.ids().filter(|id| plan.nodes_of(*id).any(|other| other == node)) {
             let state = match self.step(id).state {
                 StepState::Done | StepState::Skipped => continue,
@@ -475,6 +497,7 @@ impl State {
         let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
         // A node without a change says nothing about the change. If the lanes only read, each one counts.
         let counts = !left_out && (changed || !self.scope(each).can_change);
+
         for queue in self.queues.get_mut(&each).into_iter().flatten() {
             if queue.open.remove(&lane) && counts {
                 queue.counted += 1;
@@ -486,11 +509,13 @@ impl State {
         if !counts {
             return;
         }
+
         record.lanes_counted += 1;
         record.closed_in_batch += 1;
         if record.lanes_counted == lanes.canary {
             record.canaries_done = now;
         }
+
         if record.batch + 1 < lanes.batches.len() && record.closed_in_batch >= lanes.batches[record.batch] {
             record.batch += 1;
             record.closed_in_batch = 0;
@@ -502,6 +527,7 @@ impl State {
         self.ended += 1;
         // A step that runs again keeps its place, because the later steps still build on it.
         let ended = if self.redo.contains(&id) { self.step(id).end_place } else { self.ended };
+
         let record = self.set(id, state);
         record.end_place = ended;
         record.ended_at = Some(now);
@@ -527,7 +553,9 @@ impl State {
         self.unplanned.extend(starting());
         self.late.extend(first.iter().map(|late| LateStep { step: *late, cause }));
         self.passed_checks.retain(|(check, _)| !first.contains(check));
-        starting().for_each(|id| self.set(id, StepState::Waiting).reason = Reason::default());
+        for id in starting() {
+            self.set(id, StepState::Waiting).reason = Reason::default();
+        }
         starting().map(Vertex::Step).collect()
     }
 
@@ -554,6 +582,7 @@ impl State {
         self.repeated_checks.remove(&id);
         self.redo.remove(&id);
         self.update_deferred(plan, id);
+
         if let Some(at) = self.late.iter().position(|late| late.step == id) {
             self.late.remove(at);
             let waits = |id: &StepId| {
@@ -561,10 +590,11 @@ impl State {
             };
             return self.unplanned.iter().copied().filter(waits).map(Vertex::Step).collect();
         }
-        match std::mem::replace(&mut self.step_mut(id).passed, true) {
-            true => Vec::new(),
-            false => self.complete(plan, plan.step(id).vertex),
+        let has_passed_before = std::mem::replace(&mut self.step_mut(id).passed, true);
+        if has_passed_before {
+            return Vec::new();
         }
+        self.complete(plan, plan.step(id).vertex)
     }
 
     fn complete(&mut self, plan: &Plan, vertex: NodeIndex) -> Vec<Vertex> {

@@ -53,6 +53,8 @@ impl Scheduler {
         let Some(id) = operation.step() else { return Ok(Vec::new()) };
         let step = self.plan.step(id);
         let record = self.state.step(id);
+
+        // Select the actions, each with its key.
         let key = with_round(step.key.clone(), record.round);
         let mut actions = vec![(key, &step.action, &step.args, &step.later)];
         if let Undo::Steps(steps) = &step.undo {
@@ -70,29 +72,29 @@ impl Scheduler {
             let drain = self.plan.step(*drain);
             actions.insert(0, (format!("{}/drain", step.key), &drain.action, &drain.args, &drain.later));
         }
+
+        let is_undo = matches!(operation, Operation::Undo { .. });
         // The steps of an undo come after the change that they undo.
-        let has_new_settings = matches!(operation, Operation::Undo { .. })
-            || (step.kind == Kind::Restart && self.has_changed_node_of(id));
-        let repairs_node = matches!(operation, Operation::Undo { .. }) && self.state.node_rollback.is_some();
-        let claimed = self.claimed_drained(id).filter(|_| matches!(operation, Operation::Probe(..)));
+        let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));
+        let is_probe = matches!(operation, Operation::Probe(..));
+        let claimed_drained = if is_probe { self.claimed_drained(id) } else { None };
         let accepted = self.plan.accepted.iter().chain(&self.state.accepted);
         let accepted: Vec<String> = accepted.map(|one| one.finding.clone()).collect();
-        let call = |(key, action, args, later): (String, &String, _, _)| {
-            let args = self.fill_in(args, later, |name| is_line(action, name))?;
-            let claimed_drained = claimed.map(str::to_string);
-            let lane_node = self.node_of_local_step(id).map(str::to_string);
-            Ok(Call {
+
+        let mut calls = Vec::with_capacity(actions.len());
+        for (key, action, args, later) in actions {
+            calls.push(Call {
                 key,
-                args,
+                args: self.fill_in(args, later, |name| is_line(action, name))?,
                 again: record.again,
                 has_new_settings,
-                repairs_node,
-                claimed_drained,
-                lane_node,
+                repairs_node: is_undo && self.state.node_rollback.is_some(),
+                claimed_drained: claimed_drained.map(str::to_string),
+                lane_node: self.node_of_local_step(id).map(str::to_string),
                 accepted: accepted.clone(),
-            })
-        };
-        actions.into_iter().map(call).collect()
+            });
+        }
+        Ok(calls)
     }
 
     fn fill_in(
@@ -114,6 +116,7 @@ impl Scheduler {
         if self.value(expr)? == Value::None {
             return Ok(Value::None);
         }
+
         let mut line = ShellTemplate::default();
         self.fill(&mut line, expr).map_err(|failure| Failure {
             message: format!("cannot build `{name}`: {}", failure.message),
@@ -126,6 +129,7 @@ impl Scheduler {
         if let ExprKind::Text(parts) = &expr.kind {
             return parts.iter().try_for_each(|part| self.fill(line, part));
         }
+
         let text = self.value(expr)?.to_string();
         if expr.any(&mut |part| matches!(part.kind, ExprKind::Result(..))) {
             return line.push_value(&text).map_err(|why| {
@@ -152,6 +156,7 @@ impl Scheduler {
             }
             result
         });
+
         value.map_err(|failure| match missing.get() {
             Some(source) => Failure::last(format!("`{}` has no result, because it did not run", source.key))
                 .with_hint("skip the steps that use it; in the playbook, get the value with `read command`"),
@@ -164,10 +169,10 @@ impl Scheduler {
         let gives = source.gives.as_ref()?;
         let record = self.state.step(StepId(step));
         match record.state {
-            StepState::Done | StepState::Skipped => {
-                let implied = || gives.implied_result(record.changed).filter(|_| source.can_change());
-                record.value.clone().or_else(implied)
+            StepState::Done | StepState::Skipped if record.value.is_none() && source.can_change() => {
+                gives.implied_result(record.changed)
             }
+            StepState::Done | StepState::Skipped => record.value.clone(),
             // The step may have been undone since. Its undo still needs the result.
             StepState::Undoing | StepState::Undone | StepState::UndoFailed => record.value.clone(),
             _ => None,

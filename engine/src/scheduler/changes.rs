@@ -37,11 +37,13 @@ impl Changes {
                 self.own.insert(node.to_string(), self.count);
             }
         }
+
         let Event::StepDone { step, .. } = event else { return };
         let step = plan.step(*step);
         if self.count > 0 && follows_change_of(step, ANY) {
             self.awaited.insert(step.text.clone(), self.count);
         }
+
         if step.changes() {
             for node in Name::Deleted.subjects_in(&step.follows) {
                 self.removed.remove(node);
@@ -56,7 +58,10 @@ impl Changes {
 fn changed_by_user(plan: &Plan, id: StepId) -> Option<&str> {
     let step = plan.step(id);
     // Verbs that change settings claim it, and wait for the result themselves.
-    plan.subject(id).filter(|_| step.is_custom() && !Name::KubeletConfigured.is_in(&step.ensures))
+    if !step.is_custom() || Name::KubeletConfigured.is_in(&step.ensures) {
+        return None;
+    }
+    plan.subject(id)
 }
 
 /// Returns whether a step only reads, and does this after changes of a node. `*` stands for any node.
@@ -75,8 +80,10 @@ impl Scheduler {
     /// command of the user for this node, which may have removed it on purpose.
     pub(super) fn node_of_local_step(&self, id: StepId) -> Option<&str> {
         let step = self.plan.step(id);
-        let node = self.plan.subject(id).filter(|_| step.node.is_none() && step.can_change());
-        node.filter(|node| !self.state.changes.own.contains_key(*node))
+        if step.node.is_some() || !step.can_change() {
+            return None;
+        }
+        self.plan.subject(id).filter(|node| !self.state.changes.own.contains_key(*node))
     }
 
     /// Returns whether a step waits for the result of a command, a script or a file of the user on a node. An equal step that

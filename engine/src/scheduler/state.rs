@@ -308,18 +308,25 @@ impl State {
         for edge in plan.graph.edge_references() {
             pending[edge.target().index()] += 1;
         }
+
         let steps = vec![StepRecord::default(); plan.steps.len()];
         let mut scopes = vec![ScopeRecord::default(); plan.scopes.len()];
         for step in plan.steps.iter().filter(|step| step.can_change()) {
-            plan.around(step.scope).for_each(|scope| scopes[scope.0 as usize].can_change = true);
+            for scope in plan.around(step.scope) {
+                scopes[scope.0 as usize].can_change = true;
+            }
         }
-        let queue = |(limits, lanes): (Limits, Vec<ScopeId>)| Queue {
-            waiting: lanes.into_iter().collect(),
-            limits,
-            ..Queue::default()
-        };
-        let queues = |each: &Lanes| plan.lanes_by_limits(each).into_iter().map(queue).collect::<Vec<Queue>>();
-        let queues = plan.scope_ids().filter_map(|id| Some((id, queues(plan.lanes(id)?)))).collect();
+
+        let mut queues = BTreeMap::new();
+        for id in plan.scope_ids() {
+            let Some(each) = plan.lanes(id) else { continue };
+            let mut of_each = Vec::new();
+            for (limits, lanes) in plan.lanes_by_limits(each) {
+                of_each.push(Queue { waiting: lanes.into_iter().collect(), limits, ..Queue::default() });
+            }
+            queues.insert(id, of_each);
+        }
+
         State { steps, scopes, pending, queues, ..State::default() }
     }
 

@@ -19,10 +19,15 @@ pub(super) type Choices = BTreeMap<ScopeId, Option<ScopeId>>;
 impl Scheduler {
     /// Declares that the driver can say which node disturbs the applications least.
     pub fn let_driver_choose_nodes(&mut self) {
-        let drains = self.drains.values().flatten().map(|drain| self.plan.step(*drain));
-        let lanes = drains.filter_map(|drain| self.plan.lane_of(drain.scope));
-        let of_nodes = lanes.filter(|lane| self.plan.node_of(*lane).is_some());
-        self.eaches_with_choice = of_nodes.filter_map(|lane| self.plan.each_of(lane)).collect();
+        self.eaches_with_choice.clear();
+        for drain in self.drains.values().flatten() {
+            if let Some(lane) = self.plan.lane_of(self.plan.step(*drain).scope)
+                && self.plan.node_of(lane).is_some()
+                && let Some(each) = self.plan.each_of(lane)
+            {
+                self.eaches_with_choice.insert(each);
+            }
+        }
     }
 
     /// Returns whether a step or an undo is running, other than a soak.
@@ -58,9 +63,10 @@ impl Scheduler {
             self.run.timers.clear(Timer::Slow(step));
             self.run.timers.clear(Timer::Timeout(step));
         } else if self.awaits_applications(step) && self.run.timers.at(Timer::Timeout(step)).is_none() {
-            let timeout = match self.run.undos.contains_key(&step) {
-                true => self.undo_timeout(step),
-                false => self.plan.step(self.drain_of(step)).timeout,
+            let timeout = if self.run.undos.contains_key(&step) {
+                self.undo_timeout(step)
+            } else {
+                self.plan.step(self.drain_of(step)).timeout
             };
             self.set_timeout(step, timeout);
         }
@@ -94,16 +100,25 @@ impl Scheduler {
     /// Handles applications that have not recovered. A drain that has not begun continues to wait as long as other steps work,
     /// or wait for a window or a person, because they can bring the missing pods back.
     pub(super) fn not_recovered(&mut self, step: StepId, attempt: u32, failure: Failure) {
-        let works = |id: StepId| match self.state.step(id).state {
+        let others_wait = self.awaits_approval() || !self.state.awaited_windows.is_empty();
+        let can_wait_longer = self.is_going()
+            && self.awaits_its_turn(step)
+            && (others_wait || self.plan.ids().any(|id| self.makes_progress(id)));
+
+        if can_wait_longer {
+            self.continue_attempt(step);
+        } else {
+            self.attempt_failed(step, attempt, failure);
+        }
+    }
+
+    /// Returns whether a step is in progress, and waits neither for applications nor for a law.
+    fn makes_progress(&self, id: StepId) -> bool {
+        match self.state.step(id).state {
             StepState::Running { .. } => {
                 !self.run.abandoned.contains(&id) && !self.awaits_its_turn(id) && !self.is_held_by_law(id)
             }
             state => matches!(state, StepState::BackingOff { .. }),
-        };
-        let others_wait = self.awaits_approval() || !self.state.awaited_windows.is_empty();
-        match self.is_going() && self.awaits_its_turn(step) && (others_wait || self.plan.ids().any(works)) {
-            true => self.continue_attempt(step),
-            false => self.attempt_failed(step, attempt, failure),
         }
     }
 
@@ -112,10 +127,13 @@ impl Scheduler {
         if !self.eaches_with_choice.contains(&each) {
             return Some(first);
         }
+
         let record = self.state.scope(each);
         let has_choice = record.lanes_opened > record.lanes_closed && record.missing_canaries(lanes) == 0;
         let candidates = if has_choice { self.equal_lanes(each, lanes, first) } else { Vec::new() };
+
         match self.run.choices.get(&each).copied() {
+            // The driver has not answered yet.
             Some(None) => None,
             Some(Some(chosen)) => {
                 self.run.choices.remove(&each);

@@ -12,14 +12,19 @@ impl Scheduler {
         if block.is_for_canary {
             return self.why_no_canary(block);
         }
-        let has_run = |id: StepId| {
-            let step = self.plan.step(id);
-            let is_left_out =
-                self.state.step(id).skipped_by.is_some() || self.skipped_by_when(step.scope).is_some();
-            step.work.is_wanted() && !is_left_out
-        };
-        let is_repeated = self.plan.is_repeated_point(block, has_run);
-        is_repeated.then(|| format!("an earlier step has taken {} out of service", block.subject))
+
+        if self.plan.is_repeated_point(block, |id| self.is_part_of_run(id)) {
+            return Some(format!("an earlier step has taken {} out of service", block.subject));
+        }
+        None
+    }
+
+    /// Returns whether the plan wants a step, and neither a user nor a `when` has left it out.
+    fn is_part_of_run(&self, id: StepId) -> bool {
+        let step = self.plan.step(id);
+        let is_left_out =
+            self.state.step(id).skipped_by.is_some() || self.skipped_by_when(step.scope).is_some();
+        step.work.is_wanted() && !is_left_out
     }
 
     /// Returns whether a person has answered the question of a step for the earlier preparation that it repeats.
@@ -60,6 +65,7 @@ impl Scheduler {
         if blocks.is_empty() {
             return None;
         }
+
         plan.ids().find(|id| {
             let step = plan.step(*id);
             let is_in_block = blocks.iter().any(|block| plan.is_in(step.scope, block.scope));
@@ -73,22 +79,32 @@ impl Scheduler {
         if plan.attached.is_empty() {
             return Vec::new();
         }
+
         let ranges = plan.step_ranges();
         let steps = |scope: ScopeId| Range::clone(&ranges[scope.0 as usize]).map(StepId);
-        let is_in_place = |id: StepId| {
-            let record = self.state.step(id);
-            plan.step(id).can_change() && record.undo_state.is_some() && record.state != StepState::Undone
-        };
-        let is_missing = |id: StepId| {
-            let record = self.state.step(id);
-            let has_ended = matches!(record.state, StepState::Done | StepState::Skipped);
-            let is_left_out = record.state == StepState::Skipped && record.skipped_by.is_some();
-            plan.step(id).work.is_wanted() && (!has_ended || is_left_out)
-        };
-        let is_unfinished = |after: &&AttachedBlock| {
-            after.before.is_some_and(|before| steps(before).any(is_in_place))
-                && steps(after.scope).any(is_missing)
-        };
-        plan.attached.iter().filter(is_unfinished).collect()
+        let mut unfinished = Vec::new();
+        for after in plan.attached.iter() {
+            let Some(before) = after.before else { continue };
+            if steps(before).any(|id| self.is_change_in_place(id))
+                && steps(after.scope).any(|id| self.is_work_missing(id))
+            {
+                unfinished.push(after);
+            }
+        }
+        unfinished
+    }
+
+    /// Returns whether a step has begun a change that was not undone.
+    fn is_change_in_place(&self, id: StepId) -> bool {
+        let record = self.state.step(id);
+        self.plan.step(id).can_change() && record.undo_state.is_some() && record.state != StepState::Undone
+    }
+
+    /// Returns whether the plan wants a step that has not ended, or that a user has skipped.
+    fn is_work_missing(&self, id: StepId) -> bool {
+        let record = self.state.step(id);
+        let has_ended = matches!(record.state, StepState::Done | StepState::Skipped);
+        let is_left_out = record.state == StepState::Skipped && record.skipped_by.is_some();
+        self.plan.step(id).work.is_wanted() && (!has_ended || is_left_out)
     }
 }

@@ -38,12 +38,14 @@ impl Scheduler {
     pub(super) fn continue_attempt(&mut self, step: StepId) {
         let record = self.state.step(step);
         let attempt = record.attempt;
-        self.operations.push_back(match (record.state, record.handle.clone()) {
+        let operation = match (record.state, record.handle.clone()) {
             (StepState::Running { phase: Phase::Following }, Some(handle)) => {
                 Operation::Follow { step, attempt, handle }
             }
             _ => Operation::Probe(step, attempt),
-        });
+        };
+
+        self.operations.push_back(operation);
         self.set_timeout(step, self.plan.step(step).timeout);
     }
 
@@ -81,6 +83,7 @@ impl Scheduler {
         if self.phase(step, attempt) != Some(Phase::Probing) {
             return;
         }
+
         match check {
             Check::Done(note) if self.plan.step(step).was_done() && !self.has_found_work(step) => {
                 self.clear_timeout(step);
@@ -130,6 +133,7 @@ impl Scheduler {
         if !is_awaited {
             return;
         }
+
         self.time_the_wait(step, &reason);
         if self.state.step(step).reason != reason {
             self.emit(Event::StepWaiting { step, attempt, reason: reason.clone() });
@@ -164,6 +168,7 @@ impl Scheduler {
         if self.phase(step, attempt).is_none() {
             return;
         }
+
         if failure.pauses {
             return self.not_recovered(step, attempt, failure);
         }
@@ -175,12 +180,14 @@ impl Scheduler {
 
     pub(super) fn attempt_failed(&mut self, step: StepId, attempt: u32, mut failure: Failure) {
         self.clear_timeout(step);
+
         let policy = self.plan.step(step);
         let reads = policy.effect == Effect::Reads;
         let tries = self.state.step(step).tries.after(&failure, self.now);
         let round = tries.round(attempt);
         let mut may_retry = tries.can_help(&failure, reads)
             && tries.allow_more(attempt, &policy.retry, policy.timeout, self.now);
+
         // The step's own attempts are limited by its own retry policy.
         let others = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
         let budget = retry::budget(self.state.running + self.state.backing_off);
@@ -190,10 +197,12 @@ impl Scheduler {
             may_retry = false;
             failure.add_remark(&retry::spent(others));
         }
+
         if !may_retry {
             self.step_failed(step, attempt, failure);
             return self.undo_failed_step(step);
         }
+
         let at_once = failure.class == Class::Unknown;
         let delay = if at_once { 0 } else { retry::delay(&policy.retry, self.seed, step, attempt, round) };
         let until = self.now.saturating_add(delay);
@@ -211,6 +220,7 @@ impl Scheduler {
         let key = &plan.step(step).key;
         let reason = format!("`{key}` failed: {}", failure.message);
         self.run.reason.clone_from(&reason);
+
         // A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
         let pauses = failure.pauses;
@@ -218,13 +228,17 @@ impl Scheduler {
             self.cannot_restore(step);
         }
         self.emit(Event::StepFailed { step, attempt, failure });
+
         if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
         }
+
         let by = format!("the failure of `{key}`");
         let lane = plan.lane_of(plan.step(step).scope);
         // Only a repeated check fails in a lane that has ended. It guards all later changes, and not only this lane.
         let guards_all = lane.is_some_and(|lane| self.state.scope(lane).closed);
+
+        // Decide what follows when the running steps have ended.
         let then = match &plan.on_failure {
             _ if pauses => AfterStop::Pause(reason),
             OnFailure::Pause(text) if text.is_empty() => AfterStop::Pause(reason),
@@ -248,9 +262,10 @@ impl Scheduler {
                 ))
             }
         };
-        match guards_all {
-            true => self.stop(by, String::new(), then),
-            false => self.stop_after_lanes(StopCause::Failure, by, then),
+        if guards_all {
+            self.stop(by, String::new(), then);
+        } else {
+            self.stop_after_lanes(StopCause::Failure, by, then);
         }
     }
 
@@ -281,11 +296,13 @@ impl Scheduler {
 
     fn timed_out(&mut self, step: StepId) {
         let drain = self.run.drains.awaited.get(&step).copied();
+
         let attempt = self.cancel(step);
         let record = self.state.step(step);
         let failure = timeout(self.plan.step(drain.unwrap_or(step)).timeout, &record.reason);
         let culprit = self.usual_culprit(step, &failure);
         let failure = failure.blaming(culprit);
+
         if record.state != (StepState::Running { phase: Phase::Following }) && drain.is_none() {
             return self.attempt_failed(step, attempt, failure);
         }

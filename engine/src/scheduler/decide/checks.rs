@@ -32,6 +32,7 @@ impl Scheduler {
         if !self.plan.step(step).changes() || self.state.step(step).state != StepState::Waiting {
             return false;
         }
+
         let oldest = self.now.saturating_sub(MAX_AGE);
         let is_old = |(_, passed): &&(StepId, Option<u64>)| passed.is_none_or(|passed| passed < oldest);
         let old: Vec<StepId> =
@@ -42,6 +43,7 @@ impl Scheduler {
                 self.start_attempt(check);
             }
         }
+
         let must_wait = self.is_repeating_checks();
         if must_wait {
             self.run.awaiting_checks.push(Vertex::Step(step));

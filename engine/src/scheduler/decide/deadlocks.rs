@@ -43,6 +43,7 @@ impl Scheduler {
             return;
         }
         deadlocks.blocked.entry(step).or_insert((self.now, Vec::new())).1 = by;
+
         // A run that stops lets its drains finish, so they must not block each other either.
         let may_undo = matches!(self.state.mode, Mode::Going | Mode::Stopping) && self.run.interrupts <= 1;
         if may_undo && self.now >= deadlocks.next_search {
@@ -58,22 +59,29 @@ impl Scheduler {
 
     /// Fails and undoes the drains that wait only for nodes that stay out of service. They would otherwise use their whole timeout.
     fn fail_hopeless_drains(&mut self) {
-        let blocked = &self.run.deadlocks.blocked;
-        // The node of another blocked drain comes back when that drain gives way or fails.
-        let may_return = |node: &String, step: StepId| match self.draining_step(node) {
-            Some(other) if blocked.contains_key(&other) => other > step,
-            _ => self.lanes_to_finish().any(|lane| self.plan.node_of(lane) == Some(node)),
-        };
-        let is_hopeless = |(step, (since, by)): &(&StepId, &(u64, Vec<String>))| {
-            self.now.saturating_sub(*since) >= MIN_BLOCKED && !by.iter().any(|node| may_return(node, **step))
-        };
-        let hopeless: Vec<StepId> = blocked.iter().filter(is_hopeless).map(|(step, _)| *step).collect();
+        let mut hopeless = Vec::new();
+        for (step, (since, by)) in &self.run.deadlocks.blocked {
+            let is_lasting = self.now.saturating_sub(*since) >= MIN_BLOCKED;
+            if is_lasting && !by.iter().any(|node| self.may_return_for(node, *step)) {
+                hopeless.push(*step);
+            }
+        }
+
         for step in hopeless {
             let attempt = self.cancel(step);
             let reason = &self.state.step(step).reason;
             let failure = Failure::last("the run stops, and the drain cannot succeed").waiting_for(reason);
             self.step_failed(step, attempt, failure);
             self.undo_failed_step(step);
+        }
+    }
+
+    /// Returns whether a node can come back while the drain of a step waits for it. The node of another blocked drain comes back
+    /// when that drain gives way or fails.
+    fn may_return_for(&self, node: &str, step: StepId) -> bool {
+        match self.draining_step(node) {
+            Some(other) if self.run.deadlocks.blocked.contains_key(&other) => other > step,
+            _ => self.lanes_to_finish().any(|lane| self.plan.node_of(lane) == Some(node)),
         }
     }
 
@@ -93,18 +101,27 @@ impl Scheduler {
 
     /// Returns the groups of steps that wait for each other.
     fn deadlocks(&self) -> Vec<Vec<StepId>> {
-        let blocked = self.run.deadlocks.blocked.iter();
-        let blocked = blocked.filter(|(_, (since, _))| self.now.saturating_sub(*since) >= MIN_BLOCKED);
         let mut graph = DiGraph::<StepId, ()>::new();
-        let vertices: Vec<_> = blocked.map(|(step, (_, by))| (graph.add_node(*step), by)).collect();
-        let node_of = |vertex| service::kept_out(self.plan.step(self.drain_of(graph[vertex])));
-        let by_node: HashMap<&str, _> =
-            vertices.iter().filter_map(|(vertex, _)| Some((node_of(*vertex)?, *vertex))).collect();
+        let mut vertices = Vec::new();
+        let mut by_node = HashMap::new();
+        for (step, (since, by)) in &self.run.deadlocks.blocked {
+            if self.now.saturating_sub(*since) < MIN_BLOCKED {
+                continue;
+            }
+            let vertex = graph.add_node(*step);
+            vertices.push((vertex, by));
+            if let Some(node) = service::kept_out(self.plan.step(self.drain_of(*step))) {
+                by_node.insert(node, vertex);
+            }
+        }
+
+        // An edge leads from a drain to each drain whose node it waits for.
         for (vertex, by) in vertices {
             for other in by.iter().filter_map(|node| by_node.get(node.as_str())) {
                 graph.add_edge(vertex, *other, ());
             }
         }
+
         let groups = tarjan_scc(&graph).into_iter().filter(|group| group.len() > 1);
         groups.map(|group| group.into_iter().map(|vertex| graph[vertex]).collect()).collect()
     }
@@ -121,11 +138,13 @@ impl Scheduler {
         if others.is_empty() {
             return;
         }
+
         for step in others {
             let attempt = self.cancel(step);
             self.emit(Event::DrainGaveWay { step, attempt, to: first });
             self.undo_step(step, true);
         }
+
         // The time in the deadlock does not count.
         self.run.deadlocks.blocked.remove(&first);
         self.set_timeout(first, self.plan.step(self.drain_of(first)).timeout);
@@ -151,10 +170,13 @@ impl Scheduler {
     fn gives_way(&self, step: StepId) -> bool {
         let Some(first) = self.state.step(step).gave_way_to else { return false };
         let scope = self.plan.step(first).scope;
-        let is_shared = |lane: &_| self.plan.is_in(self.plan.step(step).scope, *lane);
-        match self.plan.lane_of(scope).filter(|lane| !is_shared(lane)) {
-            Some(lane) => !self.state.scope(lane).closed && !self.is_out_of_service(scope),
-            None => !matches!(self.state.step(first).state, StepState::Done | StepState::Skipped),
+        let own_scope = self.plan.step(step).scope;
+
+        match self.plan.lane_of(scope) {
+            Some(lane) if !self.plan.is_in(own_scope, lane) => {
+                !self.state.scope(lane).closed && !self.is_out_of_service(scope)
+            }
+            _ => !matches!(self.state.step(first).state, StepState::Done | StepState::Skipped),
         }
     }
 }

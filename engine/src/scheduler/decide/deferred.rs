@@ -3,7 +3,7 @@
 
 use crate::claim::Name;
 use crate::event::Event;
-use crate::plan::{Step, StepId, service};
+use crate::plan::{StepId, service};
 use crate::scheduler::Scheduler;
 
 /// Why such a preparation is skipped.
@@ -22,15 +22,25 @@ impl Scheduler {
     /// Returns whether all changes up to the `uncordon` only follow a change of the node, and the run has made none. Otherwise a
     /// later `when` may read something that depends on the drain.
     fn has_only_idle_followers(&self, drain: StepId, node: &str) -> bool {
-        let plan = &self.plan;
-        let later = plan.steps[drain.0 as usize + 1..].iter();
-        let mut in_scope = later.take_while(|step| service::returned(step) != Some(node));
-        let is_follower = |step: &Step| {
-            let is_in_when = plan.whens(step.scope).next().is_some();
-            step.maybe && !is_in_when && step.follows.iter().any(|claim| claim.is(Name::Changed, node))
-        };
-        let is_idle = |step: &Step| !step.changes() || !step.uses_preparations() || is_follower(step);
-        !self.has_changed_node_of(drain) && in_scope.all(is_idle)
+        if self.has_changed_node_of(drain) {
+            return false;
+        }
+
+        for step in &self.plan.steps[drain.0 as usize + 1..] {
+            if service::returned(step) == Some(node) {
+                break;
+            }
+            if !step.changes() || !step.uses_preparations() {
+                continue;
+            }
+
+            let is_in_when = self.plan.whens(step.scope).next().is_some();
+            let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
+            if !step.maybe || is_in_when || !follows_node {
+                return false;
+            }
+        }
+        true
     }
 
     /// Returns whether a step only looks at changes, with the help of a preparation that no change has needed.
@@ -46,13 +56,24 @@ impl Scheduler {
     pub(super) fn deferred_for(&self, id: StepId) -> Vec<StepId> {
         let plan = &self.plan;
         let step = plan.step(id);
-        let node_of = |preparation| service::kept_out(preparation).or(service::rotated_out(preparation));
-        let is_needed = |preparation: &StepId| match node_of(plan.step(*preparation)) {
-            Some(node) => step.uses_preparations() && plan.subject(id).is_none_or(|subject| subject == node),
-            None => step.uses_preparations() || service::kept_out(step).is_some(),
-        };
-        let deferred = self.state.deferred.iter().copied();
-        deferred.filter(|preparation| plan.is_before(*preparation, id)).filter(is_needed).collect()
+        let mut needed = Vec::new();
+        for other in self.state.deferred.iter().copied() {
+            if !plan.is_before(other, id) {
+                continue;
+            }
+
+            let preparation = plan.step(other);
+            let is_needed = match service::kept_out(preparation).or(service::rotated_out(preparation)) {
+                Some(node) => {
+                    step.uses_preparations() && plan.subject(id).is_none_or(|subject| subject == node)
+                }
+                None => step.uses_preparations() || service::kept_out(step).is_some(),
+            };
+            if is_needed {
+                needed.push(other);
+            }
+        }
+        needed
     }
 
     /// Returns whether a step that has found work must wait for a skipped preparation. If so, its attempt ends.

@@ -47,14 +47,23 @@ impl Scheduler {
 
     /// Returns the drain that must be repeated before a step starts its work. `requested` is the time of the cluster's state.
     pub(super) fn lost_drain(&self, step: StepId, requested: u64, cluster: &LiveCluster) -> Option<StepId> {
-        let needed = law::needs_drained(self.plan.step(step)).and_then(|node| self.last_drain(node, step));
-        // A command of the user can have deleted the node.
-        let exists = |drain: &StepId| {
-            let node = service::kept_out(self.plan.step(*drain)).unwrap_or_default();
-            cluster.workers.contains(node) || cluster.control_plane.iter().any(|server| server.node == node)
-        };
-        let mut drains = needed.into_iter().chain(self.drains_around(step).into_iter().filter(exists));
-        drains.find(|drain| self.is_lost(*drain, step, requested, cluster))
+        if let Some(node) = law::needs_drained(self.plan.step(step))
+            && let Some(drain) = self.last_drain(node, step)
+            && self.is_lost(drain, step, requested, cluster)
+        {
+            return Some(drain);
+        }
+
+        for drain in self.drains_around(step) {
+            // A command of the user can have deleted the node.
+            let node = service::kept_out(self.plan.step(drain)).unwrap_or_default();
+            let exists = cluster.workers.contains(node)
+                || cluster.control_plane.iter().any(|server| server.node == node);
+            if exists && self.is_lost(drain, step, requested, cluster) {
+                return Some(drain);
+            }
+        }
+        None
     }
 
     /// Returns whether a step changes something while a node must stay drained.
@@ -69,11 +78,13 @@ impl Scheduler {
         if self.drains.is_empty() || !step.uses_preparations() || step.allows(Law::DrainFirst) {
             return Vec::new();
         }
+
         let mut nodes: Vec<&str> = self.plan.nodes_of(id).collect();
         nodes.dedup();
         if self.plan.lane_node(step.scope).is_none() {
             nodes.extend(self.state.out_of_service.nodes());
         }
+
         let drains = nodes.into_iter().filter_map(|node| self.last_drain(node, id));
         drains.filter(|drain| self.lasts_until(*drain, id)).collect()
     }
@@ -81,21 +92,22 @@ impl Scheduler {
     /// Returns whether the playbook keeps the node of a drain drained until a step has ended.
     fn lasts_until(&self, drain: StepId, id: StepId) -> bool {
         let plan = &self.plan;
-        if !plan.is_before(drain, id) || matches!(plan.step(drain).work, Work::Unused(_) | Work::NotNeeded(_))
-        {
+        let is_unused = matches!(plan.step(drain).work, Work::Unused(_) | Work::NotNeeded(_));
+        if is_unused || !plan.is_before(drain, id) {
             return false;
         }
+
         let node = service::kept_out(plan.step(drain));
         let ends = |other: &StepId| {
             service::returned(plan.step(*other)) == node
                 && self.skipped_by_when(plan.step(*other).scope).is_none()
         };
-        // An earlier command of the user can have uncordoned the node on purpose, and nothing would undo another drain.
-        let has_command_since =
-            |first: u32| (first..id.0).map(StepId).any(|other| plan.step(other).is_custom());
+
         let Some(end) = plan.ids().skip(drain.0 as usize).find(ends) else {
-            return !has_command_since(drain.0);
+            // An earlier command of the user can have uncordoned the node on purpose, and nothing would undo another drain.
+            return !(drain.0..id.0).any(|other| plan.step(StepId(other)).is_custom());
         };
+
         // The claim of a task is attached to its last step, but an earlier one can do the work.
         let common = plan.common_scope(id, end).map(|scope| &plan.scope(scope).kind);
         let is_part_of_end = plan.step(end).is_custom() && matches!(common, Some(ScopeKind::Task(_)));
@@ -110,6 +122,7 @@ impl Scheduler {
         let is_returned = |id| service::returned(self.plan.step(StepId(id))) == Some(node);
         let was_drained = record.state == StepState::Skipped && !(drain.0..step.0).any(is_returned);
         let is_expected = was_drained || self.state.out_of_service.is_kept_out(node);
+
         let done = self.run.drains.done.get(&drain);
         // In a simulation, an empty node is drained in the moment in which its state was requested.
         let is_drained = done.is_some_and(|at| *at >= requested || !cluster.schedulable.contains(node));

@@ -22,18 +22,33 @@ impl Scheduler {
     /// Stops the run when its open lanes have ended. A rollback and an abort do not wait for them.
     pub(super) fn stop_after_lanes(&mut self, cause: StopCause, by: String, then: AfterStop) {
         let stop = Stop { cause, by, why: String::new() };
-        let drains =
-            self.plan.steps.iter().filter(|step| step.changes() && service::kept_out(step).is_some());
-        let lanes = drains
-            .filter_map(|step| self.plan.around(step.scope).find(|id| self.plan.node_of(*id).is_some()));
-        let lanes: BTreeSet<ScopeId> = lanes.filter(|lane| self.state.scope(*lane).opened).collect();
+        let mut lanes = self.opened_lanes_with_drain();
         if !matches!(then, AfterStop::Pause(_)) || !lanes.iter().any(|lane| self.is_under_way(*lane)) {
             return self.stop_for(stop, then);
         }
-        let lanes = lanes.into_iter().filter(|lane| !self.state.scope(*lane).closed).collect();
+
+        lanes.retain(|lane| !self.state.scope(*lane).closed);
         self.run.after_stop = then;
         self.run.finishing = Some(Finishing { stop, lanes });
-        self.plan.ids().for_each(|step| self.end_needless_wait(step));
+        for step in self.plan.ids() {
+            self.end_needless_wait(step);
+        }
+    }
+
+    /// Returns the lanes of nodes that have opened, and whose plan has a drain.
+    fn opened_lanes_with_drain(&self) -> BTreeSet<ScopeId> {
+        let plan = &self.plan;
+        let mut lanes = BTreeSet::new();
+        for step in plan.steps.iter() {
+            if step.changes()
+                && service::kept_out(step).is_some()
+                && let Some(lane) = plan.around(step.scope).find(|id| plan.node_of(*id).is_some())
+                && self.state.scope(lane).opened
+            {
+                lanes.insert(lane);
+            }
+        }
+        lanes
     }
 
     /// Returns whether an open lane has neither ended nor failed.
@@ -66,8 +81,11 @@ impl Scheduler {
     /// the worker download what they need. Does nothing if the lane of the step does more than downloads.
     pub(super) fn postpone_worker(&mut self, step: StepId) {
         let plan = self.plan.clone();
-        let is_worker = |node: &&str| self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
-        let Some(node) = plan.step(step).node.as_deref().filter(is_worker) else { return };
+        let Some(node) = plan.step(step).node.as_deref() else { return };
+        if self.guard.as_ref().is_none_or(|guard| guard.is_server(node)) {
+            return;
+        }
+
         let lane = plan.lane_of(plan.step(step).scope);
         let steps: Vec<StepId> = plan.ids().filter(|id| plan.lane_of(plan.step(*id).scope) == lane).collect();
         if steps.iter().all(|id| plan.step(*id).only_downloads()) {

@@ -52,6 +52,7 @@ impl Scheduler {
                 if self.plan.lanes(each).is_some_and(|lanes| self.state.scope(each).missing_canaries(lanes) > 0));
             must_wait |= !is_canary && self.request_approval(gate);
         }
+
         if must_wait {
             self.run.awaiting_approval.push(vertex);
         }
@@ -64,8 +65,11 @@ impl Scheduler {
 
     /// Requests the approval of a gate once. Returns false if it is given or not needed.
     fn request_approval(&mut self, gate: Gate) -> bool {
-        let is_open = !self.state.approved.contains(&gate);
-        let Some(question) = self.approvals.get(&gate).filter(|_| is_open) else { return false };
+        if self.state.approved.contains(&gate) {
+            return false;
+        }
+        let Some(question) = self.approvals.get(&gate) else { return false };
+
         if !self.state.open_approvals.contains(&gate) {
             self.emit(Event::ApprovalAsked { gate, question: question.clone() });
         }
@@ -179,6 +183,7 @@ impl Scheduler {
             Some(state) => state.until.clone(),
             None => "at an unknown time".to_string(),
         };
+
         if self.state.awaited_windows.get(&gate) != Some(&opens) {
             self.emit(Event::WindowAwaited { gate, window: window.clone(), opens });
         }
@@ -187,18 +192,30 @@ impl Scheduler {
 
     /// Returns whether some work waits for a maintenance window and can start when it opens.
     pub fn awaits_a_window(&self) -> bool {
+        self.is_going()
+            && self.run.finishing.is_none()
+            && self.state.awaited_windows.keys().any(|gate| self.can_start_in_window(*gate))
+    }
+
+    /// Returns whether only its window holds back the work at a gate.
+    fn can_start_in_window(&self, gate: Gate) -> bool {
+        let scope = match gate {
+            Gate::Step(id) => return !self.is_out_of_service(self.plan.step(id).scope),
+            Gate::Scope(id) => id,
+        };
+        if self.is_out_of_service(scope) {
+            return false;
+        }
+
         // A waiting lane may have lost its place: failed lanes keep theirs, and the batch size may have
         // become smaller. With pools, another lane may have become the next one.
-        let is_next = |each: ScopeId, lane: ScopeId| {
-            let in_order = self.plan.lanes(each).filter(|lanes| lanes.questions.is_empty());
-            self.has_place(each) && in_order.is_none_or(|lanes| self.first_lanes(each, lanes).contains(&lane))
-        };
-        let may_start = |gate: &Gate| match *gate {
-            Gate::Step(id) => !self.is_out_of_service(self.plan.step(id).scope),
-            Gate::Scope(id) => {
-                !self.is_out_of_service(id) && self.plan.each_of(id).is_none_or(|each| is_next(each, id))
-            }
-        };
-        self.is_going() && self.run.finishing.is_none() && self.state.awaited_windows.keys().any(may_start)
+        let Some(each) = self.plan.each_of(scope) else { return true };
+        if !self.has_place(each) {
+            return false;
+        }
+        match self.plan.lanes(each) {
+            Some(lanes) if lanes.questions.is_empty() => self.first_lanes(each, lanes).contains(&scope),
+            _ => true,
+        }
     }
 }

@@ -14,7 +14,11 @@ pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
 impl Scheduler {
     /// Returns how the driver judges the node before it undoes a step, if this uncordons the node in a rollback.
     pub(super) fn health_before_undo(&self, drain: StepId) -> Option<Health> {
-        let node = service::kept_out(self.plan.step(drain)).filter(|_| self.rolls_back(drain))?;
+        if !self.rolls_back(drain) {
+            return None;
+        }
+
+        let node = service::kept_out(self.plan.step(drain))?;
         match self.state.suspects.cause(node) {
             Some(cause) => Some(Health::Unknown(cause.to_string())),
             None => self.wait_before_undo(drain).map(Health::Wait),
@@ -25,7 +29,10 @@ impl Scheduler {
     /// itself returns the node, so kup has the rights for it. A node that the run has not changed needs none.
     pub(super) fn wait_before_undo(&self, drain: StepId) -> Option<StepId> {
         let plan = &self.plan;
-        let node = service::kept_out(plan.step(drain)).filter(|_| self.rolls_back(drain))?;
+        if !self.rolls_back(drain) {
+            return None;
+        }
+        let node = service::kept_out(plan.step(drain))?;
         let own = || plan.steps_beside(drain).filter(|id| plan.step(*id).node.as_deref() == Some(node));
 
         let was_changed = |id: StepId| {
@@ -72,6 +79,7 @@ impl Scheduler {
             return self.undone(drain, attempt, Err(failure));
         }
 
+        // The new order in the lane: the repairs, this drain again, and then the rest.
         let (repairs, others): (Vec<StepId>, Vec<StepId>) = next.drain(..in_lane).partition(may_repair);
         for id in repairs.into_iter().chain([drain]).chain(others).rev() {
             next.push_front(id);

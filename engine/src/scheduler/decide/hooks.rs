@@ -42,62 +42,77 @@ impl Scheduler {
     /// Returns what an event means for hooks. The end of the run is not included, because its hooks run before
     /// the event.
     pub(super) fn trigger(&self, event: &Event) -> Option<Trigger> {
+        use HookEvent::{Done, Failed, Started, Waiting};
         use HookSubject::{Attempt, Node, Run, Stage, Step};
+
         if !self.run.active || self.plan.hooks.is_empty() {
             return None;
         }
-        let of_step = |when, step: &StepId, attempt: &u32, subjects: &[HookSubject], reason: &str| {
-            let scope = self.plan.step(*step).scope;
-            let own = [(Attempt, scope), (Step, scope)];
-            let around = self.plan.around(scope).filter_map(|id| Some((subject_of(&self.plan, id)?, id)));
-            let about = own.into_iter().chain(around).filter(|(subject, _)| subjects.contains(subject));
-            Trigger {
-                when,
-                about: about.collect(),
-                step: Some(*step),
-                attempt: *attempt,
-                reason: reason.to_string(),
-                output: String::new(),
-            }
-        };
-        let of_scope = |when, id: &ScopeId| {
-            let subject = subject_of(&self.plan, *id).filter(|_| !self.state.scope(*id).left_out)?;
-            Some(Trigger::of_scope(when, subject, *id))
-        };
+
         Some(match event {
-            Event::RunStarted => Trigger::of_scope(HookEvent::Started, Run, ScopeId(0)),
-            Event::ScopeOpened { scope } => of_scope(HookEvent::Started, scope)?,
+            Event::RunStarted => Trigger::of_scope(Started, Run, ScopeId(0)),
+            Event::ScopeOpened { scope } => self.scope_trigger(Started, *scope)?,
             Event::ScopeClosed { scope } if subject_of(&self.plan, *scope) == Some(Stage) => {
-                Trigger { reason: self.exceptions(), ..of_scope(HookEvent::Done, scope)? }
+                Trigger { reason: self.exceptions(), ..self.scope_trigger(Done, *scope)? }
             }
-            Event::ScopeClosed { scope } => of_scope(HookEvent::Done, scope)?,
+            Event::ScopeClosed { scope } => self.scope_trigger(Done, *scope)?,
+
             // The probe only confirms that the step is skipped.
             Event::AttemptStarted { step, .. } if self.plan.step(*step).was_done() => return None,
             Event::UnplannedWork { step, attempt, .. } => {
-                of_step(HookEvent::Started, step, attempt, &[Step], "")
+                self.step_trigger(Started, *step, *attempt, &[Step], "")
             }
             Event::AttemptStarted { step, attempt } => {
                 let subjects: &[HookSubject] = if *attempt == 1 { &[Attempt, Step] } else { &[Attempt] };
-                of_step(HookEvent::Started, step, attempt, subjects, "")
+                self.step_trigger(Started, *step, *attempt, subjects, "")
             }
             // An undo starts no hooks.
             Event::StepWaiting { step, attempt, reason }
                 if self.state.step(*step).state != StepState::Undoing =>
             {
-                of_step(HookEvent::Waiting, step, attempt, &[Attempt, Step, Node, Stage], reason)
+                self.step_trigger(Waiting, *step, *attempt, &[Attempt, Step, Node, Stage], reason)
             }
             Event::AttemptFailed { step, attempt, failure, .. } => {
-                of_step(HookEvent::Failed, step, attempt, &[Attempt], &failure.message)
+                self.step_trigger(Failed, *step, *attempt, &[Attempt], &failure.message)
             }
             Event::StepFailed { step, attempt, failure } => {
-                of_step(HookEvent::Failed, step, attempt, &[Attempt, Step, Node, Stage], &failure.message)
+                self.step_trigger(Failed, *step, *attempt, &[Attempt, Step, Node, Stage], &failure.message)
             }
             Event::StepDone { step, attempt, value, .. } => {
                 let output = if *value == Value::None { String::new() } else { value.to_string() };
-                Trigger { output, ..of_step(HookEvent::Done, step, attempt, &[Attempt, Step], "") }
+                Trigger { output, ..self.step_trigger(Done, *step, *attempt, &[Attempt, Step], "") }
             }
             _ => return None,
         })
+    }
+
+    /// Returns the trigger for an event of a stage or of a node that the run has not left out.
+    fn scope_trigger(&self, when: HookEvent, scope: ScopeId) -> Option<Trigger> {
+        if self.state.scope(scope).left_out {
+            return None;
+        }
+        Some(Trigger::of_scope(when, subject_of(&self.plan, scope)?, scope))
+    }
+
+    /// Returns the trigger for an event of a step. `subjects` selects among the attempt, the step, its node and its stage.
+    fn step_trigger(
+        &self,
+        when: HookEvent,
+        step: StepId,
+        attempt: u32,
+        subjects: &[HookSubject],
+        reason: &str,
+    ) -> Trigger {
+        let scope = self.plan.step(step).scope;
+        let mut about = vec![(HookSubject::Attempt, scope), (HookSubject::Step, scope)];
+        for id in self.plan.around(scope) {
+            if let Some(subject) = subject_of(&self.plan, id) {
+                about.push((subject, id));
+            }
+        }
+        about.retain(|(subject, _)| subjects.contains(subject));
+
+        Trigger { when, about, step: Some(step), attempt, reason: reason.to_string(), output: String::new() }
     }
 
     /// Returns the reason for the hooks of a run or a stage that is done: `except w2`, or an empty text.
@@ -110,10 +125,12 @@ impl Scheduler {
     pub(super) fn start_hooks(&mut self, trigger: &Trigger) {
         let plan = self.plan.clone();
         for (subject, scope) in trigger.about.iter().copied() {
-            let is_meant = |hook: &Hook| {
-                hook.on == subject && hook.when == trigger.when && hook.scope.is_none_or(|of| of == scope)
-            };
-            for (hook, _) in (0..).zip(&plan.hooks).filter(|(_, hook)| is_meant(hook)) {
+            for (hook, declared) in (0..).zip(&plan.hooks) {
+                let is_for_scope = declared.scope.is_none_or(|of| of == scope);
+                if declared.on != subject || declared.when != trigger.when || !is_for_scope {
+                    continue;
+                }
+
                 let fired = Fired {
                     number: self.state.last_hook + 1,
                     hook,
@@ -153,10 +170,12 @@ impl Scheduler {
         if !self.is_hook_running(fired) {
             return;
         }
+
         self.emit(Event::HookEnded { fired, end: end.clone() });
         let HookEnd::Stopped(why) = end else {
             return self.run.ready.extend(self.run.awaiting_hooks.drain(..));
         };
+
         let name = format!("`on {}`", self.plan.hooks[fired.hook as usize].text);
         let reason = format!("{name} says stop: {why}");
         match (self.run.ending, self.state.mode) {
@@ -193,6 +212,7 @@ impl Scheduler {
         if self.plan.hooks.is_empty() || self.run.interrupts > 1 {
             return false;
         }
+
         if self.run.ending.is_none() {
             self.run.ending = Some(outcome);
             let when = match outcome {
@@ -205,6 +225,7 @@ impl Scheduler {
             let trigger = Trigger { reason, ..Trigger::of_scope(when, HookSubject::Run, ScopeId(0)) };
             self.start_hooks(&trigger);
         }
+
         self.has_running_hooks(false)
     }
 

@@ -75,11 +75,11 @@ enum Verdict {
 impl Scheduler {
     /// Starts the work of a step, as soon as this breaks no law.
     pub(super) fn start_lawful_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
-        if !self
+        let is_watched = self
             .guard
             .as_ref()
-            .is_some_and(|guard| guard.watches(self.plan.step(step)) || self.is_after_drain(step))
-        {
+            .is_some_and(|guard| guard.watches(self.plan.step(step)) || self.is_after_drain(step));
+        if !is_watched {
             return self.start_work(step, attempt, work);
         }
         self.judge([(step, HeldStep { attempt, work, since: self.now, conflict: None })]);
@@ -97,6 +97,7 @@ impl Scheduler {
         if !is_watched && !self.asks_servers_for_undo(step) {
             return self.perform_undo(step);
         }
+
         self.run.cluster.held_undos.insert(step, (self.now, None));
         self.read_cluster();
     }
@@ -104,12 +105,14 @@ impl Scheduler {
     /// Starts the undos that break no law. An undo that has waited long enough fails.
     fn judge_undos(&mut self, requested: u64) {
         for (id, (since, known)) in std::mem::take(&mut self.run.cluster.held_undos) {
+            // The state must be newer than the undo, and must have all the answers that it needs.
             let asks_servers = self.asks_servers_for_undo(id);
             if requested < since || (asks_servers && !self.run.cluster.has_answers) {
                 self.run.cluster.held_undos.insert(id, (since, known));
                 self.read_cluster();
                 continue;
             }
+
             let conflict = match self.run.cluster.last.as_ref().and_then(|(_, cluster)| cluster.as_ref()) {
                 None if asks_servers => Some(law::unanswered()),
                 // An undo can repair an API that does not answer.
@@ -120,21 +123,18 @@ impl Scheduler {
                 self.perform_undo(id);
                 continue;
             };
+
             let attempt = self.state.step(id).undo_attempt;
             if self.now.saturating_sub(since) >= MAX_WAIT {
-                let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason));
-                let failure = failure.with_hint(match conflict.law {
-                    Law::NoSkew | Law::ControlPlaneFirst | Law::OneMinorAtATime => OTHER_VERSIONS,
-                    _ => "repair that node first, then try again",
-                });
-                let failure = Failure { culprit: conflict.reason.culprit.clone(), ..failure };
-                self.undone(id, attempt, Err(failure));
+                self.undone(id, attempt, Err(undo_cannot_start(&conflict)));
                 continue;
             }
+
             self.waiting(id, attempt, conflict.reason.clone());
             self.run.cluster.held_undos.insert(id, (since, Some(conflict)));
             self.poll_later();
         }
+
         if self.run.interrupts > 0 {
             self.abandon_held_undos();
         }
@@ -162,6 +162,7 @@ impl Scheduler {
                 break;
             }
         }
+
         law::own_undo_conflict(self.plan.step(id), self.state.step(id).minor_before, cluster)
     }
 
@@ -190,34 +191,35 @@ impl Scheduler {
 
     /// Handles the state of the cluster.
     pub(super) fn cluster_read(&mut self, mut cluster: Option<LiveCluster>) {
-        if let Some(requested) = self.run.cluster.requested.take() {
-            if let Some(cluster) = &mut cluster {
-                cluster.forget_others(&self.plan);
-                let is_done = |id| self.state.step(id).state == StepState::Done;
-                cluster.stopped.extend(self.guard.iter().flat_map(|guard| guard.stopped_servers(&is_done)));
-            }
-            self.run.cluster.has_answers = self.run.cluster.asks_servers;
-            self.run.cluster.last = Some((requested, cluster));
-            let held = self.take_held_steps();
-            self.judge(held);
-            self.judge_undos(requested);
+        let Some(requested) = self.run.cluster.requested.take() else { return };
+
+        if let Some(cluster) = &mut cluster {
+            cluster.forget_others(&self.plan);
+            let is_done = |id| self.state.step(id).state == StepState::Done;
+            cluster.stopped.extend(self.guard.iter().flat_map(|guard| guard.stopped_servers(&is_done)));
         }
+        self.run.cluster.has_answers = self.run.cluster.asks_servers;
+        self.run.cluster.last = Some((requested, cluster));
+
+        let held = self.take_held_steps();
+        self.judge(held);
+        self.judge_undos(requested);
     }
 
     /// Requests the state of the cluster for the steps that wait.
     pub(super) fn read_cluster(&mut self) {
-        if (!self.run.cluster.held.is_empty() || self.holds_undos()) && self.run.cluster.requested.is_none() {
-            let ClusterWatch { held, held_undos, .. } = &self.run.cluster;
-            let asks_servers = held.keys().any(|id| self.asks_servers(*id))
-                || held_undos.keys().any(|id| self.asks_servers_for_undo(*id));
-            self.run.cluster.requested = Some(self.now);
-            self.run.cluster.asks_servers = asks_servers;
-            self.operations.push_back(if asks_servers {
-                Operation::AskServers
-            } else {
-                Operation::ReadCluster
-            });
+        let ClusterWatch { held, held_undos, requested, .. } = &self.run.cluster;
+        if (held.is_empty() && held_undos.is_empty()) || requested.is_some() {
+            return;
         }
+
+        let asks_servers = held.keys().any(|id| self.asks_servers(*id))
+            || held_undos.keys().any(|id| self.asks_servers_for_undo(*id));
+        self.run.cluster.requested = Some(self.now);
+        self.run.cluster.asks_servers = asks_servers;
+
+        let operation = if asks_servers { Operation::AskServers } else { Operation::ReadCluster };
+        self.operations.push_back(operation);
     }
 
     /// Starts the steps that break no law, and holds the others. The run pauses if one of them has waited long enough.
@@ -244,18 +246,19 @@ impl Scheduler {
                     self.clear_timeout(id);
                     self.waiting(id, step.attempt, conflict.reason.clone());
                     self.poll_later();
-                    if self.now.saturating_sub(step.since) >= MAX_WAIT {
-                        pause = pause.or(Some((id, conflict.clone())));
+                    if pause.is_none() && self.now.saturating_sub(step.since) >= MAX_WAIT {
+                        pause = Some((id, conflict.clone()));
                     }
                     self.run.cluster.held.insert(id, HeldStep { conflict: Some(conflict), ..step });
                 }
             }
         }
+
         // As long as other steps run or will be retried, they can end the conflict, for example by an `uncordon`.
         let waiting = self.run.abandoned.len() + self.run.cluster.held.len();
         let is_alone =
             self.state.running == waiting && self.state.backing_off == 0 && self.run.undos.is_empty();
-        if let Some((id, Conflict { law, reason, fix, .. })) = pause.filter(|_| is_alone) {
+        if is_alone && let Some((id, Conflict { law, reason, fix, .. })) = pause {
             let reason = format!("`{}` cannot start: {reason}; {fix}", self.plan.step(id).key);
             self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
         } else if needs_state {
@@ -299,6 +302,7 @@ impl Scheduler {
         if (!is_newer && !is_shared) || (self.asks_servers(id) && !self.run.cluster.has_answers) {
             return Verdict::NeedsState;
         }
+
         let Some(cluster) = cluster else {
             if self.asks_servers(id) {
                 return Verdict::Waits(law::unanswered());
@@ -306,24 +310,39 @@ impl Scheduler {
             // The step itself finds out whether it needs an API that does not answer.
             return held.conflict.clone().map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
         };
+
         let found = (held.work.current.as_str(), held.work.desired.as_str());
-        let conflict = self.conflict(id, found, cluster).or_else(|| {
-            let guard = self.guard.as_ref()?;
+        let mut conflict = self.conflict(id, found, cluster);
+        if conflict.is_none()
+            && let Some(guard) = &self.guard
+        {
             let step = self.plan.step(id);
             let is_out = |node: &str| self.state.out_of_service.contains(node);
-            let command = guard.command(id, step, cluster);
-            command.or_else(|| guard.last_worker(step, cluster, is_newer, &is_out))
-        });
+            conflict = guard
+                .command(id, step, cluster)
+                .or_else(|| guard.last_worker(step, cluster, is_newer, &is_out));
+        }
         if cluster.is_api_silent {
             let conflict = conflict.or_else(|| unrefuted(held.conflict.clone(), cluster));
             return conflict.map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
         }
-        let drain = self.lost_drain(id, *requested, cluster);
-        let missing = cluster.missing_access.clone().filter(|_| self.takes_another_worker(id, cluster));
+
         // A drain that is repeated must break no law either.
-        match (conflict.or_else(|| self.conflict(drain?, ("", ""), cluster)), drain) {
+        let drain = self.lost_drain(id, *requested, cluster);
+        if conflict.is_none()
+            && let Some(drain) = drain
+        {
+            conflict = self.conflict(drain, ("", ""), cluster);
+        }
+
+        match (conflict, drain) {
             (None, Some(drain)) => Verdict::NeedsDrain(drain),
-            (None, None) => missing.map_or(Verdict::Starts, Verdict::StartsWithout),
+            (None, None) => match &cluster.missing_access {
+                Some(missing) if self.takes_another_worker(id, cluster) => {
+                    Verdict::StartsWithout(missing.clone())
+                }
+                _ => Verdict::Starts,
+            },
             // The node may be healthy again.
             (Some(_), _) if !is_newer => Verdict::NeedsState,
             (Some(conflict), _) => Verdict::Waits(conflict),
@@ -377,13 +396,18 @@ impl Scheduler {
         let step = self.plan.step(id);
         let out = &self.state.out_of_service;
         let LiveCluster { workers, failed_workers, .. } = cluster;
-        let node = service::taken_out(step).filter(|_| !failed_workers.is_empty())?;
+        if failed_workers.is_empty() {
+            return None;
+        }
+
+        let node = service::taken_out(step)?;
         // A person or another tool may have uncordoned the node.
         let is_back = out.is_kept_out(node) && cluster.schedulable.contains(node);
         let is_out = out.contains(node) && !is_back;
         if !workers.contains(node) || failed_workers.contains(node) || is_out {
             return None;
         }
+
         let failed = failed_workers.iter().map(String::as_str).filter(|node| !out.contains(node));
         let failed: Vec<&str> = failed.collect();
         // With `on failure { continue }`, the user accepts some failed workers.
@@ -391,6 +415,7 @@ impl Scheduler {
         if failed.len() <= accepted {
             return None;
         }
+
         // The lane of a node can contain another `each`, which does not limit the workers.
         let own = self.plan.around(step.scope).find(|scope| self.plan.node_of(*scope) == Some(node));
         let lane = own.or_else(|| self.plan.lane_of(step.scope));
@@ -398,11 +423,22 @@ impl Scheduler {
         let Some(lanes) = each.and_then(|each| self.plan.lanes(each)) else {
             return Some(Places { batch: None, taken: 1, failed });
         };
+
         let others =
             lanes.lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).filter(|other| *other != node);
         let taken = others.filter(|other| out.contains(other) && workers.contains(*other)).count() + 1;
         Some(Places { batch: Some(lanes.largest_batch()), taken, failed })
     }
+}
+
+/// Returns the failure of an undo whose conflict has not ended in time.
+fn undo_cannot_start(conflict: &Conflict) -> Failure {
+    let hint = match conflict.law {
+        Law::NoSkew | Law::ControlPlaneFirst | Law::OneMinorAtATime => OTHER_VERSIONS,
+        _ => "repair that node first, then try again",
+    };
+    let failure = Failure::last(format!("the undo cannot start: {}", conflict.reason)).with_hint(hint);
+    Failure { culprit: conflict.reason.culprit.clone(), ..failure }
 }
 
 /// Returns an earlier conflict that a new state cannot end, because only the API could show this.

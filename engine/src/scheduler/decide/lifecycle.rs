@@ -44,6 +44,8 @@ impl Scheduler {
         if self.run.active || self.state.is_over() {
             return;
         }
+
+        // A rollback or an abort that an earlier process has begun comes first.
         if let Some(rollback) = self.state.stops.rollback.clone() {
             self.activate(by, why, false);
             let then = AfterStop::rollback(&rollback);
@@ -59,10 +61,12 @@ impl Scheduler {
             }
             return;
         }
+
         self.activate(by, why, true);
-        match self.state.rollback_started {
-            true => self.resume_rollback(),
-            false => self.continue_forward(only),
+        if self.state.rollback_started {
+            self.resume_rollback();
+        } else {
+            self.continue_forward(only);
         }
     }
 
@@ -72,6 +76,7 @@ impl Scheduler {
         if self.run.active || (has_stopped && self.state.stops.is_paused_by_person()) {
             return;
         }
+
         let Stops { pause, abort, .. } = self.state.stops.clone();
         let open_pause = pause.filter(|pause| !has_stopped && pause.cause.needs_a_person());
         let (stop, then) = match (abort, open_pause) {
@@ -85,6 +90,7 @@ impl Scheduler {
             }
             (None, None) => return self.start_run(by, String::new(), None),
         };
+
         self.activate(by, String::new(), false);
         self.stop_resumed_run(stop, then);
     }
@@ -104,6 +110,7 @@ impl Scheduler {
     /// Queues everything that can continue after a pause or a crash.
     fn continue_forward(&mut self, only: Option<StepId>) {
         self.queue_scopes(ScopeId(0));
+
         for id in self.plan.ids() {
             let record = self.state.step(id);
             let is_chosen = only == Some(id) || record.skipped_by.is_some() || self.state.redo.contains(&id);
@@ -122,6 +129,7 @@ impl Scheduler {
                 _ => {}
             }
         }
+
         self.open_lanes_within(ScopeId(0));
     }
 
@@ -179,6 +187,7 @@ impl Scheduler {
         let lacks_failure = !reason.contains(&self.run.reason) && self.state.failures(&self.plan) > 0;
         self.run.reason =
             if lacks_failure { format!("{reason}; {}", self.run.reason) } else { reason.clone() };
+
         // A run that a user has ended for good cannot be resumed, so it does not pause.
         if self.state.aborted && !self.state.rollback_started {
             return self.finish(Outcome::Failed);

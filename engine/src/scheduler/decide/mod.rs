@@ -144,6 +144,7 @@ impl Scheduler {
             Input::Approval { gate, yes: true, by, when, why } => self.approved(gate, by, when, why),
             Input::Approval { gate, yes: false, by, when, why } => self.refused(gate, by, when, why),
         }
+
         self.advance();
     }
 
@@ -153,6 +154,7 @@ impl Scheduler {
         self.revise_plan(&event);
         let freed = self.state.apply(&self.plan, self.now, &event);
         self.run.ready.extend(freed);
+
         self.operations.extend(self.cleanup(&event));
         let trigger = self.trigger(&event);
         self.events.push_back(event);
@@ -169,6 +171,7 @@ impl Scheduler {
             let Some(vertex) = next.or_else(|| self.next_after_redo()) else { break };
             self.reach(vertex);
         }
+
         if !self.run.active {
             return;
         }
@@ -178,18 +181,10 @@ impl Scheduler {
         if self.run.finishing.is_some() && (self.lanes_to_finish().next().is_none() || !self.waits()) {
             self.end_finishing();
         }
+
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
-            // kup may have ended after the last scope closed, but before the run was finished. A check that is repeated can
-            // fail after its lane has closed. Then the run is not done.
-            Mode::Going
-                if self.state.scope(ScopeId(0)).closed
-                    && self.state.repeated_checks.is_empty()
-                    && self.state.redo.is_empty()
-                    && self.state.late.is_empty() =>
-            {
-                self.finish(Outcome::Done);
-            }
+            Mode::Going if self.is_done() => self.finish(Outcome::Done),
             Mode::Going if !self.waits() => self.pause(self.why_nothing_can_start()),
             Mode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
                 self.stopped();
@@ -197,6 +192,15 @@ impl Scheduler {
             Mode::RollingBack => self.undo_next(),
             Mode::Going | Mode::Stopping | Mode::Paused | Mode::Finished(_) => {}
         }
+    }
+
+    /// Returns whether all steps have ended. kup may have ended after the last scope closed, but before the run was finished. A
+    /// check that is repeated can fail after its lane has closed. Then the run is not done.
+    fn is_done(&self) -> bool {
+        self.state.scope(ScopeId(0)).closed
+            && self.state.repeated_checks.is_empty()
+            && self.state.redo.is_empty()
+            && self.state.late.is_empty()
     }
 
     /// Returns whether a run that goes forward waits for something that can let it continue.

@@ -17,6 +17,7 @@ impl Scheduler {
         if self.is_held_back(scope) || self.must_await_hook(vertex) {
             return;
         }
+
         match vertex {
             _ if self.must_await_redo(vertex) => {}
             Vertex::Open(id) => self.open(id),
@@ -40,11 +41,13 @@ impl Scheduler {
         if is_lane || self.state.scope(id).opened || self.is_out_of_service(id) {
             return;
         }
+
         if let ScopeKind::When(branch) = kind
             && !self.decide_when(id, branch)
         {
             return;
         }
+
         // The approval of an `each` comes after its canaries. The approval is requested before the run waits
         // for a maintenance window, so that a person can answer by day for work that starts at night.
         let is_each = matches!(kind, ScopeKind::Each(_));
@@ -55,6 +58,7 @@ impl Scheduler {
                 return;
             }
         }
+
         self.emit(Event::ScopeOpened { scope: id });
         if is_each {
             self.open_lanes(id);
@@ -108,12 +112,10 @@ impl Scheduler {
         if !record.state.may_start() || self.is_out_of_service(step.scope) {
             return;
         }
-        let skipped = record.skipped_by.clone().or_else(|| self.skipped_by_when(step.scope));
-        if let Some(reason) =
-            skipped.or_else(|| self.why_no_point(step.scope).filter(|_| step.work.is_wanted()))
-        {
+        if let Some(reason) = self.why_left_out(id) {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
+
         if self.must_await_previous_lane(id)
             || self.must_give_way(id)
             || self.must_await_approval(Gate::Step(id))
@@ -124,6 +126,7 @@ impl Scheduler {
         {
             return;
         }
+
         match &self.plan.step(id).work {
             Work::Unused(reason) | Work::NotNeeded(reason) => {
                 self.emit(Event::StepSkipped { step: id, reason: reason.clone() });
@@ -142,6 +145,19 @@ impl Scheduler {
         }
     }
 
+    /// Returns why a step is skipped without a probe: because of a user, of a `when`, or of a point that does not occur.
+    fn why_left_out(&self, id: StepId) -> Option<String> {
+        if let Some(reason) = &self.state.step(id).skipped_by {
+            return Some(reason.clone());
+        }
+
+        let step = self.plan.step(id);
+        if let Some(reason) = self.skipped_by_when(step.scope) {
+            return Some(reason);
+        }
+        if step.work.is_wanted() { self.why_no_point(step.scope) } else { None }
+    }
+
     /// Opens as many lanes as the canaries and the batch size allow. A failed lane keeps its place, because
     /// its node is out of service.
     pub(super) fn open_lanes(&mut self, id: ScopeId) {
@@ -150,6 +166,7 @@ impl Scheduler {
         if self.is_out_of_service(id) || self.is_held_back(id) || self.must_await_redo(Vertex::Open(id)) {
             return;
         }
+
         // Lanes whose steps are all skipped open at once.
         let is_skipped = self.skipped_by_when(id).is_some();
         while self.is_going() {
@@ -157,10 +174,13 @@ impl Scheduler {
             if record.lanes_opened >= lanes.lanes.len() {
                 return;
             }
+
             if is_skipped && let Some(lane) = self.first_waiting(id) {
                 self.emit(Event::ScopeOpened { scope: lane });
                 continue;
             }
+
+            // The other lanes wait for the canaries, and for the soak after them.
             if record.awaits_canaries(lanes) {
                 return;
             }
@@ -169,6 +189,7 @@ impl Scheduler {
             if lanes.canary > 0 && has_canaries && self.now < soaked {
                 return self.run.timers.set(Timer::Soak(id), soaked);
             }
+
             if !self.has_place(id) || (has_canaries && self.must_await_approval(Gate::Scope(id))) {
                 return;
             }
@@ -194,15 +215,17 @@ impl Scheduler {
 
     /// Returns why the run pauses when nothing else can start.
     pub(super) fn why_nothing_can_start(&self) -> String {
-        let abandoned = self.plan.ids().filter(|id| self.run.abandoned.contains(id));
-        let waits = abandoned
-            .map(|id| format!("{}: waiting for {}", self.plan.step(id).text, self.state.step(id).reason));
-        let reasons: Vec<String> =
-            self.unanswered_approvals().into_iter().chain(waits).chain(self.failed_lanes_message()).collect();
-        match reasons.is_empty() {
-            true => "no remaining step can start".to_string(),
-            false => reasons.join("; "),
+        let mut reasons = Vec::new();
+        reasons.extend(self.unanswered_approvals());
+        for id in self.plan.ids().filter(|id| self.run.abandoned.contains(id)) {
+            reasons.push(format!("{}: waiting for {}", self.plan.step(id).text, self.state.step(id).reason));
         }
+        reasons.extend(self.failed_lanes_message());
+
+        if reasons.is_empty() {
+            return "no remaining step can start".to_string();
+        }
+        reasons.join("; ")
     }
 
     /// Returns a message about the failed lanes, for a run that has nothing else to do.
@@ -211,10 +234,12 @@ impl Scheduler {
         let full = self.full_batch(&failed);
         let lanes = full.as_ref().map_or(&failed, |(lanes, _)| lanes);
         let first = self.plan.scope(*lanes.first()?);
+
         let (who, keep) = match lanes.len() {
             1 => (format!("`{}` failed", first.key), " and keeps its place"),
             n => (format!("{n} lanes failed, `{}` first", first.key), ", and keep their places"),
         };
+
         let Some((_, size)) = full else { return Some(format!("{who}, and no other step can start")) };
         let other = if matches!(first.kind, ScopeKind::Lane { is_node: true, .. }) { "node" } else { "lane" };
         Some(format!(
@@ -229,18 +254,22 @@ impl Scheduler {
         // A lane also counts as failed if it contains an `each` with a failed lane.
         let contains_failed = |lane: &ScopeId| failed.iter().any(|id| self.plan.is_in(*id, *lane));
         let around = failed.iter().flat_map(|id| self.plan.around(*id));
-        around.filter_map(|lane| self.plan.each_of(lane)).find_map(|each| {
-            let lanes = self.plan.lanes(each)?;
+        for each in around.filter_map(|lane| self.plan.each_of(lane)) {
+            let Some(lanes) = self.plan.lanes(each) else { continue };
             let record = self.state.scope(each);
             if record.lanes_opened == lanes.lanes.len()
                 || record.awaits_canaries(lanes)
                 || self.is_out_of_service(each)
             {
-                return None;
+                continue;
             }
+
             let full: Vec<ScopeId> = lanes.lanes.iter().copied().filter(contains_failed).collect();
             let size = record.batch_size(lanes);
-            (full.len() >= size).then_some((full, size))
-        })
+            if full.len() >= size {
+                return Some((full, size));
+            }
+        }
+        None
     }
 }

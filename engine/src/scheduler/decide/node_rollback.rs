@@ -75,13 +75,20 @@ impl Scheduler {
     /// Returns the last step in the lanes of a node that has changed it, also if it was undone since.
     fn last_change_of(&self, node: &str) -> Option<StepId> {
         let plan = &self.plan;
-        let is_change = |id: &StepId| {
-            let has_worked = self.has_changed(*id) || self.state.step(*id).undo_attempt > 0;
-            let lane = || plan.lane_or_stage(*id);
-            let is_meant = || self.state.node_rollback.is_none_or(|begun| begun == lane());
-            has_worked && !plan.step(*id).only_downloads() && plan.node_of(lane()) == Some(node) && is_meant()
-        };
-        plan.ids().filter(is_change).last()
+        let mut last = None;
+        for id in plan.ids() {
+            let has_worked = self.has_changed(id) || self.state.step(id).undo_attempt > 0;
+            if !has_worked || plan.step(id).only_downloads() {
+                continue;
+            }
+
+            let lane = plan.lane_or_stage(id);
+            if plan.node_of(lane) == Some(node) && self.state.node_rollback.is_none_or(|begun| begun == lane)
+            {
+                last = Some(id);
+            }
+        }
+        last
     }
 
     /// Returns the last change in the lane of a step that must stay: it has no undo, or other nodes have built on it.

@@ -40,13 +40,22 @@ impl Scheduler {
             |id: StepId| plan.around(plan.step(id).scope).find(|lane| self.state.scope(*lane).left_out);
         let skipped = plan.ids().filter(|id| self.state.step(*id).skipped_by.is_some());
         let unfinished: BTreeSet<ScopeId> = skipped.filter_map(lane_of).collect();
-        let remains = |id: StepId| {
-            let node = plan.node_of(lane_of(id).filter(|lane| unfinished.contains(lane))?)?;
-            (plan.step(id).node.as_deref() != Some(node)).then_some((node, id))
-        };
-        let is_made =
-            |id: &StepId| self.state.step(*id).state == StepState::Done && self.state.step(*id).changed;
-        plan.ids().filter(is_made).filter_map(remains).collect()
+
+        let mut changes = Vec::new();
+        for id in plan.ids() {
+            let record = self.state.step(id);
+            if record.state != StepState::Done || !record.changed {
+                continue;
+            }
+            if let Some(lane) = lane_of(id)
+                && unfinished.contains(&lane)
+                && let Some(node) = plan.node_of(lane)
+                && plan.step(id).node.as_deref() != Some(node)
+            {
+                changes.push((node, id));
+            }
+        }
+        changes
     }
 
     /// Returns whether an attempt has only probed the step, and no attempt has ever found work. So nothing has changed.
@@ -62,6 +71,7 @@ impl Scheduler {
             self.emit(Event::StepWaived { step, by, why });
             return self.emit(Event::UndoDone { step });
         }
+
         let is_skipped = self.state.step(step).skipped_by.is_some();
         if is_skipped || self.state.aborted {
             return;
@@ -100,14 +110,17 @@ impl Scheduler {
     /// Records what a user decided about a step, and queues the step at once.
     fn decided(&mut self, step: StepId, event: Event) {
         let scope = self.plan.step(step).scope;
-        let lane = self.plan.lane_of(scope).filter(|lane| self.state.scope(*lane).failed);
+        let failed_lane = self.plan.lane_of(scope).filter(|lane| self.state.scope(*lane).failed);
         self.emit(event);
         if !self.is_going() {
             return;
         }
-        if let Some(lane) = lane.filter(|lane| !self.state.scope(*lane).failed) {
+        if let Some(lane) = failed_lane
+            && !self.state.scope(lane).failed
+        {
             self.wake(lane);
         }
+
         // If the lane stays out of service, the step's own timer ends its backoff.
         if self.is_out_of_service(scope) {
             return;
@@ -145,16 +158,19 @@ impl Scheduler {
         if self.phase(step, attempt).is_none() {
             return;
         }
+
         let plan = self.plan.clone();
         let Some(node) = plan.subject(step) else {
             return self.attempt_failed(step, attempt, failure);
         };
+
         self.clear_timeout(step);
         self.emit(Event::AttemptFailed { step, attempt, failure, until: self.now });
         if self.state.mode != Mode::Going {
             // A resumed run will notice again that the node is missing.
             return;
         }
+
         for id in plan.ids() {
             let never_runs = matches!(plan.step(id).work, Work::NotNeeded(_));
             if id == step || (plan.nodes_of(id).any(|other| other == node) && !never_runs) {

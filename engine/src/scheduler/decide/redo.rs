@@ -34,6 +34,7 @@ impl Scheduler {
         if self.state.redo.is_empty() {
             return false;
         }
+
         match vertex {
             Vertex::Open(each) if self.state.scope(each).opened => self.awaits_ended_lane(each),
             // A `when` can need the result of such a step. The vertices have the order of the text.
@@ -54,9 +55,11 @@ impl Scheduler {
         {
             return false;
         }
+
         if self.state.redo.range(..id).any(|earlier| plan.is_in(scope, plan.lane_or_stage(*earlier))) {
             return true;
         }
+
         if !self.state.redo.contains(&id) {
             let is_under_way = matches!(self.state.step(id).state, StepState::BackingOff { .. });
             return !is_under_way && !self.state.is_late(id) && self.awaits_ended_lane(scope);

@@ -36,6 +36,7 @@ impl Scheduler {
             return true;
         }
 
+        // Find the next server to restore. If the journal does not show that it is down, ask it.
         for id in self.plan.ids() {
             if !self.run.restores.next.is_empty() {
                 break;
@@ -91,6 +92,7 @@ impl Scheduler {
             *other < id && is_here && change.state == StepState::Done && has_seen_it
         });
 
+        // The restore goes back to the first change that the restart follows.
         let is_followed = |other: &StepId| {
             let mut claims = plan.step(*other).ensures.iter().filter(|claim| claim.name != Name::Changed);
             claims.any(|claim| plan.step(restart).follows.contains(claim))
@@ -110,6 +112,7 @@ impl Scheduler {
         if !is_open || !step.node.as_ref().is_some_and(|node| self.servers.contains(node)) {
             return None;
         }
+
         if step.kind == Kind::Restart {
             return self.has_found_work(id).then_some(id);
         }

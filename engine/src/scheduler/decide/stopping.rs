@@ -15,6 +15,7 @@ impl Scheduler {
         if !self.may_roll_back() {
             return;
         }
+
         let stop = Stop { cause: StopCause::Person, by: by.clone(), why: why.clone() };
         let then = AfterStop::rollback(&stop);
         if self.run.active {
@@ -28,10 +29,12 @@ impl Scheduler {
             }
             return;
         }
+
         self.activate(by, why, false);
-        match self.state.rollback_started {
-            true => self.resume_rollback(),
-            false => self.stop_resumed_run(stop, then),
+        if self.state.rollback_started {
+            self.resume_rollback();
+        } else {
+            self.stop_resumed_run(stop, then);
         }
     }
 
@@ -54,6 +57,7 @@ impl Scheduler {
     pub(super) fn stop_resumed_run(&mut self, stop: Stop, then: AfterStop) {
         let action = then.action();
         self.stop_for(stop, then);
+
         for id in self.plan.ids() {
             let is_followed = !self.only_waits(id) && !self.state.rollback_started;
             match self.state.step(id).state {
@@ -73,9 +77,12 @@ impl Scheduler {
         if !self.run.active {
             return;
         }
+
         self.run.signals += 1;
         self.run.interrupts = self.run.interrupts.max(self.run.signals);
         self.start_pause(Stop { cause: StopCause::Signal, by, why });
+
+        // The first signal lets the running steps finish, the second one cancels those that it can, and the third one waits for none.
         match self.run.interrupts {
             _ if self.run.ending.is_some() => {}
             0 | 1 => {}
@@ -93,6 +100,7 @@ impl Scheduler {
             self.run.interrupts = self.run.interrupts.max(1);
             return self.start_pause(stop);
         }
+
         let is_paused = match self.state.mode {
             Mode::Paused | Mode::Finished(Outcome::Paused) => true,
             Mode::Going | Mode::Stopping | Mode::RollingBack => false,
@@ -101,6 +109,7 @@ impl Scheduler {
         if !self.state.started || !self.state.stops.is_new_pause(stop.cause) {
             return;
         }
+
         let reason = pause_reason(&stop);
         self.record_stop(stop, StopAction::Pause);
         // After a crash, the next process first lets the running steps finish.
@@ -117,11 +126,13 @@ impl Scheduler {
             self.run.interrupts = 2;
             return;
         }
+
         // After an interrupt, nothing waits for another attempt.
         self.run.timers.retain(|timer| !matches!(timer, Timer::Backoff(_)));
         self.abandon_held_undos();
         self.end_finishing();
         let then = AfterStop::Pause(pause_reason(&stop));
+
         if self.state.mode != Mode::Stopping {
             return self.stop_for(stop, then);
         }
@@ -188,6 +199,7 @@ impl Scheduler {
         if self.run.finishing.take().is_none() || action != StopAction::Pause {
             self.run.after_stop = then;
         }
+
         let undos = &self.run.undos;
         let holds_undos = self.holds_undos();
         self.run.timers.retain(|timer| match timer {
@@ -196,9 +208,13 @@ impl Scheduler {
             Timer::Cluster => holds_undos,
             Timer::Soak(_) => false,
         });
+
         self.abandon_held_steps();
         let waits: Vec<StepId> = self.plan.ids().filter(|id| self.only_waits(*id)).collect();
-        waits.into_iter().for_each(|id| self.let_go(id));
+        for id in waits {
+            self.let_go(id);
+        }
+
         self.record_stop(stop, action);
     }
 

@@ -28,30 +28,37 @@ impl Scheduler {
             let first = self.next_in_order(id, lanes)?;
             return self.chosen_lane(id, lanes, first);
         }
+
         let is_waiting = |lane: &ScopeId| !self.state.scope(*lane).opened;
         let rest: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_waiting).collect();
-        let mut next = rest.first().copied();
         // The only lane that is left needs no question.
-        for lane in rest.iter().copied().filter(|_| rest.len() > 1) {
+        let next = if rest.len() > 1 { self.first_by_answers(&rest)? } else { rest.first().copied()? };
+
+        self.forget_answers(id);
+        let queues = self.queues(id, lanes);
+        let has_room = queues.iter().any(|(queue, has_room)| *has_room && queue.waiting.contains(&next));
+        has_room.then_some(next)
+    }
+
+    /// Returns the first of some lanes that does not come last, or else the first one. Returns `None` while an answer is missing.
+    fn first_by_answers(&mut self, lanes: &[ScopeId]) -> Option<ScopeId> {
+        for lane in lanes.iter().copied() {
             match self.run.turns.get(&lane).copied() {
-                Some(Turn::Last) => continue,
+                Some(Turn::Last) => {}
                 Some(Turn::Asked) => return None,
-                Some(Turn::Next) => {}
+                Some(Turn::Next) => return Some(lane),
                 // All steps of such a lane are skipped.
-                None if self.plan.node_of(lane).is_some_and(|node| self.state.is_excluded(node)) => {}
+                None if self.plan.node_of(lane).is_some_and(|node| self.state.is_excluded(node)) => {
+                    return Some(lane);
+                }
                 None => {
                     self.run.turns.insert(lane, Turn::Asked);
                     self.operations.push_back(Operation::AskAboutLane(lane));
                     return None;
                 }
             }
-            next = Some(lane);
-            break;
         }
-        self.forget_answers(id);
-        next.filter(|lane| {
-            self.queues(id, lanes).iter().any(|(queue, has_room)| *has_room && queue.waiting.contains(lane))
-        })
+        lanes.first().copied()
     }
 
     /// Returns the first lane of an `each` that has not opened. The order and the pools do not matter.
@@ -66,8 +73,12 @@ impl Scheduler {
         let mut in_pool = vec![0; all.len()];
         let mut in_group = vec![0; groups.len()];
         for queue in queues {
-            queue.limits.pool.iter().for_each(|pool| in_pool[*pool] += queue.open.len());
-            queue.limits.groups.iter().for_each(|group| in_group[*group] += queue.open.len());
+            if let Some(pool) = queue.limits.pool {
+                in_pool[pool] += queue.open.len();
+            }
+            for group in queue.limits.groups.iter() {
+                in_group[*group] += queue.open.len();
+            }
         }
 
         let batch = self.state.scope(id).batch;
@@ -93,6 +104,8 @@ impl Scheduler {
     pub(super) fn first_lanes(&self, id: ScopeId, lanes: &Lanes) -> Vec<ScopeId> {
         let is_late = |lane: &ScopeId| self.state.is_postponed(&self.plan, *lane);
         let keeps_canaries = self.state.scope(id).missing_canaries(lanes) > 0 && !lanes.pools.has_own_windows;
+
+        // Each queue offers one lane. Only those with the lowest rank have their turn.
         let mut heads = Vec::new();
         for (queue, has_room) in self.queues(id, lanes) {
             let Some(lane) = queue.waiting.iter().find(|lane| !is_late(lane)).or(queue.waiting.first())
@@ -142,10 +155,13 @@ impl Scheduler {
     pub(super) fn equal_lanes(&self, id: ScopeId, lanes: &Lanes, first: ScopeId) -> Vec<ScopeId> {
         let barrier = lanes.pools.barriers.iter().find(|barrier| **barrier > first);
         let is_equal = |lane: &&ScopeId| barrier.is_none_or(|barrier| *lane < barrier);
-        let queues = self.queues(id, lanes).into_iter().filter(|(_, has_room)| *has_room);
-        let waiting =
-            queues.flat_map(|(queue, _)| queue.waiting.range(first..).take_while(is_equal).take(CANDIDATES));
-        let mut equal: Vec<ScopeId> = waiting.copied().collect();
+        let mut equal: Vec<ScopeId> = Vec::new();
+        for (queue, has_room) in self.queues(id, lanes) {
+            if has_room {
+                equal.extend(queue.waiting.range(first..).take_while(is_equal).take(CANDIDATES));
+            }
+        }
+
         equal.retain(|lane| {
             !self.state.is_postponed(&self.plan, *lane) && !self.lets_others_pass(lanes, *lane)
         });
@@ -170,6 +186,7 @@ impl Scheduler {
                 self.run.turns.insert(lane, if is_last { Turn::Last } else { Turn::Next });
                 let Some(each) = self.plan.each_of(lane) else { return };
                 self.open_lanes(each);
+
                 let mut asked = self.run.turns.iter().filter(|(_, turn)| **turn == Turn::Asked);
                 if !asked.any(|(other, _)| self.plan.each_of(*other) == Some(each)) {
                     // If the lane could not open, this answer will be too old later.

@@ -14,8 +14,8 @@ use super::health::HEALTH_TIMEOUT;
 use super::lifecycle::AfterStop;
 use crate::event::{Class, Event, Failure, Outcome};
 use crate::exceptions::KUP;
-use crate::law;
-use crate::plan::{Plan, ScopeId, ScopeKind, StepId, Undo, Vertex, service};
+use crate::law::{self, OutOfService};
+use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service};
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::timers::Timer;
@@ -56,6 +56,7 @@ impl Scheduler {
             let reason = format!("cannot roll back past `{key}`: {why}; nothing was undone");
             return self.pause(reason);
         }
+
         // An interrupt before the rollback does not apply to the rollback.
         self.run.interrupts = 0;
         self.run.signals = 0;
@@ -87,6 +88,7 @@ impl Scheduler {
             let place = self.state.step(id).end_place;
             steps.push((id, if place == 0 { u32::MAX } else { place }));
         }
+
         let mut next = newest_first(&self.plan, steps);
         next.retain(|id| self.can_undo(*id));
         self.run.undos.clear();
@@ -109,6 +111,7 @@ impl Scheduler {
             if not_undone.iter().any(|failed| self.holds_back(*failed, id)) {
                 continue;
             }
+
             // The node of the failed undo may be down, so the control plane could lose its quorum with another one.
             let is_on_control_plane = |id: StepId| self.server_of(id).is_some();
             if !is_on_control_plane(id) || !not_undone.iter().copied().any(is_on_control_plane) {
@@ -125,25 +128,24 @@ impl Scheduler {
         let step = self.plan.step(id);
         let of_lanes = self.plan.around(step.scope).filter_map(|scope| self.plan.node_of(scope));
         let of_undo = step.undo.steps().iter().filter_map(|undo| undo.node.as_deref());
-        step.node
-            .as_deref()
-            .into_iter()
-            .chain(of_undo)
-            .chain(of_lanes)
-            .find(|node| self.servers.contains(*node))
+        let mut nodes = step.node.as_deref().into_iter().chain(of_undo).chain(of_lanes);
+        nodes.find(|node| self.servers.contains(*node))
     }
 
     /// Returns whether an earlier step must not be undone after a failed undo, because the failed step may depend on it.
     fn holds_back(&self, failed: StepId, earlier: StepId) -> bool {
         let plan = &self.plan;
-        // Steps in the lane of a node can also be about this node, for example those that change a load balancer.
-        let is_about = |node: &str| {
-            let step = plan.step(earlier);
-            let is_lane = |scope| matches!(&plan.scope(scope).kind, ScopeKind::Lane { of, .. } if of == node);
-            step.node.as_deref() == Some(node) || plan.around(step.scope).any(is_lane)
-        };
+        if !may_depend(plan, failed, earlier) {
+            return false;
+        }
+
         // A failed undo on a node that is left out says nothing about other nodes.
-        may_depend(plan, failed, earlier) && self.state.left_out_node(plan, failed).is_none_or(is_about)
+        let Some(node) = self.state.left_out_node(plan, failed) else { return true };
+
+        // Steps in the lane of a node can also be about this node, for example those that change a load balancer.
+        let step = plan.step(earlier);
+        let is_lane = |scope| matches!(&plan.scope(scope).kind, ScopeKind::Lane { of, .. } if of == node);
+        step.node.as_deref() == Some(node) || plan.around(step.scope).any(is_lane)
     }
 
     /// After a failed undo, removes the lanes from the rollback that would drain another node. The node of the failed undo
@@ -152,22 +154,18 @@ impl Scheduler {
         if self.state.left_out_node(&self.plan, failed).is_some() {
             return;
         }
+
         let plan = &self.plan;
-        let out = &self.state.out_of_service;
         let around_failed: Vec<ScopeId> = plan.around(plan.step(failed).scope).collect();
         // The largest scope around a step that does not contain the failed one.
         let lane = |id: StepId| {
             plan.around(plan.step(id).scope).take_while(|scope| !around_failed.contains(scope)).last()
         };
-        let would_drain = |id: &StepId| {
-            let step = plan.step(*id);
-            let in_block = || step.undo_claims().find_map(|claims| service::cordoned(&claims.ensures));
-            let node = service::kept_out(step).or_else(|| service::returned(step)).or_else(in_block);
-            // If the run has not uncordoned the node yet, the undo does this.
-            node.or_else(|| law::undo_needs_drained(step)).is_some_and(|node| !out.is_kept_out(node))
-        };
+
         let next = &mut self.run.rollback.next;
-        let removed: HashSet<ScopeId> = next.iter().copied().filter(would_drain).filter_map(lane).collect();
+        let drains =
+            next.iter().copied().filter(|id| undo_would_drain(plan.step(*id), &self.state.out_of_service));
+        let removed: HashSet<ScopeId> = drains.filter_map(lane).collect();
         next.retain(|id| lane(*id).is_none_or(|lane| !removed.contains(&lane)));
     }
 
@@ -292,8 +290,9 @@ impl Scheduler {
         let Some(undo) = self.run.undos.get_mut(&step) else { return };
         let policy = &self.plan.step(step).retry;
         undo.tries = undo.tries.after(&failure, self.now);
-        if !undo.tries.can_help(&failure, false) || !undo.tries.allow_more(attempt, policy, timeout, self.now)
-        {
+        let may_retry =
+            undo.tries.can_help(&failure, false) && undo.tries.allow_more(attempt, policy, timeout, self.now);
+        if !may_retry {
             if self.rolls_back(step) {
                 self.run.rollback.not_undone.push(step);
             }
@@ -305,6 +304,7 @@ impl Scheduler {
             }
             return self.end_undo(step, Event::UndoFailed { step, failure });
         }
+
         undo.waits = true;
         // The high bit gives undo attempts other random delays than normal attempts.
         let round = undo.tries.round(attempt);
@@ -350,6 +350,16 @@ impl Scheduler {
     }
 }
 
+/// Returns whether the undo of a step takes a node out of service that is in service now.
+fn undo_would_drain(step: &Step, out: &OutOfService) -> bool {
+    let node = service::kept_out(step)
+        .or_else(|| service::returned(step))
+        .or_else(|| step.undo_claims().find_map(|claims| service::cordoned(&claims.ensures)))
+        .or_else(|| law::undo_needs_drained(step));
+    // If the run has not uncordoned the node yet, the undo does this.
+    node.is_some_and(|node| !out.is_kept_out(node))
+}
+
 /// Sorts steps for a rollback by the place at which they ended. Within each scope, the element that ended last is
 /// undone first and completely. So lanes are not mixed, and a step is undone only after the steps that depend on it.
 fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> {
@@ -360,6 +370,7 @@ fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> 
             newest[scope.0 as usize] = (*ended).max(newest[scope.0 as usize]);
         }
     }
+
     steps.sort_by_cached_key(|(id, ended)| {
         // The path from the playbook down to the step. Each element holds its end and its id.
         let around = plan.around(plan.step(*id).scope).map(|scope| (newest[scope.0 as usize], scope.0));

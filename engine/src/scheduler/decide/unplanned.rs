@@ -23,6 +23,7 @@ impl Scheduler {
         if steps.is_empty() {
             return self.emit(Event::StepSkipped { step, reason: UNUSED.to_string() });
         }
+
         let first = self.steps_to_catch_up(step, &steps);
         let found = format!("`{}` has work that the plan did not show", self.plan.step(step).key);
         if let Some(undecided) = self.undecided_attached_step(&steps) {
@@ -33,6 +34,7 @@ impl Scheduler {
             );
             return self.stop("unplanned work".to_string(), String::new(), AfterStop::Pause(reason));
         }
+
         let event =
             Event::UnplannedWork { step, attempt, now: work.current, then: work.desired, steps, first };
 
@@ -44,6 +46,7 @@ impl Scheduler {
             );
             return self.stop(law.as_stopper(), String::new(), AfterStop::Pause(reason));
         }
+
         // The stop comes first in the journal. After a crash between both events, the run pauses once more instead of never.
         if self.plan.files.are_fixed {
             let reason = format!("{found}; `kup resume` does this work, and `kup skip` leaves it out");
@@ -83,23 +86,28 @@ impl Scheduler {
         let mut late = self.deferred_for(step);
         late.retain(|id| !self.state.is_late(*id));
         late.extend(unplanned.iter().copied().filter(|id| self.state.step(*id).passed));
-        let node = plan.subject(step);
-        let drain = late.iter().find(|id| node.is_some() && service::kept_out(plan.step(**id)) == node);
-        let between = drain.map_or(0..0, |drain| drain.0..step.0).map(StepId);
-        let is_repeated = |id: &StepId| {
-            let other = plan.step(*id);
-            let record = self.state.step(*id);
-            // Later steps and `when` conditions may have used a result already.
-            let is_check =
-                other.effect == Effect::Reads && other.gives.is_none() && plan.subject(*id) == node;
-            let has_passed = record.passed && matches!(record.state, StepState::Done | StepState::Skipped);
-            let is_left_out = record.skipped_by.is_some()
-                || matches!(other.work, Work::NotNeeded(_))
-                || self.skipped_by_when(other.scope).is_some();
-            is_check && has_passed && !is_left_out
-        };
-        late.extend(between.filter(is_repeated));
+        let Some(node) = plan.subject(step) else { return late };
+        let drain = late.iter().copied().find(|id| service::kept_out(plan.step(*id)) == Some(node));
+        if let Some(drain) = drain {
+            let between = (drain.0..step.0).map(StepId);
+            late.extend(between.filter(|id| self.is_repeatable_check(*id, node)));
+        }
         late
+    }
+
+    /// Returns whether a step is a check of a node that has passed, and can run again.
+    fn is_repeatable_check(&self, id: StepId, node: &str) -> bool {
+        let step = self.plan.step(id);
+        let record = self.state.step(id);
+
+        // Later steps and `when` conditions may have used a result already.
+        let is_check =
+            step.effect == Effect::Reads && step.gives.is_none() && self.plan.subject(id) == Some(node);
+        let has_passed = record.passed && matches!(record.state, StepState::Done | StepState::Skipped);
+        let is_left_out = record.skipped_by.is_some()
+            || matches!(step.work, Work::NotNeeded(_))
+            || self.skipped_by_when(step.scope).is_some();
+        is_check && has_passed && !is_left_out
     }
 
     /// Returns a law that the plan breaks only with some unplanned work.
@@ -107,12 +115,14 @@ impl Scheduler {
         let inventory = self.inventory.as_ref()?;
         let mut revised = Plan::clone(&self.plan);
         add_work(&mut revised, event);
+
         let mut found = law::violations(&revised, inventory);
         // This law only warns.
         found.retain(|violation| violation.law != Law::UndoOrSaySo);
         if found.is_empty() {
             return None;
         }
+
         // An older version of kup can have accepted the plan.
         let old = law::violations(&self.plan, inventory);
         found.into_iter().find(|new| !old.iter().any(|old| (old.law, old.step) == (new.law, new.step)))
@@ -124,6 +134,7 @@ impl Scheduler {
         if !state.unplanned.contains(&id) || state.step(id).state != StepState::Waiting {
             return false;
         }
+
         let cause = state.late.iter().find(|late| late.step == id).map_or(id, |late| late.cause);
         // A later step in the lane waits for one that runs again.
         let can_come_first = |late: StepId| late < id || !state.redo.contains(&id);
