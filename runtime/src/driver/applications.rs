@@ -30,6 +30,7 @@ impl Executor {
             }),
         };
         self.applications = self.actions.new_applications.and_then(|new| new(run()));
+
         let mut task = JoinSet::new();
         if let Some(applications) = self.applications.clone() {
             task.spawn(async move { applications.watch().await });
@@ -58,12 +59,14 @@ impl Executor {
     ) -> Result<Check, Failure> {
         let Check::Needs { .. } = check else { return Ok(check) };
         let Some(applications) = &self.applications else { return Ok(check) };
+
         let has_waited = AtomicBool::new(false);
         let on_wait = |reason| {
             has_waited.store(true, Ordering::Relaxed);
             waiting(reason);
         };
         applications.await_turn(node, step, &on_wait).await?;
+
         if !has_waited.into_inner() {
             return Ok(check);
         }
@@ -73,10 +76,12 @@ impl Executor {
 
     /// Waits for the applications of a node after a rollback has undone its drain.
     pub(super) async fn await_recovery(&self, step: StepId, attempt: u32) -> Result<(), Failure> {
-        let Some(applications) = self.applications.as_ref().filter(|_| self.plan.step(step).drains()) else {
+        if !self.plan.step(step).drains() {
             return Ok(());
-        };
+        }
+        let Some(applications) = &self.applications else { return Ok(()) };
         let Some(node) = applications.drained_by(step) else { return Ok(()) };
+
         applications.await_recovery(node, &|reason| self.send(Input::Waiting(step, attempt, reason))).await
     }
 }

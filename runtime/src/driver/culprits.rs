@@ -2,7 +2,7 @@
 //! lost control plane nodes when a run stops.
 
 use engine::event::Event;
-use engine::law::{LiveServer, Severity, is_server};
+use engine::law::{Severity, is_server};
 use engine::scheduler::Scheduler;
 
 use super::executor::Executor;
@@ -50,20 +50,17 @@ impl Executor {
         }
         let Some(cluster) = self.live_cluster(Sources::Servers).await else { return Vec::new() };
 
-        let is_lost = |server: &&LiveServer| {
-            let Some(problem) = &server.problem else { return false };
+        let mut lost = Vec::new();
+        for server in cluster.control_plane.iter().chain(&cluster.etcd) {
+            let Some(problem) = &server.problem else { continue };
+            let is_down = problem.reason.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
             // ssh alone can fail too, so the API must agree, if it answers and knows the host.
             let is_unknown_to_api =
                 cluster.is_api_silent || nodes.get(&server.node).is_some_and(|node| node.outside_cluster);
-            let is_down = problem.reason.culprit.as_ref().is_some_and(|culprit| culprit.is_down);
-            is_down && (problem.severity != Severity::Unknown || is_unknown_to_api)
-        };
-        cluster
-            .control_plane
-            .iter()
-            .chain(&cluster.etcd)
-            .filter(is_lost)
-            .map(|server| server.node.clone())
-            .collect()
+            if is_down && (problem.severity != Severity::Unknown || is_unknown_to_api) {
+                lost.push(server.node.clone());
+            }
+        }
+        lost
     }
 }

@@ -80,9 +80,10 @@ impl Executor {
         results: UnboundedSender<Input>,
     ) -> Executor {
         let nodes = session.inventory.nodes.iter().map(|(name, node)| (name.clone(), Arc::new(node.clone())));
-        let servers = session.inventory.nodes.values().filter(|node| is_server(node));
         let nodes = nodes.collect();
+        let servers = session.inventory.nodes.values().filter(|node| is_server(node));
         let servers = servers.map(|node| node.name.clone()).collect();
+
         let session = Arc::new(session);
         let removed = Arc::new(Mutex::new((Vec::new(), session.clone())));
         Executor {
@@ -134,6 +135,7 @@ impl Executor {
                 };
                 Input::HookEnded(fired, end)
             }
+            // These have no text from a node or from a script.
             input @ (Input::DrainedAgain(..)
             | Input::UndoNodeGone(..)
             | Input::ClusterRead(_)
@@ -160,6 +162,7 @@ impl Executor {
             | Input::Window { .. }
             | Input::Approval { .. }) => input,
         };
+
         drop(self.results.send(masked));
     }
 
@@ -241,6 +244,7 @@ impl Executor {
                     {
                         return self.send(Input::StaysCordoned(step, attempt, failure));
                     }
+
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
                         self.undo(step, attempt, calls, &before, drain, is_drained).await?;
@@ -249,6 +253,7 @@ impl Executor {
                         }
                         if rolls_back { self.await_recovery(step, attempt).await } else { Ok(()) }
                     };
+
                     match undone.await {
                         Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
                         Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
@@ -275,13 +280,19 @@ impl Executor {
     /// Returns the job of an attempt, and a state from the journal with its secrets. If that is impossible, the attempt fails.
     fn prepare(&self, step: StepId, attempt: u32, calls: Calls, state: Value) -> Option<(Job, Value)> {
         let job = calls.and_then(|calls| self.step(step, attempt, calls));
-        let prepared = job.and_then(|job| Ok((job, self.session.secrets.restore_state(state)?)));
-        prepared.map_err(|failure| self.send(Input::Failed(step, attempt, failure))).ok()
+        match job.and_then(|job| Ok((job, self.session.secrets.restore_state(state)?))) {
+            Ok(prepared) => Some(prepared),
+            Err(failure) => {
+                self.send(Input::Failed(step, attempt, failure));
+                None
+            }
+        }
     }
 
     /// Finds out whether an attempt has work.
     async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls) {
         let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
+
         // A step on the local host would not notice that its node is gone.
         if let Some(node) = calls.as_ref().ok().and_then(|calls| calls.first()?.lane_node.clone())
             && Box::pin(self.has_left(Some(&node))).await
@@ -289,6 +300,7 @@ impl Executor {
             let failure = Failure::transient(format!("{node} has left the cluster"));
             return self.send(Input::NodeGone(step, attempt, failure));
         }
+
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
         let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
         let check = match drained {
@@ -299,6 +311,7 @@ impl Executor {
             }
             None => self.check_with_pods(job, claimed).await,
         };
+
         self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
     }
 
@@ -318,6 +331,7 @@ impl Executor {
     async fn start_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, before: Value) {
         let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
         self.announce(step).await;
+
         let input = job.start(&before).await.map(|progress| match progress {
             Progress::Done(value) => self.done(step, attempt, value.into()),
             Progress::Noted(note) => self.done(step, attempt, note.into()),
@@ -340,6 +354,7 @@ impl Executor {
         if let Some(wait) = first {
             self.session.ports.clock.sleep(wait).await;
         }
+
         let waiting = |reason, again| {
             self.send(Input::Waiting(step, attempt, reason));
             // In a simulation, a long time passes at once.
@@ -347,6 +362,7 @@ impl Executor {
                 self.send(Input::WaitsLong(step, attempt));
             }
         };
+
         let end = self.follow(&job, handle, &waiting).await;
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
@@ -435,6 +451,7 @@ impl Executor {
     /// Removes what a step and the steps of its undo left on their nodes, within a time limit.
     async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo: u32, calls: Calls) {
         let Ok(calls) = calls else { return };
+
         let what = self.plan.step(step);
         let mut calls = calls.into_iter();
         let mut left = Vec::new();
@@ -442,9 +459,14 @@ impl Executor {
         if attempt > 0 {
             left.push((&what.action, self.context(own, attempt, what.node.as_deref(), true)));
         }
-        for (step, call) in what.undo.steps().iter().zip(calls).filter(|(step, _)| step.long && undo > 0) {
-            left.push((&step.action, self.context(call, undo, step.node.as_deref(), true)));
+        if undo > 0 {
+            for (step, call) in what.undo.steps().iter().zip(calls) {
+                if step.long {
+                    left.push((&step.action, self.context(call, undo, step.node.as_deref(), true)));
+                }
+            }
         }
+
         let all = async {
             for (name, cx) in left {
                 // Scripts leave nothing. If this version of kup lacks a verb, it has not started it either.
@@ -532,12 +554,14 @@ impl Executor {
         if checked.is_ok() || job.cx.node.is_some() {
             return checked;
         }
+
         let Some(presence) = &self.actions.node_presence else { return checked };
         let Session { inventory, ports, .. } = &*self.session;
         let gone = presence.gone_nodes(inventory, ports, &|fact| self.plan.ensures(fact)).await;
         if gone.is_empty() {
             return checked;
         }
+
         job.cx.session = self.session_without(|name| gone.contains(name));
         job.check().await
     }
@@ -575,6 +599,7 @@ impl Executor {
         let start = clock.now();
         let mut was_blocked = false;
         let mut lasting = LastingProblem::default();
+
         loop {
             match guarded(action.poll(cx, &handle)).await? {
                 Progress::Done(value) => return Ok(value.into()),
@@ -588,11 +613,16 @@ impl Executor {
                         waiting(reason.clone(), again);
                         last = reason;
                     }
+
                     if let Some(node) = &cx.node {
+                        // The scheduler also needs to know when a drain is no longer blocked.
                         let by = action.blocked_by(&next);
-                        if std::mem::replace(&mut was_blocked, !by.is_empty()) || was_blocked {
+                        let is_blocked = !by.is_empty();
+                        if is_blocked || was_blocked {
                             self.send(Input::DrainBlocked { node: node.name.clone(), by });
                         }
+                        was_blocked = is_blocked;
+
                         // Some verbs only ask the API, so they do not notice that the host is lost.
                         let is_late = clock.now().saturating_sub(start) >= cx.timeout / 10 * 9;
                         if (is_late || last.awaited == Some(Awaited::Host))
@@ -601,6 +631,7 @@ impl Executor {
                             return Err(Failure::transient(format!("{} has left the cluster", node.name)));
                         }
                     }
+
                     handle = next;
                     clock.sleep(again).await;
                 }

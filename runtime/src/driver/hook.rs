@@ -9,7 +9,7 @@ use dsl::value::Value;
 
 use super::executor::Executor;
 use super::script_action::Script;
-use super::script_context::{ScriptContext, stage};
+use super::script_context::{ScriptContext, Variables, stage};
 use super::within;
 use crate::script::{Verdict, is_gate};
 use engine::event::{Fired, HookEnd};
@@ -29,7 +29,7 @@ impl Executor {
     pub(super) async fn hook(&self, fired: Fired, reason: &str, output: &str) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
-        let of_lane = self.plan.node_of(fired.scope).filter(|_| hook.on == HookSubject::Node);
+        let of_lane = if hook.on == HookSubject::Node { self.plan.node_of(fired.scope) } else { None };
         let node = of_lane.or_else(|| step?.node.as_deref());
         let context = ScriptContext {
             scope: Some(fired.scope),
@@ -40,6 +40,7 @@ impl Executor {
             reason,
             output,
         };
+
         let step_text = crate::address::mask_logins(step.map_or("", |step| step.text.as_str()));
         let known = [
             ("node", node.unwrap_or("-")),
@@ -47,23 +48,18 @@ impl Executor {
             ("stage", stage(&self.plan, fired.scope).unwrap_or_default()),
             ("step", &*step_text),
         ];
+
         let mut messages = Vec::new();
         let mut failures = Vec::new();
         for (i, step) in hook.steps.iter().enumerate() {
-            let args = step.args.iter().map(|(name, value)| {
-                let filled = match self.actions.is_line(&step.action, name) {
-                    true => fill_line(value, &known),
-                    false => Ok(fill(value, &known)),
-                };
-                filled.map(|value| (name.clone(), value))
-            });
-            let args = match args.collect() {
+            let args = match self.fill_arguments(step, &known) {
                 Ok(args) => Arc::new(args),
                 Err(why) => {
                     let text = format!("cannot build the arguments of `{}`: {why}", step.text);
                     return HookEnd::Failed(text);
                 }
             };
+
             let call = Call { key: format!("hook/{}/{}", fired.number, i + 1), args, ..Call::default() };
             match self.hook_step(fired, step, call, context).await {
                 HookEnd::Passed(text) => messages.push(text),
@@ -72,11 +68,24 @@ impl Executor {
                 HookEnd::Failed(text) => failures.push(format!("{}: {text}", step.action)),
             }
         }
+
         messages.retain(|text| !text.is_empty());
-        match failures.is_empty() {
-            true => HookEnd::Passed(messages.join("; ")),
-            false => HookEnd::Failed(failures.join("; ")),
+        if failures.is_empty() {
+            HookEnd::Passed(messages.join("; "))
+        } else {
+            HookEnd::Failed(failures.join("; "))
         }
+    }
+
+    /// Returns the arguments of a step of a hook, with the `known` facts of its event.
+    fn fill_arguments(&self, step: &UndoStep, known: &[(&str, &str)]) -> Result<Variables, String> {
+        let mut args = Variables::new();
+        for (name, value) in step.args.iter() {
+            let is_line = self.actions.is_line(&step.action, name);
+            let filled = if is_line { fill_line(value, known)? } else { fill(value, known) };
+            args.insert(name.clone(), filled);
+        }
+        Ok(args)
     }
 
     /// Runs one step of a hook, at most until its timeout.
@@ -94,14 +103,15 @@ impl Executor {
                 None => self.hook_verb(step, call, context).await,
             }
         };
-        within(&*self.session.ports.clock, step.timeout, end).await.unwrap_or_else(|| {
-            let text = format!("timed out after {}", Value::Duration(step.timeout));
-            let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
-            match self.plan.scripts.get(&step.action).is_none_or(|script| is_gate(script)) {
-                true => HookEnd::Stopped(text),
-                false => HookEnd::Failed(text),
-            }
-        })
+
+        if let Some(end) = within(&*self.session.ports.clock, step.timeout, end).await {
+            return end;
+        }
+
+        let text = format!("timed out after {}", Value::Duration(step.timeout));
+        let text = if last.is_empty() { text } else { format!("{text}, waiting for {last}") };
+        let can_stop = self.plan.scripts.get(&step.action).is_none_or(|script| is_gate(script));
+        if can_stop { HookEnd::Stopped(text) } else { HookEnd::Failed(text) }
     }
 
     /// Runs a native verb of a hook. It only reads. If it fails, the hook answers "stop".

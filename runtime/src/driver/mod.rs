@@ -105,6 +105,7 @@ pub async fn drive(
         let is_full = driver.collect_round().await?;
         driver.record()?;
         driver.start_operations();
+
         if let Some(outcome) = driver.outcome {
             driver.end_tasks().await;
             return Ok(outcome);
@@ -151,13 +152,15 @@ impl<'a> Driver<'a> {
         let Run { scheduler, journal, actions, session } = run;
         let clock = session.ports.clock.clone();
         let time = RunTime { before: Duration::from_millis(journal.last_at()), start: clock.now(), clock };
-        let (sender, results) = mpsc::unbounded_channel();
+
         scheduler.set_inventory(&session.inventory);
         if actions.node_presence.is_some() && session.ports.kube.is_some() {
             scheduler.enforce_laws(&session.inventory);
         }
         scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
+
         let is_large = session.is_large_run();
+        let (sender, results) = mpsc::unbounded_channel();
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
         // In a large cluster, few of the next nodes share a small workload.
@@ -168,6 +171,7 @@ impl<'a> Driver<'a> {
             [] => executor,
             excluded => executor.without(excluded),
         });
+
         let mut windows = Windows::of(scheduler.plan());
         windows.tell(scheduler, millis(time.elapsed()), time.clock.wall());
         Driver {
@@ -209,13 +213,18 @@ impl<'a> Driver<'a> {
                 self.record()?;
                 let nodes = self.executor.joined_nodes().await;
                 // This changes no decision, so it is not an input of the scheduler.
-                self.events.extend((!nodes.is_empty()).then_some((self.now, Event::NodesJoined { nodes })));
+                if !nodes.is_empty() {
+                    self.events.push((self.now, Event::NodesJoined { nodes }));
+                }
             }
+
             let stops = matches!(event, Event::RunFinished { outcome: Outcome::Paused | Outcome::Failed });
             if stops && self.scheduler.is_stopped_by_a_problem() {
                 self.record()?;
                 let nodes = self.executor.lost_servers().await;
-                self.events.extend((!nodes.is_empty()).then_some((self.now, Event::ServersLost { nodes })));
+                if !nodes.is_empty() {
+                    self.events.push((self.now, Event::ServersLost { nodes }));
+                }
             }
 
             let is_resumed = matches!(event, Event::RunResumed { .. });
@@ -225,6 +234,7 @@ impl<'a> Driver<'a> {
                 let cordoned = self.executor.cordon_broken_nodes(self.scheduler).await;
                 self.events.extend(cordoned.into_iter().map(|event| (self.now, event)));
             }
+
             if self.events.len() >= MAX_EVENTS {
                 self.record()?;
             }
@@ -299,17 +309,20 @@ impl<'a> Driver<'a> {
         if self.has_input && !self.scheduler.is_active() && self.inputs.is_empty() {
             return Err(RunError::Idle);
         }
+
         let timeout = self.timeout();
         let awaits_task = !self.tasks.set.is_empty() || !self.results.is_empty();
         if !is_full && !self.inputs_open && timeout.is_none() && !awaits_task {
             return Err(RunError::Stuck);
         }
+
         let due = async {
             match timeout {
                 Some(rest) => self.time.clock.sleep(rest).await,
                 None => std::future::pending().await,
             }
         };
+
         // `biased` makes simulated runs reproducible. Requests of users come first, so that busy tasks cannot
         // delay them.
         let input = tokio::select! {
@@ -359,13 +372,16 @@ impl RunTime {
 /// Returns the calls of an operation. Fails if the operation would read a local file that must not change, and has changed.
 fn checked_calls(executor: &Executor, scheduler: &Scheduler, operation: &Operation) -> Calls {
     let calls = executor.calls(scheduler, operation)?;
+
     let plan = &executor.plan;
     let reads_files = match operation {
         Operation::Undo { step, .. } => matches!(plan.step(*step).undo, Undo::Steps(_)),
         operation => matches!(operation, Operation::Probe(..) | Operation::Start { .. }),
     };
-    for call in calls.iter().filter(|_| reads_files && plan.files.are_fixed) {
-        local_files::must_be_same(&plan.files, &executor.session.playbook_dir, &call.args)?;
+    if reads_files && plan.files.are_fixed {
+        for call in &calls {
+            local_files::must_be_same(&plan.files, &executor.session.playbook_dir, &call.args)?;
+        }
     }
     Ok(calls)
 }
@@ -417,6 +433,7 @@ impl Tasks {
         if let Some(running) = step.and_then(|step| self.of.remove(&step)) {
             running.abort();
         }
+
         match (&operation, step) {
             (Operation::Cancel(..), _) => {}
             (Operation::Clean { .. }, Some(step)) => {

@@ -39,12 +39,14 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
     secrets.reveal_for_plan(plan).await;
     let results = mpsc::unbounded_channel().0;
     let executor = Executor::new(plan.clone(), actions.clone(), session.for_probes(), results);
+
     let overall = Semaphore::new(MAX_PROBES);
     let asked: Vec<StepId> = plan.ids().filter(|id| can_be_asked(plan.step(*id))).collect();
     let mut nodes: HashMap<&str, Semaphore> = HashMap::new();
     for node in asked.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
         nodes.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
     }
+
     let ask = async |id: StepId| {
         let step = plan.step(id);
         // Acquire the permit of the node first. Otherwise, probes that wait for a busy node would block the
@@ -54,11 +56,14 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
             None => None,
         };
         let _place = overall.acquire().await.ok();
+
         let answer = within(clock, step.timeout, probe_with_retries(&executor, id)).await;
         let answer =
             answer.unwrap_or_else(|| Err(no_answer(step.timeout))).map(|check| secrets.mask_check(check));
         (id, answer.map_err(|failure| secrets.mask_failure(failure)))
     };
+
+    // Keep a limited number of probes pending, and start another one for each answer.
     let mut answers = HashMap::with_capacity(asked.len());
     let mut asked = asked.into_iter();
     let mut pending = FuturesUnordered::new();
@@ -74,6 +79,7 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
                 None => pending.push(asking),
             }
         }
+
         let Some((id, answer)) = pending.next().await else { return answers };
         answers.insert(id, answer);
     }
@@ -102,12 +108,14 @@ pub async fn expect_work(
     session: &Session,
 ) -> (Plan, HashMap<StepId, ProbeResult>) {
     plan.files.hashes = local_files::hashes(&plan, actions, &session.playbook_dir);
+
     let asked = Arc::new(plan);
     let mut probes = probe(&asked, actions, session).await;
     let mut plan = Arc::unwrap_or_clone(asked);
     if !plan.accepted.is_empty() {
         accept(&mut plan, &mut probes);
     }
+
     for check in plan::expect_work(&mut plan, &probes) {
         probes.remove(&check);
     }

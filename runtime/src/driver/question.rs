@@ -15,17 +15,20 @@ impl Executor {
     /// Runs the steps of the question about a lane, and returns the answer.
     pub(super) async fn ask_about(&self, lane: ScopeId) -> Result<bool, Failure> {
         let Some(question) = self.plan.question(lane) else { return Ok(false) };
+
         let mut results = Vec::with_capacity(question.steps.len());
         for (i, step) in question.steps.iter().enumerate() {
             let key = format!("{}/order/{}", self.plan.scope(lane).key, i + 1);
             let node = step.node.as_deref();
             let context = ScriptContext { scope: Some(lane), node, ..ScriptContext::default() };
             let call = Call { key, args: step.args.clone(), ..Call::default() };
+
             let result = self.read(step, &self.single(step, call, 1, context)?).await;
             if result.is_err() && self.has_left(node).await {
                 // All steps of this node will be skipped, so its place does not matter.
                 return Ok(false);
             }
+
             let about = |why: Failure| Failure { message: format!("{}: {}", step.text, why.message), ..why };
             results.push(result.map_err(about)?);
         }

@@ -41,10 +41,12 @@ pub async fn rebuild(
     // The states in the journal need them. A missing one is reported by the step that uses it.
     let _ = session.secrets.reveal_all(scheduler.plan()).await;
     let (mut executor, mut _watch) = start_executor(&scheduler, &actions, &session);
+
     let at_once = failed_at_once(events);
     let mut start = clock.now();
     let mut under_way = UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new() };
     let mut failed = Vec::new();
+
     for (at, event) in events {
         if let Event::RunResumed { .. } = event {
             under_way.end_process().await;
@@ -55,17 +57,18 @@ pub async fn rebuild(
         if !rest.is_zero() {
             clock.sleep(rest).await;
         }
+
         under_way.at = *at;
         failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
         if let Some(applications) = &executor.applications {
             applications.note(event);
-            applications.set_at_work(
-                scheduler.is_at_work()
-                    || scheduler.state().rollback_started
-                    || scheduler.state().node_rollback.is_some(),
-            );
+            let state = scheduler.state();
+            let goes_back = state.rollback_started || state.node_rollback.is_some();
+            applications.set_at_work(scheduler.is_at_work() || goes_back);
         }
+
+        // Follow the changes that the original run has made to its plan and its nodes.
         if let Event::SettingsChanged(_) = event {
             // The process that followed had the plan with the new settings.
             (executor, _watch) = start_executor(&scheduler, &actions, &session);
@@ -86,6 +89,7 @@ pub async fn rebuild(
             under_way.begin(operation, calls, &executor);
         }
     }
+
     under_way.end_process().await;
     failed
 }
@@ -287,10 +291,10 @@ impl UnderWay {
             Operation::Clean { .. } => Kind::Cleanup,
             _ => Kind::Change,
         };
+
         let task = tokio::spawn(repeat(executor.clone(), operation, calls));
-        if let Some(before) =
-            self.work.insert(step, Work { kind, task, at: self.at, began: self.clock.now() })
-        {
+        let work = Work { kind, task, at: self.at, began: self.clock.now() };
+        if let Some(before) = self.work.insert(step, work) {
             before.task.abort();
         }
     }

@@ -59,6 +59,7 @@ impl Script {
     }
 
     async fn run(&self, ports: &Ports) -> Result<Verdict, String> {
+        // A script cannot wait. It ends with a request, and then runs again with all the answers so far.
         let mut answers: Vec<Answer> = Vec::new();
         loop {
             let text = self.text.clone();
@@ -70,6 +71,7 @@ impl Script {
                 None => Ok(run()),
                 Some(_) => tokio::task::spawn_blocking(run).await,
             };
+
             match result.map_err(|_| "a bug in kup".to_string())? {
                 ScriptResult::Decided { verdict, said } => {
                     return Ok(verdict.map(|last| {
@@ -108,13 +110,16 @@ impl Script {
         let texts = headers.iter().map(|(_, value)| value.as_str()).chain([url, body]);
         let known = self.reveal(texts.collect()).await?;
         let fill = |text: &str| self.placeholders.fill(text, |secret| known[secret].clone());
+
         let address = fill(url);
         allowed(&address, &self.hosts, self.has_secret(url))?;
         let headers: Headers = headers.iter().map(|(name, value)| (name.clone(), fill(value))).collect();
-        let answer = match post {
-            true => http.send("POST", &address, &headers, &fill(body)).await,
-            false => self.get(http, address, headers).await,
+        let answer = if post {
+            http.send("POST", &address, &headers, &fill(body)).await
+        } else {
+            self.get(http, address, headers).await
         };
+
         // The server may repeat a secret in its answer, so secrets are masked.
         let body = self.secrets.mask_data(answer.body);
         let error = self.secrets.mask(answer.error);
@@ -132,11 +137,13 @@ impl Script {
             if let Err(why) = listed(&next, &self.hosts) {
                 return Answer { error: format!("the status is {}, and {why}", answer.status), ..answer };
             }
+
             if authority(&next) != authority(&address) {
                 // These headers were meant for the first server only.
                 headers
                     .retain(|(name, _)| !["authorization", "cookie"].contains(&name.to_lowercase().as_str()));
             }
+
             answer = http.send("GET", &next, &headers, "").await;
             address = next;
         }
@@ -169,9 +176,11 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
     if plan.scripts.is_empty() {
         return Vec::new();
     }
+
     let of_hooks = plan.hooks.iter().flat_map(|hook| hook.steps.iter().map(move |step| (&hook.text, step)));
     let of_hooks = of_hooks.map(|(on, step)| (&step.action, &step.args, format!("on {on}: {}", step.text)));
     let of_steps = plan.steps.iter().map(|step| (&step.action, &step.args, step.text.clone()));
+
     let mut found = Vec::new();
     for (action, args, text) in of_hooks.chain(of_steps) {
         if !plan.scripts.get(action).is_some_and(|script| script.as_str().contains("http_")) {
@@ -184,14 +193,21 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
                 Value::Text(text) => Ok(text.clone()),
                 _ => continue,
             };
-            let is_address = |text: &str| text.starts_with("http://") || text.starts_with("https://");
             let why = match address {
-                Err(why) => Some(why),
-                Ok(address) if !is_address(&address) => None,
-                Ok(address) => allowed(&address, &plan.hosts, matches!(value, Value::Secret(_))).err(),
+                Err(why) => why,
+                Ok(address) if address.starts_with("http://") || address.starts_with("https://") => {
+                    let Err(why) = allowed(&address, &plan.hosts, matches!(value, Value::Secret(_))) else {
+                        continue;
+                    };
+                    why
+                }
+                Ok(_) => continue,
             };
-            let message = why.map(|why| (text.clone(), why));
-            found.extend(message.filter(|message| !found.contains(message)));
+
+            let message = (text.clone(), why);
+            if !found.contains(&message) {
+                found.push(message);
+            }
         }
     }
     found
@@ -240,6 +256,7 @@ fn listed(url: &str, hosts: &[String]) -> Result<(), String> {
         "https" => 443,
         _ => return Err(format!("`{url}` does not begin with `http://` or `https://`")),
     };
+
     let port = uri.port_u16().unwrap_or(usual);
     let named = if port == usual { host.to_string() } else { format!("{host}:{port}") };
     let forms = [named.clone(), format!("{host}:{port}")];
@@ -257,6 +274,7 @@ async fn read(ports: &Ports, path: &str) -> Answer {
     let Some(kube) = &ports.kube else {
         return error_answer("this run has no cluster, only hosts".to_string());
     };
+
     if path.split(['/', '?']).any(|part| part == "secrets") {
         return error_answer("scripts do not read secrets".to_string());
     }
@@ -264,6 +282,7 @@ async fn read(ports: &Ports, path: &str) -> Answer {
         Ok(request) if path.starts_with('/') => request,
         Ok(_) | Err(_) => return error_answer(format!("`{path}` is not a path of the API server")),
     };
+
     match kube.request_text(request).await {
         Ok(body) => Answer { status: 200, body: without_managed_fields(body), ..Answer::default() },
         Err(kube::Error::Api(status)) => {
@@ -281,7 +300,9 @@ fn without_managed_fields(body: String) -> String {
         metadata.and_then(|metadata| metadata.shift_remove("managedFields"));
     };
     remove(&mut answer);
-    answer.get_mut("items").and_then(|items| items.as_array_mut()).into_iter().flatten().for_each(remove);
+    if let Some(items) = answer.get_mut("items").and_then(|items| items.as_array_mut()) {
+        items.iter_mut().for_each(remove);
+    }
     answer.to_string()
 }
 

@@ -30,9 +30,11 @@ impl ScriptContext<'_> {
     pub(super) fn values(&self, plan: &Plan, session: &Session, args: &Variables) -> Variables {
         let text = |text: &str| Value::Text(text.to_string());
         let node = |name: &str| facts(&session.inventory, name);
+
         let step = self.step.map(|id| plan.step(id));
         let scope = step.map(|step| step.scope).or(self.scope);
         let about = self.node.or(step.and_then(|step| step.node.as_deref()));
+
         let simulated = Value::Bool(session.ports.http.is_none());
         let run =
             record([("id", text(&session.run_id)), ("title", text(&plan.title)), ("simulated", simulated)]);
@@ -43,6 +45,7 @@ impl ScriptContext<'_> {
                 ("verb", text(&step.action)),
             ])
         });
+
         let mut variables = IndexMap::from([
             ("run".to_string(), run),
             ("params".to_string(), Value::Record(plan.params.clone())),
@@ -54,6 +57,7 @@ impl ScriptContext<'_> {
             ("reason".to_string(), text(self.reason)),
             ("output".to_string(), text(self.output)),
         ]);
+
         for (name, value) in args {
             let seen = if let Value::Node(of) = value { node(of) } else { value.clone() };
             variables.insert(name.clone(), seen);

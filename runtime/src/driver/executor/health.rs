@@ -50,6 +50,7 @@ impl Executor {
         let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
         let job = self.step(wait, attempt, vec![call])?;
 
+        // Run the wait of the playbook for a limited time, and report its last reason at intervals.
         let last = Mutex::new(Reason::default());
         let last = || last.lock().unwrap_or_else(PoisonError::into_inner);
         let on_wait = |reason, _| *last() = reason;

@@ -7,7 +7,7 @@ use engine::reason::{Awaited, Reason};
 
 use crate::action::Check;
 use engine::event::Failure;
-use engine::plan::{StepId, Undo};
+use engine::plan::{StepId, Undo, UndoStep};
 use engine::scheduler::{Call, Input, UnfinishedWork};
 
 use super::{Calls, Executor, Job, guarded};
@@ -24,15 +24,13 @@ impl Executor {
     ) -> Result<(), Failure> {
         let Some(UnfinishedWork { key, attempt }) = unfinished else { return Ok(()) };
         let Some(work) = &self.actions.background_work else { return Ok(()) };
-        let cx = self.context(
-            Call { key, ..Call::default() },
-            attempt,
-            self.plan.step(step).node.as_deref(),
-            true,
-        );
+
+        let node = self.plan.step(step).node.as_deref();
+        let cx = self.context(Call { key, ..Call::default() }, attempt, node, true);
         if !guarded(work.is_running(&cx)).await? {
             return Ok(());
         }
+
         self.send(Input::Waiting(step, undo, "the step still runs on its node".into()));
         while guarded(work.is_running(&cx)).await? {
             cx.ports.clock.sleep(Duration::from_secs(1)).await;
@@ -54,12 +52,14 @@ impl Executor {
     ) -> Result<(), Failure> {
         let mut calls = calls?;
         let what = self.plan.step(step);
+
         // An empty reason means that the undo continues.
         let continues = || self.send(Input::Waiting(step, attempt, Reason::default()));
         if let Some(drain) = drain {
             self.drain_again(step, attempt, drain, calls.remove(0), is_drained).await?;
             continues();
         }
+
         match &what.undo {
             Undo::Nothing => Ok(()),
             Undo::OneWay(why) => Err(Failure::last(format!("it cannot be undone: {why}"))),
@@ -71,33 +71,46 @@ impl Executor {
             Undo::Steps(steps) => {
                 for (undo, call) in steps.iter().zip(calls) {
                     continues();
-                    let node = undo.node.as_deref();
-                    let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
-                    let waiting = |mut reason: Reason, _| {
-                        // The event names only the step that is undone.
-                        if steps.len() > 1 && !reason.is_empty() && reason.awaited.is_none() {
-                            reason = Reason::from(format!("`{}`", undo.text)).because(reason);
-                        }
-                        self.send(Input::Waiting(step, attempt, reason));
-                    };
-                    let mut job = self.single(undo, call, attempt, context)?;
-                    if undo.drained_node().is_some() {
-                        // A drain waits this long for the end of a pod that it must not evict.
-                        job.cx.timeout = Duration::from_millis(undo.timeout);
-                    }
-                    let mut check = job.check().await?;
-                    if let Some(node) = undo.drained_node() {
-                        check = self
-                            .await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO))
-                            .await?;
-                    }
-                    if let Check::Needs { undo_state, .. } = check {
-                        self.work_to_end(&job, &undo_state, &waiting).await?;
-                    }
+                    self.run_undo_step(step, attempt, undo, call, steps.len() > 1).await?;
                 }
                 Ok(())
             }
         }
+    }
+
+    /// Runs one step of an `undo` block to its end. `has_siblings` says whether the block has other steps.
+    async fn run_undo_step(
+        &self,
+        step: StepId,
+        attempt: u32,
+        undo: &UndoStep,
+        call: Call,
+        has_siblings: bool,
+    ) -> Result<(), Failure> {
+        let waiting = |mut reason: Reason, _| {
+            // The event names only the step that is undone.
+            if has_siblings && !reason.is_empty() && reason.awaited.is_none() {
+                reason = Reason::from(format!("`{}`", undo.text)).because(reason);
+            }
+            self.send(Input::Waiting(step, attempt, reason));
+        };
+
+        let node = undo.node.as_deref();
+        let context = ScriptContext { step: Some(step), node, ..ScriptContext::default() };
+        let mut job = self.single(undo, call, attempt, context)?;
+        if undo.drained_node().is_some() {
+            // A drain waits this long for the end of a pod that it must not evict.
+            job.cx.timeout = Duration::from_millis(undo.timeout);
+        }
+
+        let mut check = job.check().await?;
+        if let Some(node) = undo.drained_node() {
+            check = self.await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO)).await?;
+        }
+        if let Check::Needs { undo_state, .. } = check {
+            self.work_to_end(&job, &undo_state, &waiting).await?;
+        }
+        Ok(())
     }
 
     /// Returns the input for a failed undo, after it has checked whether the node still exists.
@@ -137,6 +150,7 @@ impl Executor {
         let action = self.action(&what.action, &call, ScriptContext::default())?;
         let mut job = Job { action, cx: self.context(call, attempt, what.node.as_deref(), false) };
         job.cx.timeout = Duration::from_millis(what.timeout);
+
         let drained = match job.check().await {
             Ok(Check::Done(_)) => return Ok(()),
             // The undo may repair the API, so it cannot wait for it.
@@ -159,6 +173,7 @@ impl Executor {
             }
             Err(failure) => Err(failure),
         };
+
         drained.map(drop).map_err(|failure| Failure {
             message: format!("{node} must be drained first: {}", failure.message),
             ..failure
