@@ -112,9 +112,25 @@ fn the_plan_the_request_the_rehearsal_and_the_run_have_the_same_forecast() {
 #[test]
 fn a_batch_that_is_too_small_for_the_failures_gets_a_warning() {
     let kup = Kup::new();
-    let up = "upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 2";
+    let up = "upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 2 --set batch=1";
     let warning = "allows 2 failed workers, but the run pauses as soon as it has 1";
     kup.run(&format!("{up} --dry-run")).exits(0).prints(warning).prints("use a `batch` of 3 or more");
     kup.run(&format!("{up} --yes")).exits(0).says(warning);
-    assert!(!kup.run(&format!("{up} --dry-run --set batch=3")).stdout.contains("failed workers"));
+}
+
+#[test]
+fn the_default_batch_has_room_for_the_failures() {
+    let kup = Kup::new();
+    let plan = |more: &str| {
+        kup.run(&format!("upgrade v1.37.3 --dry-run --json --sim {more}")).exits(0).json().remove(0)
+    };
+
+    assert_eq!(plan("1+5@v1.36.8")["params"]["batch"], "10%");
+    assert_eq!(plan("1+20@v1.36.8 --failures 1")["params"]["batch"], "10%");
+    assert_eq!(plan("1+5@v1.36.8 --set failures=2")["params"]["batch"], "3");
+    assert_eq!(plan("1+5@v1.36.8 --failures 3")["params"]["batch"], "10%", "more than half of the workers");
+
+    let ran = kup.run("upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 1 --fault F23@w2 --yes").exits(3);
+    assert!(!ran.stderr.contains("use a `batch`"), "{}", ran.stderr);
+    ran.prints("w5 done uncordon");
 }
