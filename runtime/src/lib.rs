@@ -16,6 +16,7 @@ pub mod journal;
 pub mod local_files;
 pub mod lock;
 pub mod merge_patch;
+mod obstacle;
 pub mod pod;
 pub mod port;
 pub mod readonly;

@@ -10,6 +10,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use thiserror::Error;
 
+pub use crate::obstacle::{Obstacle, advice};
 use crate::script::Answer;
 
 /// All ports of one run.
@@ -208,17 +209,6 @@ pub enum ShellError {
     /// The port refuses the operation, for example a change while planning, or a file that cannot be written.
     #[error("{0}")]
     Refused(String),
-}
-
-/// The reason why kup has no connection to a host.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Obstacle {
-    /// The host does not answer, for example because it reboots.
-    NoAnswer,
-    /// The host or its bastion has refused the login. A key can be renewed while a run continues.
-    Login,
-    /// ssh does not trust the key of the host or of its bastion. Only a person can change this.
-    HostKey,
 }
 
 /// A clock. The real one is that of the system. The simulated one jumps to the next deadline when all tasks are idle.

@@ -211,7 +211,7 @@ fn ask_ssh(console: Console, cluster: &ClusterListing) -> Result<Option<String>>
         if answer.is_empty() || answer == node.name {
             return Ok(None);
         }
-        match hosts_file::of_cluster(cluster, &hosts_file::pattern(node, &answer)) {
+        match hosts_file::of_cluster(cluster, &answer) {
             Ok(text) => return Ok(Some(text)),
             Err(error) => console.error(&error),
         }

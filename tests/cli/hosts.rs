@@ -101,7 +101,7 @@ fn all_unreachable_hosts_are_reported_together() {
         return tool::missing("ssh");
     }
     let ran = run(&kup, "marks.kup").exits(8);
-    let ran = ran.says("cannot reach a, b: ").says("hint: try `ssh -F ssh/config a` from here");
+    let ran = ran.says("cannot reach a, b: ").says("hint: try `ssh -F ssh/config a true` from here");
     ran.says("`--without a` leaves a worker out");
     assert!(!kup.path("marks").exists() && !kup.state().join("runs").exists());
 }

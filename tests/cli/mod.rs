@@ -88,6 +88,7 @@ mod signing_key;
 mod simulation;
 mod snapshot_folder;
 mod spellings;
+mod ssh_destination;
 mod status;
 mod step_results;
 mod stops;

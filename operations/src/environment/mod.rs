@@ -17,6 +17,7 @@ use runtime::port::Ports;
 use runtime::real::{self, ConnectError, SshOptions};
 use runtime::secret::Secrets;
 use stdlib::hosts::{self, Host};
+use stdlib::inventory::{InventoryError, hosts_at};
 use tokio::runtime::Runtime;
 
 use self::reachability::{Required, must_reach_nodes};
@@ -120,10 +121,24 @@ impl Environment {
     }
 
     /// Returns the content of the hosts file.
-    pub(crate) fn hosts(&self) -> Option<Vec<Host>> {
+    fn hosts(&self) -> Option<Vec<Host>> {
         match self {
             Environment::Real { hosts, .. } => hosts.clone(),
             Environment::Simulated(simulation) => Some(simulation.hosts()),
+        }
+    }
+
+    /// Returns the content of the hosts file, and the other nodes with the destination of `--ssh`. A simulation needs no ssh.
+    pub(crate) async fn hosts_of_run(
+        &self,
+        ports: &Ports,
+        args: &RunOptions,
+    ) -> Result<Option<Vec<Host>>, InventoryError> {
+        match &args.ssh {
+            Some(ssh) if self.is_real() => {
+                hosts_at(ports, ssh, self.hosts().unwrap_or_default(), &args.without).await.map(Some)
+            }
+            _ => Ok(self.hosts()),
         }
     }
 

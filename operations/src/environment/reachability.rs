@@ -10,7 +10,7 @@ use engine::plan::{StepId, Undo};
 use engine::scheduler::StepState;
 use futures::future::join_all;
 use indexmap::IndexMap;
-use runtime::port::{Command, Obstacle, Ports, ShellError};
+use runtime::port::{Command, Obstacle, Ports, ShellError, advice};
 
 use crate::library::access::needs_root;
 use crate::record::run_record::RunRecord;
@@ -68,10 +68,10 @@ pub(crate) async fn must_reach_nodes(
             unreached = unreached_others;
         }
     }
-    unreached.retain(|Unreached { node, obstacle, .. }| match (obstacle, required) {
-        (Obstacle::Login | Obstacle::HostKey, _) => true,
-        (Obstacle::NoAnswer, Required::AllNodes { .. } | Required::Node(_)) => !is_restarting(saved, node),
-        (Obstacle::NoAnswer, Required::AnyNode) => {
+    unreached.retain(|Unreached { node, obstacle, .. }| match required {
+        _ if obstacle.is_refusal() => true,
+        Required::AllNodes { .. } | Required::Node(_) => !is_restarting(saved, node),
+        Required::AnyNode => {
             has_no_access && !is_restarting(saved, node) && !may_be_switched_off(saved, node)
         }
     });
@@ -189,12 +189,15 @@ fn error(saved: &RunRecord, undoes: bool, unreached: &[Unreached]) -> Error {
     if unreached.len() > SHOWN {
         lines.push(format!("cannot reach {}", count(unreached.len() - SHOWN, "other node")));
     }
-    let by_hand = match unreached[0].by_hand.as_str() {
-        "" => String::new(),
-        ssh => format!("try `{ssh} true` from here; "),
-    };
-    let error = Error::environment(lines.join("\n"))
-        .hint(format!("{by_hand}`--ssh-config FILE` gives ports and keys; nothing was changed"));
+    let hosts: Vec<(&Obstacle, &str)> =
+        unreached.iter().map(|one| (&one.obstacle, one.by_hand.as_str())).collect();
+    let mut error = Error::environment(lines.join("\n"));
+    error.hints = advice(&hosts);
+    if unreached.iter().all(|one| !one.obstacle.is_refusal()) {
+        error = error.hint("`--ssh-config FILE` gives ports and keys");
+    }
+    let error = error.hint("nothing was changed");
+
     let command = |verb: &str, option: &str| {
         let nodes =
             unreached.iter().map(|unreached| format!(" {option} {}", shell_word(&unreached.node.name)));

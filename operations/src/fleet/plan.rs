@@ -138,7 +138,8 @@ impl Planner<'_> {
         params::add_environment(&shared.program, &mut given)?;
         let row = async {
             let (ports, _) = environment.connect_or(&cx, |error| with_context(cluster, error)).await?;
-            let hosts = environment.hosts();
+            let hosts = environment.hosts_of_run(&ports, &args).await;
+            let hosts = hosts.map_err(|error| Error::of(Exit::Blocked, error.hinted()))?;
             let request = PlanRequest {
                 program: &shared.program,
                 playbook_dir: shared.playbook_dir.clone(),

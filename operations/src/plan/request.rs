@@ -92,7 +92,7 @@ impl RunRequest {
         ports: &Ports,
         given: &IndexMap<String, GivenValue>,
     ) -> Result<Planned, Refusal> {
-        let hosts = self.environment.hosts();
+        let hosts = self.environment.hosts_of_run(ports, &self.args).await.map_err(Refusal::Inventory)?;
         let request = PlanRequest {
             program: &self.program,
             playbook_dir: self.playbook_dir.clone(),

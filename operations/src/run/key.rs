@@ -205,6 +205,7 @@ fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Resu
         ("--with", shipped.join(", ")),
         ("--without", names(args.without)),
         ("--only", names(args.only)),
+        ("--ssh", args.ssh.unwrap_or_default()),
         ("--hosts", hosts.unwrap_or_default()),
         ("--sim", args.sim.unwrap_or_default()),
         ("--seed", args.seed.filter(|seed| *seed != 0).map_or(String::new(), |seed| seed.to_string())),

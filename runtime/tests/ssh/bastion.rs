@@ -6,7 +6,7 @@ use std::process::Command as Process;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kup_runtime::port::{Command, Output, ShellError, Shells};
+use kup_runtime::port::{Command, Output, ShellError, Shells, advice};
 use kup_runtime::real::{Ssh, SshOptions};
 
 use crate::sshd::{Sshd, at_in};
@@ -151,15 +151,16 @@ async fn retries_after_a_proxy_command_that_fails_silently_are_reported() {
     assert!(warning.contains("to w1 closes before the login, and kup retries for 30 s"), "{warning}");
 }
 
-/// Runs the command that an error message suggests between backticks, and answers its questions with yes.
-fn typed(reason: &str, program: &str, sshd: &Sshd) {
-    let command = reason.split('`').find(|part| part.starts_with(program)).expect(reason);
+/// Runs the command in the advice for an error, and answers its questions with yes.
+fn follow_advice(result: &Result<Output, ShellError>, sshd: &Sshd) {
+    let Err(ShellError::Unreachable { obstacle, by_hand, .. }) = result else { panic!("{result:?}") };
+    let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
+    let line = hint.split('`').nth(1).expect(&hint);
     let yes = sshd.path("yes");
     fs::write(&yes, "#!/bin/sh\necho yes\n").unwrap();
     fs::set_permissions(&yes, fs::Permissions::from_mode(0o755)).unwrap();
-    let line = if program == "ssh-keygen" { command.to_string() } else { format!("{command} true") };
     let mut shell = Process::new("sh");
-    shell.args(["-c", &line]).env("SSH_ASKPASS", &yes).env("SSH_ASKPASS_REQUIRE", "force");
+    shell.args(["-c", line]).env("SSH_ASKPASS", &yes).env("SSH_ASKPASS_REQUIRE", "force");
     let ran = shell.output().unwrap();
     assert!(ran.status.success(), "`{line}`: {ran:?}");
 }
@@ -171,7 +172,7 @@ async fn the_commands_that_are_proposed_for_a_host_key_work_as_they_are_printed(
     let strict = fs::read_to_string(sshd.path("stranger")).unwrap() + " StrictHostKeyChecking yes\n";
     fs::write(sshd.path("a strict one"), strict).unwrap();
     let unknown = sshd.shells("a strict one").on("node").run(&look).await;
-    typed(reason(&unknown), "ssh -F", &sshd);
+    follow_advice(&unknown, &sshd);
     assert!(sshd.shells("a strict one").on("node").run(&look).await.unwrap().ok());
     // The host was reinstalled, so it has another key.
     let known = fs::read_to_string(sshd.path("nobody")).unwrap();
@@ -181,7 +182,6 @@ async fn the_commands_that_are_proposed_for_a_host_key_work_as_they_are_printed(
     let changed = sshd.shells("a strict one").on("node").run(&look).await;
     let told = reason(&changed);
     assert!(told.starts_with("Host key for [127.0.0.1]:") && !told.contains('@'), "{told}");
-    typed(told, "ssh-keygen", &sshd);
-    typed(told, "ssh -F", &sshd);
+    follow_advice(&changed, &sshd);
     assert!(sshd.shells("a strict one").on("node").run(&look).await.unwrap().ok());
 }

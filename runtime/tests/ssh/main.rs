@@ -217,7 +217,7 @@ async fn a_host_that_is_not_there_is_unreachable_and_a_stranger_is_refused() {
     assert!(host == "node" && reason.contains("Connection refused"), "{reason}");
     let stranger = sshd.shells("stranger").on("node").run(&look).await;
     let Err(ShellError::Unreachable { reason, .. }) = stranger else { panic!("{stranger:?}") };
-    assert!(reason.contains("Host key verification failed") && reason.contains("by hand"), "{reason}");
+    assert!(reason.contains("Host key verification failed"), "{reason}");
     let option = sshd.shells("config").on("-oProxyCommand=touch /tmp/kup-pwned").run(&look).await;
     assert!(matches!(option, Err(ShellError::Refused(_))));
     assert!(!PathBuf::from("/tmp/kup-pwned").exists());

@@ -274,7 +274,7 @@ fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> R
     let cluster = new::list_nodes(cli, true)?.map(|cluster| cluster.nodes).unwrap_or_default();
     for host in hosts {
         let nodes = cluster.iter().filter(|node| {
-            hosts_file::addresses(node).any(|(_, one)| host.addresses.iter().any(|own| own == one))
+            node.name_and_addresses().any(|(_, one)| host.addresses.iter().any(|own| own == one))
         });
         match nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()[..] {
             [] => drop(notes.insert(format!("no node has the name or the address of {}", host.name))),

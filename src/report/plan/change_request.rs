@@ -231,7 +231,7 @@ impl PlanView<'_> {
             "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates two differences. An outage in the table may last twice as long, because chance decides how often a pod moves. And an application with several replicas may always lack one pod, or a quarter of them:",
             self.counts()
         ));
-        page.code(&self.run_command());
+        page.code(&PlanView { args: &self.args.clone().with_exact_version(), ..*self }.run_command());
     }
 
     fn when_to_stop(&self, page: &mut Page, people: &People) {

@@ -1,7 +1,7 @@
 //! Classifies the failures of commands on a node. The exit code shows that a command failed, and
 //! `failures.toml` maps its output to a kind of failure. Unknown output means a final failure.
 
-use runtime::port::{Obstacle, ShellError};
+use runtime::port::{Obstacle, ShellError, advice};
 
 use crate::basics::*;
 use crate::dated_table::{DatedTable, table};
@@ -110,12 +110,15 @@ pub fn shell(error: &ShellError) -> Failure {
         ShellError::Unreachable { host, by_hand, obstacle, .. } => {
             // The scheduler knows which node has this name for ssh.
             let failure = match obstacle {
-                Obstacle::NoAnswer => Failure::transient(text).blaming(Culprit::node(host).down()),
-                Obstacle::Login => Failure::transient(text).blaming(Culprit::node(host)),
-                Obstacle::HostKey => Failure::last(text).blaming(Culprit::node(host).lasting()),
+                Obstacle::NoAnswer | Obstacle::UnknownName => {
+                    Failure::transient(text).blaming(Culprit::node(host).down())
+                }
+                Obstacle::Login { .. } => Failure::transient(text).blaming(Culprit::node(host)),
+                Obstacle::UnknownKey | Obstacle::ChangedKey { .. } => {
+                    Failure::last(text).blaming(Culprit::node(host).lasting())
+                }
             };
-            let hint =
-                if by_hand.is_empty() { String::new() } else { format!("try `{by_hand} true` from here") };
+            let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
             Failure { unreachable: true, ..failure.with_hint(hint) }
         }
         ShellError::Lost { host, .. } => Failure::unknown(text).blaming(Culprit::node(host).down()),

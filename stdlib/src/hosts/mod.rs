@@ -158,7 +158,7 @@ fn check_units(name: &str, units: &BTreeMap<String, String>) -> Result<(), Hinte
 }
 
 /// Rejects a destination that ssh would read as an option, or that contains shell syntax.
-fn check_ssh(name: &str, ssh: &str) -> Result<(), String> {
+pub(crate) fn check_ssh(name: &str, ssh: &str) -> Result<(), String> {
     // Without a scheme, a colon can belong to the user: some bastions expect `ann:w1@bastion`.
     if ssh.contains("://") && Address(ssh).has_login() {
         return Err(format!(

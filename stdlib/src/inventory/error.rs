@@ -2,8 +2,9 @@
 
 use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 use runtime::hinted::Hinted;
+use runtime::port::{Obstacle, advice};
 use thiserror::Error;
 
 use crate::components::component::SERVER;
@@ -31,6 +32,8 @@ pub struct UnreachableNode {
     pub node: String,
     /// Why kup could not reach it.
     pub reason: String,
+    /// What is in the way.
+    pub obstacle: Obstacle,
     /// The command with which the user can try the same connection; empty if there is none.
     pub by_hand: String,
 }
@@ -38,6 +41,11 @@ pub struct UnreachableNode {
 /// Returns an error with its hint, which can be empty.
 pub(super) fn with_hint(text: &str, hint: &str) -> InventoryError {
     InventoryError(vec![Hinted::new(text, hint)])
+}
+
+/// Returns an error with one problem.
+pub(super) fn of(problem: Hinted) -> InventoryError {
+    InventoryError(vec![problem])
 }
 
 /// Returns the error for a run with neither a cluster nor hosts.
@@ -116,13 +124,34 @@ pub(super) fn no_answer(inventory: &Inventory, nodes: &[UnreachableNode]) -> Inv
     }
     let line = |(names, reason): &(Vec<&str>, &str)| format!("cannot reach {}: {reason}", names.join(", "));
     let lines: Vec<String> = alike.values().map(line).collect();
-    let UnreachableNode { node: first, by_hand, .. } = &nodes[0];
-    let mut hint = if by_hand.is_empty() { String::new() } else { format!("try `{by_hand}` from here; ") };
-    hint += "`--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys";
-    if nodes.iter().all(|node| inventory.nodes[&node.node].role() == "worker") {
-        hint += &format!("; `--without {first}` leaves a worker out");
+    of(Hinted { message: lines.join("\n"), hints: ways_in(inventory, nodes) })
+}
+
+/// Returns what a user can do about nodes that did not answer.
+fn ways_in(inventory: &Inventory, nodes: &[UnreachableNode]) -> Vec<String> {
+    let mut hints = IndexSet::new();
+    let mut others = Vec::new();
+    for UnreachableNode { node, obstacle, by_hand, .. } in nodes {
+        let node = &inventory.nodes[node];
+        // Neither `--ssh` nor a hosts file has named this destination.
+        let is_default = node.ssh == node.name && !node.outside_cluster && !inventory.cluster.is_empty();
+        if is_default && *obstacle == Obstacle::UnknownName {
+            hints.insert("reach the nodes by their addresses: add `--ssh USER@InternalIP`, with your user on the nodes");
+            continue;
+        }
+        if is_default && matches!(obstacle, Obstacle::Login { .. }) {
+            hints.insert("if you have another user on the nodes, add `--ssh USER@Name`");
+        }
+        others.push((obstacle, by_hand.as_str()));
     }
-    with_hint(&lines.join("\n"), &hint)
+
+    let mut hints: Vec<String> = hints.into_iter().map(str::to_string).collect();
+    hints.extend(advice(&others));
+    let may_be_down = |lost: &UnreachableNode| !lost.obstacle.is_refusal();
+    if nodes.iter().all(|lost| may_be_down(lost) && inventory.nodes[&lost.node].role() == "worker") {
+        hints.push(format!("`--without {}` leaves a worker out", nodes[0].node));
+    }
+    hints
 }
 
 /// Fails if there are nodes for which ssh reaches another machine.
@@ -131,6 +160,6 @@ pub(super) fn expect_right_machines<'n>(
 ) -> Result<(), InventoryError> {
     let line = |node: &Node| format!("ssh {} reaches another machine than node {}", node.ssh, node.name);
     let lines: Vec<String> = wrong.into_iter().map(line).collect();
-    let hint = "name the right machine in a hosts file";
+    let hint = "name the right machine with `--ssh USER@InternalIP`, or in a hosts file";
     if lines.is_empty() { Ok(()) } else { Err(with_hint(&lines.join("\n"), hint)) }
 }

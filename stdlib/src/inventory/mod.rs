@@ -19,6 +19,7 @@ use crate::inventory::presence::is_deleted;
 use crate::release::RELEASES;
 use crate::verb::*;
 
+mod destination;
 mod error;
 mod listing;
 mod live_cluster;
@@ -29,6 +30,7 @@ mod programs;
 mod roles;
 
 pub use crate::api::each as each_object;
+pub use destination::{destinations, hosts_at};
 pub use error::{InventoryError, UnreachableNode};
 pub use listing::{ClusterListing, ListedNode, guess, list};
 pub(crate) use node_identity::HostIdentity;
@@ -474,7 +476,8 @@ mod tests {
         assert_eq!(
             error.to_string(),
             "cannot reach w2, w10: connection refused\n\
-             hint: try `ssh w2` from here; `--hosts FILE` gives other ssh names, `--ssh-config FILE` ports and keys; `--without w2` leaves a worker out"
+             hint: try `ssh w2 true` from here\n\
+             hint: `--without w2` leaves a worker out"
         );
     }
 

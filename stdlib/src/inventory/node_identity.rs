@@ -9,7 +9,7 @@ use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::Node as Object;
 use runtime::action::Ensured;
 use runtime::hinted::Hinted;
-use runtime::port::{Ports, ShellError};
+use runtime::port::{Obstacle, Ports, ShellError};
 
 use crate::inventory::error::{
     InventoryError, UnreachableNode, expect_none, expect_right_machines, no_answer,
@@ -97,9 +97,9 @@ pub(crate) async fn ask_all(
     for (node, answer) in inventory.nodes.values_mut().zip(answers) {
         let machine = match answer {
             Ok(machine) => machine,
-            Err((reason, by_hand)) => {
-                let reason = reason + &former(node, &owners);
-                silent.push(UnreachableNode { node: node.name.clone(), reason, by_hand });
+            Err(mut unreachable) => {
+                unreachable.reason += &former(node, &owners);
+                silent.push(unreachable);
                 continue;
             }
         };
@@ -339,21 +339,28 @@ async fn boot(ports: &Ports, node: &Node, alone: bool) -> String {
     format!("{boot} {}", connection.rsplit(' ').next().unwrap_or_default())
 }
 
-/// Asks a host for its identity. The error is the reason why it did not answer, and a command with
-/// which the user can try the same connection.
-async fn ask(ports: &Ports, node: &Node) -> Result<Node, (String, String)> {
+/// Asks a host for its identity.
+async fn ask(ports: &Ports, node: &Node) -> Result<Node, UnreachableNode> {
     let shell = ports.shells.on(&node.ssh);
     let command = match node.windows {
         // kubernetes:pkg/kubelet/winstats/perfcounter_nodestats_windows.go: MachineID is os.Hostname
         true => Command::read(["hostname.exe"]),
         false => Command::read(["cat"].into_iter().chain(IDENTITY_FILES)),
     };
+    let silent = |reason: String| UnreachableNode {
+        node: node.name.clone(),
+        reason,
+        obstacle: Obstacle::NoAnswer,
+        by_hand: String::new(),
+    };
     match tokio::time::timeout(TIMEOUT, shell.run(&command)).await {
         Ok(Ok(output)) if output.ok() => Ok(read(&output.stdout)),
-        Ok(Ok(output)) => Err((output.stderr.trim().to_string(), String::new())),
-        Ok(Err(ShellError::Unreachable { reason, by_hand, .. })) => Err((reason, by_hand)),
-        Ok(Err(error)) => Err((error.to_string(), String::new())),
-        Err(_) => Err((format!("no answer within {}s", TIMEOUT.as_secs()), String::new())),
+        Ok(Ok(output)) => Err(silent(output.stderr.trim().to_string())),
+        Ok(Err(ShellError::Unreachable { reason, obstacle, by_hand, .. })) => {
+            Err(UnreachableNode { obstacle, by_hand, ..silent(reason) })
+        }
+        Ok(Err(error)) => Err(silent(error.to_string())),
+        Err(_) => Err(silent(format!("no answer within {}s", TIMEOUT.as_secs()))),
     }
 }
 

@@ -115,6 +115,9 @@ pub struct Cluster {
 pub(crate) struct Access {
     kubeconfig: Option<PathBuf>,
     context: Option<String>,
+    /// The value of `--ssh`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    ssh: Option<String>,
     /// The hosts file.
     pub(crate) hosts: Option<PathBuf>,
     ssh_config: Option<PathBuf>,
@@ -381,7 +384,7 @@ impl Fleet {
     pub(super) fn args_of(&self, cluster: &Cluster, folder: &Path) -> RunOptions {
         let mut args = self.shared_args(folder);
         args.with.extend(extensions(&cluster.with, folder));
-        RunOptions { sim: cluster.access.sim(folder), ..args }
+        RunOptions { sim: cluster.access.sim(folder), ssh: cluster.access.ssh.clone(), ..args }
     }
 
     /// Returns the options of `kup run` for a cluster on this machine, without those of [`Fleet::global`].

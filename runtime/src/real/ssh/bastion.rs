@@ -24,7 +24,7 @@ const MAX_LOGINS: usize = 8;
 const TURN_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The message of ssh if a bastion cannot reach a node through a shared connection. It has no cause.
-pub(super) const NOT_FORWARDED: &str = "forwarding request failed";
+const NOT_FORWARDED: &str = "forwarding request failed";
 
 /// Messages that ssh prints if the other side, or a host on the way, closes the connection before its first
 /// message. An sshd does this if too many logins are in progress (`MaxStartups` in sshd_config(5): it begins
@@ -70,20 +70,44 @@ pub(super) fn is_crowded(said: &str) -> bool {
 
 /// Returns whether a login was refused. A retry would only count as another failed login.
 pub(super) fn is_refused(said: &str) -> bool {
-    obstacle(said) != Obstacle::NoAnswer
+    let lower = said.to_lowercase();
+    KEY_REFUSED.iter().chain(&LOGIN_REFUSED).any(|sign| lower.contains(sign))
 }
 
-/// Returns why a connection has failed. ssh has the same exit code for all its errors.
-pub(super) fn obstacle(said: &str) -> Obstacle {
+/// Returns why the connection to a host has failed, and the reason for people. ssh has the same exit code for all its errors.
+pub(super) fn refusal(said: &str, host: &str) -> Refusal {
     let lower = said.to_lowercase();
     let has = |signs: &[&str]| signs.iter().any(|sign| lower.contains(sign));
-    if has(&KEY_REFUSED) {
-        Obstacle::HostKey
+    if let Some((line, forget)) = changed_key(said) {
+        return (Obstacle::ChangedKey { forget }, line.to_string());
+    }
+    if said.contains(NOT_FORWARDED) && !is_refused(said) {
+        return (Obstacle::NoAnswer, "the bastion does not connect to it".to_string());
+    }
+
+    let obstacle = if has(&KEY_REFUSED) {
+        Obstacle::UnknownKey
     } else if has(&LOGIN_REFUSED) {
-        Obstacle::Login
+        // `Permission denied (publickey,password).` A key for a bastion cannot be installed through the name of a node.
+        Obstacle::Login { takes_password: has(&["password)", "password,"]) && !is_turned_away(said) }
+    } else if lower.contains(&format!("could not resolve hostname {}:", host.to_lowercase())) {
+        Obstacle::UnknownName
     } else {
         Obstacle::NoAnswer
-    }
+    };
+    (obstacle, said.to_string())
+}
+
+/// Returns the message of ssh about a changed host key, without its long warning, and the command that
+/// removes the old key.
+fn changed_key(said: &str) -> Option<(&str, String)> {
+    let lines = || said.split("; ");
+    let key = lines().find(|line| line.starts_with("Host key for ") && line.contains(" has changed"))?;
+    let host = key.strip_prefix("Host key for ")?.split(' ').next()?;
+    // `Offending ED25519 key in /root/.ssh/known_hosts:3`
+    let offending = lines().find(|line| line.starts_with("Offending "))?;
+    let (file, _) = offending.split_once(" key in ")?.1.rsplit_once(':')?;
+    Some((key, shlex::try_join(["ssh-keygen", "-f", file, "-R", host]).ok()?))
 }
 
 /// Returns whether the bastion refused the login, and not the target host.

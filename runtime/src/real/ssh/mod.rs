@@ -258,14 +258,14 @@ impl SshShell {
             match &connected {
                 Ok(Err(said)) if bastion::is_refused_by_bastion(said) => {
                     let why = format!("not tried: the same bastion has refused the login for {}", self.name);
-                    attempt.refused((bastion::obstacle(said), why)).await;
+                    attempt.refused((bastion::refusal(said, Address(&self.name).host()).0, why)).await;
                 }
                 _ => attempt.accepted().await,
             }
         }
         match connected {
             Ok(Err(said)) => {
-                let why = (bastion::obstacle(&said), self.with_advice(&said));
+                let why = bastion::refusal(&said, Address(&self.name).host());
                 if bastion::is_refused(&said) {
                     login.refused(why.clone()).await;
                 }
@@ -290,24 +290,6 @@ impl SshShell {
                 self.by_hand("-v ")
             ));
         });
-    }
-
-    /// Adds advice for the user to the error message of a failed connection.
-    fn with_advice(&self, said: &str) -> String {
-        // With a strict configuration, ssh asks only if this option is set.
-        let connect = self.by_hand("-o StrictHostKeyChecking=ask ");
-        if let Some((key, forget)) = changed_key(said) {
-            format!("{key}; if the host was reinstalled, `{forget}`, then connect once with `{connect}`")
-        } else if said.contains("Host key verification failed") {
-            format!("{said}; connect once by hand with `{connect}` and compare the key")
-        } else if said.contains("Permission denied") {
-            let connect = self.by_hand("-o BatchMode=yes ");
-            format!("{said}; kup cannot enter passwords: `{connect} true` must work")
-        } else if said.contains(bastion::NOT_FORWARDED) {
-            format!("the bastion does not connect to it; `{} true` shows why", self.by_hand(""))
-        } else {
-            said.to_string()
-        }
     }
 
     /// Returns whether the login is root. If sudo needs a password to become root, the command runs as root with the
@@ -413,18 +395,6 @@ async fn connect(
         Ok(connection) => Ok((connection, None)),
         Err(SshError::NotStarted(e) | SshError::Lost(e) | SshError::Output(e)) => Err(e),
     }
-}
-
-/// Returns the message of ssh about a changed host key, without its long warning, and the command that
-/// removes the old key.
-fn changed_key(said: &str) -> Option<(&str, String)> {
-    let lines = || said.split("; ");
-    let key = lines().find(|line| line.starts_with("Host key for ") && line.contains(" has changed"))?;
-    let host = key.strip_prefix("Host key for ")?.split(' ').next()?;
-    // `Offending ED25519 key in /root/.ssh/known_hosts:3`
-    let offending = lines().find(|line| line.starts_with("Offending "))?;
-    let (file, _) = offending.split_once(" key in ")?.1.rsplit_once(':')?;
-    Some((key, shlex::try_join(["ssh-keygen", "-f", file, "-R", host]).ok()?))
 }
 
 #[async_trait]
