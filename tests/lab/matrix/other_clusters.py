@@ -24,6 +24,7 @@ CLUSTERS = {
     "ipv6": {"LAYOUT": "ipv6", "WORKERS": ""},
     "broken-failover": {"LAYOUT": "keepalived", "WORKERS": ""},
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
+    "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"
 

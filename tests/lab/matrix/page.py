@@ -31,6 +31,7 @@ OTHER_CLUSTERS = {
     "ipv6": ("IPv6 as the first family", "The upgrade ends."),
     "broken-failover": ("keepalived whose failover is broken", "kup gives the address back, and pauses. The API was away for {pause[longest_api_gap]} s."),
     "tutorial": ("flannel, the real crictl, a sudo password and no root login, needrestart, unattended-upgrades, a balancer that checks `/healthz`", "The upgrade ends without any `--accept`."),
+    "first-try": ("the same, with names that do not resolve; only the README's command is typed, in a terminal of 80 by 24", "The upgrade ends. Commands: {terminal[command_count]}. Rows on the screen: {terminal[rows]}."),
 }
 
 

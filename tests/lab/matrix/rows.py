@@ -11,6 +11,7 @@ from applications import applications
 from cluster import HERE, Cluster
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
+from first_try import first_try
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
 from worker_back import worker_back
@@ -237,5 +238,5 @@ ROWS = {
     row.__name__.replace("_", "-"): row
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
-    + [single_node, two_servers, ipv6, broken_failover, tutorial]
+    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try]
 }
