@@ -18,6 +18,7 @@ use std::process::Command;
 
 use expect_test::expect_file;
 
+use crate::support::terminal::Terminal;
 use crate::support::tool;
 use crate::support::{Kup, binary, repository, side_by_side, snapshot};
 
@@ -286,25 +287,43 @@ fn documents() -> Vec<PathBuf> {
 }
 
 #[test]
+fn the_first_command_in_the_readme_upgrades_the_simulated_cluster_without_a_warning() {
+    let blocks = blocks_of(&repository().join("README.md"));
+    let commands: Vec<&str> = blocks[0].2.lines().collect();
+    assert_eq!(commands[1], "tests/run.sh");
+    let arguments = commands[0].strip_prefix("cargo run --release --locked -- ").expect("one command");
+    let playbook = "playbooks/kubeadm-minor.kup";
+    let kup = Kup::new().with(playbook, fs::read(repository().join(playbook)).unwrap());
+
+    let ran = kup.run(arguments).exits(0).prints("w5 done uncordon");
+
+    assert!(!ran.stderr.contains("warning") && !ran.stderr.contains("newer patch"), "{}", ran.stderr);
+}
+
+#[test]
 fn the_picture_in_the_readme_shows_the_current_output() {
-    if !has_script() {
-        return;
-    }
     let svg = fs::read_to_string(repository().join("docs/run.svg")).unwrap();
     let mut rows: Vec<String> = Vec::new();
-    for line in svg.lines() {
+    for line in svg.lines().filter(|line| line.starts_with("<text ")) {
         let pieces = line.split('<').map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text));
         let text: String = pieces.collect();
         rows.push(text.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"));
     }
-    let command = rows.iter().find_map(|row| row.strip_prefix("$ ")).expect("a command");
-    let (_, output) = at_terminal(&Kup::new().env("NO_COLOR", "1"), command, 0);
-    let done: Vec<&String> = rows.iter().filter(|row| row.starts_with("  ✓ ")).collect();
-    assert!(done.len() > 2, "{rows:?}");
-    for row in done {
-        let is_there = output.lines().any(|line| line.starts_with(row.trim_end()));
-        assert!(is_there, "`{row}` is not in the output; `tests/docs/picture.py` draws the picture again");
-    }
+
+    let kup = Kup::new();
+    let command = rows[0].strip_prefix("$ ").expect("a command");
+    let Some(terminal) = Terminal::open(&kup, (80, 24), command) else { return };
+    terminal.shows("[y/N]");
+    terminal.types("y");
+    terminal.shows("exit 0");
+
+    // Dates, times and the names of runs differ, and with them the ends of the rows.
+    let words = |rows: &[String]| {
+        let all = rows.iter().flat_map(|row| row.split_whitespace());
+        all.filter(|word| !word.contains(|c: char| c.is_ascii_digit())).collect::<Vec<_>>().join(" ")
+    };
+    let pictured = format!("{} exit", words(&rows[1..]));
+    assert_eq!(pictured, words(&terminal.rows()), "`tests/docs/picture.py` draws the picture again");
 }
 
 #[test]

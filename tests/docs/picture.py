@@ -1,32 +1,25 @@
 #!/usr/bin/env python3
-"""Writes docs/run.svg, the picture of a run in the README: the screen of a terminal in the middle of an upgrade.
+"""Writes docs/run.svg, the picture in the README: all that a terminal shows of an upgrade of the simulated cluster.
 
     tests/docs/picture.py            # with target/release/kup
     KUP=/usr/bin/kup tests/docs/picture.py
 
-It runs kup on a simulated cluster, in a terminal of its own. It needs tmux, which converts the output to a screen.
+It needs tmux, which is the terminal.
 """
-import fcntl
 import html
 import os
-import pty
 import re
-import select
-import signal
-import struct
+import shlex
 import subprocess
 import tempfile
-import termios
 import time
 from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KUP = Path(os.environ.get("KUP", REPOSITORY / "target/release/kup")).resolve()
-ARGUMENTS = "run std/kubeadm-minor --set target=v1.37.3 --set batch=2 --sim --yes"
-COLUMNS, ROWS = 100, 17
-END = "✓w5drain"  # the picture shows the screen before this step is done
-
-END_OF_FRAME = b"\x1b[?25h"  # kup shows the cursor again when it has drawn the view
+ARGUMENTS = "upgrade v1.37 --sim"
+COLUMNS, ROWS = 80, 24
+TIMEOUT = 120
 
 # The size of a character, and the colors on the dark background, which readers see in light and in dark mode.
 WIDTH, HEIGHT = 8.4, 19
@@ -34,56 +27,32 @@ COLORS = {"1": "#ff7b72", "2": "#3fb950", "3": "#d29922", "6": "#39c5cf"}
 TEXT, DIM, BACKGROUND = "#e6edf3", "#8b949e", "#0d1117"
 
 
-def visible(output):
-    """Returns the text of an output, without spaces, because kup moves the cursor instead of writing them."""
-    return re.sub(rb"\x1b\[[0-9;?]*[A-Za-z]|\s", b"", output).decode(errors="ignore")
-
-
-def output(folder):
-    """Runs kup in a new terminal, and returns its output up to END."""
-    terminal, side = pty.openpty()
-    fcntl.ioctl(side, termios.TIOCSWINSZ, struct.pack("HHHH", ROWS, COLUMNS, 0, 0))
-    environment = {"HOME": folder, "KUP_STATE_DIR": f"{folder}/state", "PATH": os.environ["PATH"], "TERM": "xterm-256color"}
-    kup = subprocess.Popen(
-        [KUP, *ARGUMENTS.split()], stdin=side, stdout=side, stderr=side, cwd=folder, env=environment,
-        start_new_session=True, preexec_fn=lambda: fcntl.ioctl(0, termios.TIOCSCTTY, 0),
-    )
-    seen = b""
-    while END not in visible(seen):
-        if kup.poll() is not None:
-            raise SystemExit(f"kup has ended before `{END}`")
-        # kup draws the view at most every 50 ms, and simulates minutes in this time. So let it run in short steps.
-        kup.send_signal(signal.SIGCONT)
-        time.sleep(0.001)
-        kup.send_signal(signal.SIGSTOP)
-        while select.select([terminal], [], [], 0.05)[0]:
-            piece = os.read(terminal, 4096)
-            if b"\x1b[6n" in piece:  # kup asks for the position of the cursor, which is in the last row
-                os.write(terminal, f"\x1b[{ROWS};1R".encode())
-            seen += piece
-    kup.kill()
-    kup.wait()
-    frames = seen.split(END_OF_FRAME)
-    number = next(n for n in range(len(frames)) if END in visible(b"".join(frames[: n + 1])))
-    return END_OF_FRAME.join(frames[:number])
-
-
-def screen(folder, output):
-    """Returns the screen of a terminal that has shown the output, with its colors."""
-    Path(folder, "output").write_bytes(b"\r\n" * ROWS + output)
-    tmux = ["tmux", "-u", "-f", "/dev/null", "-S", f"{folder}/tmux"]
-    show = f"stty -echo; cat {folder}/output; touch {folder}/shown; sleep 60"
-    subprocess.run([*tmux, "new-session", "-d", "-x", str(COLUMNS), "-y", str(ROWS), show], check=True)
-    subprocess.run([*tmux, "set-option", "-g", "status", "off"], check=True)
-    while not Path(folder, "shown").exists():
+def wait_until(condition, problem):
+    end = time.monotonic() + TIMEOUT
+    while not condition():
+        if time.monotonic() > end:
+            raise SystemExit(problem)
         time.sleep(0.1)
-    time.sleep(0.5)
-    text = subprocess.run([*tmux, "capture-pane", "-p", "-e"], capture_output=True, text=True, check=True).stdout
-    subprocess.run([*tmux, "kill-server"], check=True)
-    rows = text.rstrip().split("\n")
-    while not re.sub(r"\x1b\[[0-9;]*m", "", rows[0]).startswith("  "):
-        rows.pop(0)  # the end of a long line whose beginning is above the screen
-    return "\n".join(rows)
+
+
+def screen(folder):
+    """Runs kup in a new terminal, and agrees to its plan. Returns all rows with their colors."""
+    environment = {"HOME": folder, "PATH": os.environ["PATH"], "LANG": "C.UTF-8"}
+
+    def tmux(*words):
+        command = ["tmux", "-u", "-f", "/dev/null", "-S", f"{folder}/tmux", *words]
+        return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=True).stdout
+
+    line = f"{shlex.quote(str(KUP))} {ARGUMENTS} && touch done; sleep {TIMEOUT}"
+    tmux("new-session", "-d", "-x", str(COLUMNS), "-y", str(ROWS), line)
+    try:
+        wait_until(lambda: "[y/N]" in tmux("capture-pane", "-p"), "kup does not ask")
+        tmux("send-keys", "y", "Enter")
+        wait_until(Path(folder, "done").exists, "the upgrade does not end well")
+        time.sleep(0.5)
+        return tmux("capture-pane", "-p", "-e", "-S", "-").rstrip()
+    finally:
+        tmux("kill-server")
 
 
 def colored(text):
@@ -111,7 +80,7 @@ def colored(text):
 
 def picture(screen):
     """Returns a screen as an SVG, below the command."""
-    lines = [f"$ kup {ARGUMENTS}", "...", *colored(screen).split("\n")]
+    lines = [f"$ kup {ARGUMENTS}", *colored(screen).split("\n")]
     width, height = COLUMNS * WIDTH + 32, len(lines) * HEIGHT + 24
     out = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height}" role="img" aria-labelledby="title">',
@@ -130,5 +99,5 @@ def picture(screen):
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:
-        svg = picture(screen(folder, output(folder)))
+        svg = picture(screen(folder))
     Path(REPOSITORY, "docs/run.svg").write_text(svg)

@@ -10,8 +10,8 @@ use crate::options::run::RunOptions;
 /// [`EXAMPLE_TARGET`], `tests/docs/versions.rs` moves the examples.
 pub const EXAMPLE_VERSION: &str = "v1.36.8";
 
-/// The version to which the examples upgrade.
-pub const EXAMPLE_TARGET: &str = "v1.37.3";
+/// The version to which the examples upgrade. It is the newest patch, so that their plans propose no other one.
+pub const EXAMPLE_TARGET: &str = "v1.37.4";
 
 /// The numbers of control plane nodes and workers in the default simulated cluster.
 pub(crate) const DEFAULT_NODES: &str = "3+5";
