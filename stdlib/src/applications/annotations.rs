@@ -44,10 +44,12 @@ pub(super) fn mistakes(workload: &Json) -> Vec<String> {
     let mut found = Vec::new();
     for place in PLACES {
         let Some(entries) = workload.pointer(place).and_then(Json::as_object) else { continue };
-        for (key, value) in entries
-            .iter()
-            .filter(|(key, _)| key.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("kup")))
-        {
+        for (key, value) in entries {
+            let is_for_kup = key.get(..3).is_some_and(|start| start.eq_ignore_ascii_case("kup"));
+            if !is_for_kup {
+                continue;
+            }
+
             let value = value.as_str().unwrap_or_default();
             let mistake = match key.as_str() {
                 SURGE if is_stateful => "works only for a Deployment".to_string(),

@@ -5,7 +5,7 @@ use engine::applications::{Baseline, Count, Noted};
 use engine::plan::{self, Plan};
 
 use super::controller::{parts, title};
-use super::pods::{Pod, Role};
+use super::pods::{Pod, Role, WorkloadId};
 use super::waiting::{Look, Obstacle};
 use super::{State, Watch};
 use crate::finding::NOT_RECOVERED;
@@ -83,23 +83,23 @@ impl State {
             (_, "DaemonSet", _) => left_out.len() as u32,
             _ => self.notes.left_out.get(&workload.name).copied().unwrap_or(0),
         };
-        let Some(index) = self.pods.workloads.get_index_of(&workload.name) else { return pods };
+        let Some(index) = self.pods.id_of(&workload.name) else { return pods };
 
         let there = left_out.iter().flat_map(|node| self.pods.all_on(node));
-        pods =
-            pods.max(there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count() as u32);
+        let unready = there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count();
+        pods = pods.max(unready as u32);
 
         // A pod that has found another node must start there.
         let elsewhere = self.unready_in_service(index, left_out).filter(|pod| !pod.is_homeless).count();
         pods.min(workload.now.wanted.saturating_sub(workload.now.ready + elsewhere as u32))
     }
 
-    fn unready_in_service(&self, index: usize, left_out: &[String]) -> impl Iterator<Item = &Pod> {
+    fn unready_in_service(&self, index: WorkloadId, left_out: &[String]) -> impl Iterator<Item = &Pod> {
         self.pods.unready(index).filter(move |pod| left_out.iter().all(|node| node != self.pods.node_of(pod)))
     }
 
     fn obstacle_of(&mut self, name: &str, reason: String, left_out: &[String], now: Duration) -> Obstacle {
-        let Some(index) = self.pods.workloads.get_index_of(name) else {
+        let Some(index) = self.pods.id_of(name) else {
             return Obstacle::other(name, reason);
         };
         let obstacle = self.shortage(index, now);
@@ -136,6 +136,7 @@ impl Watch {
                 short.push((workload, before));
             }
         }
+
         let Some((first, before)) = short.first() else { return Ok(Verdict::Passes(Vec::new())) };
         if self.settings.only_warns {
             let warn = |(workload, before): &(&Reported, u32)| {

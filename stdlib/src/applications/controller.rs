@@ -65,19 +65,14 @@ pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str)
     } else {
         format!("/api/{api_version}")
     };
+
     let what = format!("read {kind} {namespace}/{name}");
     let plural = match api_version {
         "apps/v1" | "v1" => Some(format!("{}s", kind.to_lowercase())),
-        _ => {
-            let kinds = api::unless(&[403, 404], &what, api::get(kube, &root)).await?.unwrap_or_default();
-            let resources = kinds["resources"].as_array().into_iter().flatten();
-            let own = resources.filter(|resource| resource["kind"] == kind && resource["namespaced"] == true);
-            own.filter_map(|resource| resource["name"].as_str())
-                .find(|name| !name.contains('/'))
-                .map(str::to_string)
-        }
+        _ => plural_of(kube, &root, kind, &what).await?,
     };
     let Some(plural) = plural else { return Ok(Found::UnknownKind) };
+
     let path = format!("{root}/namespaces/{namespace}/{plural}");
     let params = ListParams::default();
     let list = api::objects(&what, kube, &path, params.fields(&format!("metadata.name={name}"))).await?;
@@ -88,6 +83,22 @@ pub(super) async fn find(kube: &kube::Client, api_version: &str, workload: &str)
             Found::Forbidden(format!("list {plural}{}", group.unwrap_or_default()))
         }
     })
+}
+
+/// Asks the API below `root` for the name of the resource of a kind. `what` describes the request in a failure.
+async fn plural_of(kube: &kube::Client, root: &str, kind: &str, what: &str) -> Result<Option<String>> {
+    let kinds = api::unless(&[403, 404], what, api::get(kube, root)).await?.unwrap_or_default();
+    for resource in kinds["resources"].as_array().into_iter().flatten() {
+        // The name of a subresource has a slash.
+        if resource["kind"] == kind
+            && resource["namespaced"] == true
+            && let Some(name) = resource["name"].as_str()
+            && !name.contains('/')
+        {
+            return Ok(Some(name.to_string()));
+        }
+    }
+    Ok(None)
 }
 
 /// Splits a name into its namespace, its kind and the name in the API.

@@ -118,6 +118,8 @@ impl Watch {
             self.await_work().await;
             let began = self.now();
             let mut pause = RETRY;
+
+            // Without the version of a list, no watch can begin.
             if version.is_none() {
                 match self.list_pods().await {
                     Ok(Some(listed)) => {
@@ -128,13 +130,15 @@ impl Watch {
                     Err(failure) => self.see(Sight::Broken(failure.reason())),
                 }
             }
+
             if let Some(last) = &mut version {
                 let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
                 match end {
                     End::Continue => pause = RETRY.saturating_sub(self.now() - began),
                     End::Failed(failure) => self.see(Sight::Broken(failure.reason())),
                     End::List | End::Forbidden => {
-                        if matches!(end, End::Forbidden) && std::mem::take(&mut may_watch) {
+                        if may_watch && matches!(end, End::Forbidden) {
+                            may_watch = false;
                             self.lose_right(NO_WATCH, Sight::Listed(began));
                         }
                         self.see(Sight::Listed(began));
@@ -143,6 +147,7 @@ impl Watch {
                     }
                 }
             }
+
             self.session.ports.clock.sleep(pause).await;
         }
     }
@@ -159,9 +164,12 @@ impl Watch {
             Sight::Watching | Sight::Listed(_) => Some(Reading::Ok),
             Sight::Broken(_) | Sight::Forbidden => Some(Reading::NotMeasured),
         };
+
         let new = reading(&sight);
         let old = reading(&std::mem::replace(&mut self.state().sight, sight));
-        if let Some(reading) = new.filter(|_| new != old) {
+        if new != old
+            && let Some(reading) = new
+        {
             self.record_reading(WORKLOADS, reading, Duration::ZERO);
         }
     }
@@ -171,29 +179,32 @@ impl Watch {
         const WHAT: &str = "list the pods";
         let mut params = ListParams::default().limit(api::PAGE);
         let mut listed = HashSet::new();
+
         loop {
             let Some(answer) = api::unless(&[403], WHAT, api::page(&self.kube, PATH, &params)).await? else {
                 return Ok(None);
             };
             let page: Page<'_> =
                 serde_json::from_str(&answer).map_err(|error| api::unreadable(WHAT, error))?;
+
             let mut state = self.state();
             for pod in page.items.iter().flatten() {
                 state.pods.apply(pod, false, self.clocks());
                 listed.insert(pod.metadata.uid.to_string());
             }
+
             let version = page.metadata.resource_version.clone().unwrap_or_default();
             if let Some(token) = api::next_page(page.metadata) {
                 params = params.continue_token(&token);
                 continue;
             }
+
             state.pods.keep_only(&listed);
-            if !std::mem::replace(&mut state.has_listed, true) {
-                state
-                    .pods
-                    .workloads
-                    .values_mut()
-                    .for_each(|workload| workload.ready_at_start = workload.ready);
+            if !state.has_listed {
+                state.has_listed = true;
+                for workload in state.pods.workloads.values_mut() {
+                    workload.ready_at_start = workload.ready;
+                }
             }
             self.pods_changed(&mut state);
             return Ok(Some(version));
@@ -214,6 +225,7 @@ impl Watch {
             Some(Err(error)) => return End::Failed(api::failure(WHAT, &error)),
             None => return End::Failed(api::silent(WHAT)),
         };
+
         self.see(Sight::Watching);
         let follow = async {
             let mut line = String::new();
@@ -235,6 +247,7 @@ impl Watch {
             }
             End::Continue
         };
+
         let limit = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
         tokio::time::timeout(limit, follow).await.unwrap_or(End::Continue)
     }

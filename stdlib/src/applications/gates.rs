@@ -73,14 +73,17 @@ impl Operators {
         let mut operators = Operators::default();
         let mut found = operators.found(kube, own).await?;
         let objects = operators.objects(kube, own, Wanted::All, Duration::ZERO).await?;
+
+        // Objects with the same problem share a warning.
         let mut by_text: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for object in objects {
             let problems =
                 object.problems.keys().map(|problem| format!("{problem}; kup waits only if this gets worse"));
-            problems
-                .chain(object.advice)
-                .for_each(|text| by_text.entry(text).or_default().push(title(&object.name)));
+            for text in problems.chain(object.advice) {
+                by_text.entry(text).or_default().push(title(&object.name));
+            }
         }
+
         let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
         found.warnings.extend(lines.chain(operators.forbidden));
         Ok(found)
@@ -96,11 +99,15 @@ impl Operators {
         let mut found = Vec::new();
         for gate in self.rows(kube, own).await?.iter() {
             let objects = self.of_crd(kube, &gate.crd, now).await?;
-            let is_meant = |object: &&Json| gate.is_for(object);
-            for object in objects.iter().filter(is_meant) {
+            for object in objects.iter() {
+                if !gate.is_for(object) {
+                    continue;
+                }
+
                 let [namespace, kind, name] =
                     ["metadata.namespace", "kind", "metadata.name"].map(|field| text(object, field));
                 let name = format!("{namespace}/{kind}/{name}");
+
                 let (node, returned) = match wanted {
                     Wanted::All => (None, None),
                     Wanted::OfNode(node) if self.depends_on(kube, gate, object, node, now).await? => {
@@ -111,13 +118,15 @@ impl Operators {
                     }
                     Wanted::OfNode(_) | Wanted::Noted(..) => continue,
                 };
+
                 let pods = self.pods_for_rules(kube, gate, object, now).await?;
-                let live = match node.filter(|_| gate.reads_taints()) {
-                    Some(node) => api::find_live_node(kube, node).await?,
-                    None => None,
+                let live = match node {
+                    Some(node) if gate.reads_taints() => api::find_live_node(kube, node).await?,
+                    _ => None,
                 };
                 let taints: Vec<String> =
                     live.into_iter().flat_map(|node| node.taints).map(|taint| taint.key).collect();
+
                 let advice = gate.advice.iter().filter(|rule| rule.applies_to(object));
                 found.push(Object {
                     name,
@@ -140,7 +149,11 @@ impl Operators {
         now: Duration,
     ) -> Result<Arc<Vec<Json>>> {
         let reads_pods = gate.healthy.iter().any(|rule| rule.pod_annotation.is_some());
-        let Some(selector) = gate.selector(object).filter(|_| reads_pods) else { return Ok(Arc::default()) };
+        if !reads_pods {
+            return Ok(Arc::default());
+        }
+        let Some(selector) = gate.selector(object) else { return Ok(Arc::default()) };
+
         let path = format!("/api/v1/namespaces/{}/pods", text(object, "metadata.namespace"));
         let params = ListParams::default().labels(&selector);
         Ok(self.list(kube, &path, params, now).await?.unwrap_or_default())
@@ -166,6 +179,7 @@ impl Operators {
                 |pod: &Json| labels.iter().all(|(key, value)| pod["metadata"]["labels"][*key] == *value);
             return Ok(pods.iter().filter(is_near).any(is_own));
         }
+
         if let Some(parts) = &gate.parts {
             let name = text(object, "metadata.name");
             let is_own = |part: &Json| text(part, &parts.node) == node && text(part, &parts.owner) == name;
@@ -178,10 +192,12 @@ impl Operators {
         if let Some(rows) = &self.rows {
             return Ok(rows.clone());
         }
+
         let discovery = api::unless(&[403, 404], "list the API groups", api::get(kube, "/apis"))
             .await?
             .unwrap_or_default();
         let mut rows = rows(own).map_err(Failure::last)?;
+
         for gate in &mut rows {
             for crd in std::iter::once(&mut gate.crd).chain(gate.parts.as_mut().map(|parts| &mut parts.crd)) {
                 if let Some((name, version)) = discovery::resource(kube, &discovery, crd).await? {
@@ -190,6 +206,7 @@ impl Operators {
                 }
             }
         }
+
         rows.retain(|gate| self.versions.contains_key(&gate.crd));
         Ok(self.rows.insert(Arc::new(rows)).clone())
     }
@@ -200,6 +217,7 @@ impl Operators {
         let Some(version) = self.versions.get(crd) else { return Ok(Arc::default()) };
         let objects =
             self.list(kube, &format!("/apis/{group}/{version}/{plural}"), ListParams::default(), now).await?;
+
         let warning =
             format!("kup lacks the right `list {crd}`, so it does not wait until these objects are healthy");
         if objects.is_none() && !self.forbidden.contains(&warning) {
@@ -219,11 +237,14 @@ impl Operators {
         self.lists.retain(|_, (_, at)| now < *at + LIST_AGE);
         let selector = params.field_selector.clone().or(params.label_selector.clone());
         let key = (path.to_string(), selector.unwrap_or_default());
+
         if let Some((objects, _)) = self.lists.get(&key) {
             return Ok(Some(objects.clone()));
         }
         let objects = api::objects(&format!("list {path}"), kube, path, params).await?.map(Arc::new);
-        self.lists.extend(objects.clone().map(|objects| (key, (objects, now))));
+        if let Some(objects) = &objects {
+            self.lists.insert(key, (objects.clone(), now));
+        }
         Ok(objects)
     }
 }
@@ -231,16 +252,21 @@ impl Operators {
 impl State {
     /// Returns the first object that is worse than before, unless a user has just accepted it.
     fn worse_object(&self, objects: &[Object]) -> Option<Obstacle> {
-        objects.iter().filter(|object| !self.notes.accepted.contains(&object.name)).find_map(|object| {
-            let before = self.notes.objects.get(&object.name)?;
-            let (problem, _) = object
-                .problems
-                .iter()
-                .find(|(problem, size)| before.get(*problem).is_none_or(|known| *size > known))?;
-            let reason = Reason::from(format!("{} is not as healthy as before", title(&object.name)))
-                .because(problem.as_str());
-            Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) })
-        })
+        for object in objects {
+            if self.notes.accepted.contains(&object.name) {
+                continue;
+            }
+            let Some(before) = self.notes.objects.get(&object.name) else { continue };
+
+            for (problem, size) in &object.problems {
+                if before.get(problem).is_none_or(|known| size > known) {
+                    let reason = Reason::from(format!("{} is not as healthy as before", title(&object.name)))
+                        .because(problem.as_str());
+                    return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
+                }
+            }
+        }
+        None
     }
 
     /// Returns the first object that cannot spare a node: it is worse than before, or another one of its nodes is away.
@@ -250,23 +276,26 @@ impl State {
         objects: &[Object],
         now: Duration,
     ) -> Option<Obstacle> {
-        let is_away = |other: &String| {
-            other != node && self.back_since.get(other).is_none_or(|since| now < *since + HOLD)
-        };
-        let mut shared = objects
-            .iter()
-            .filter(|object| object.is_about_nodes && !self.notes.accepted.contains(&object.name));
-        let taken = shared.find_map(|object| {
-            let (other, _) = self
-                .notes
-                .nodes
-                .iter()
-                .find(|(other, note)| note.objects.contains(&object.name) && is_away(other))?;
-            let reason = format!("{} also depends on {other}, which must be back first", title(&object.name));
-            Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) })
-        });
+        for object in objects {
+            if !object.is_about_nodes || self.notes.accepted.contains(&object.name) {
+                continue;
+            }
+
+            for (other, note) in &self.notes.nodes {
+                if other == node || !note.objects.contains(&object.name) {
+                    continue;
+                }
+                let is_away = self.back_since.get(other).is_none_or(|since| now < *since + HOLD);
+                if is_away {
+                    let reason =
+                        format!("{} also depends on {other}, which must be back first", title(&object.name));
+                    return Some(Obstacle { limit: object.limit, ..Obstacle::other(&object.name, reason) });
+                }
+            }
+        }
+
         // The drain of this node may itself have made the objects worse.
-        taken.or_else(|| self.worse_object(objects).filter(|_| !self.pods.is_reserved(node)))
+        if self.pods.is_reserved(node) { None } else { self.worse_object(objects) }
     }
 
     /// Returns the problems of the objects that kup sees for the first time, or that a user has accepted.
@@ -287,7 +316,9 @@ impl Watch {
     async fn read_objects(&self, wanted: Wanted<'_>) -> Result<Vec<Object>> {
         let operators = &mut self.shared.lock().await.operators;
         let objects = operators.objects(&self.kube, &self.settings.gates, wanted, self.now()).await?;
-        operators.forbidden.iter().for_each(|warning| self.state().warn(warning.clone()));
+        for warning in &operators.forbidden {
+            self.state().warn(warning.clone());
+        }
         Ok(objects)
     }
 
@@ -301,6 +332,7 @@ impl Watch {
         let back_for = self.now() - self.state().back_since.get(node).copied().unwrap_or(self.now());
         let returned = timestamp(self.session.ports.clock.wall().saturating_sub(back_for));
         let objects = self.read_objects(Wanted::Noted(node, note, returned)).await?;
+
         let mut state = self.state();
         let now = self.now();
         let worse = state.worse_object(&objects);
@@ -308,13 +340,18 @@ impl Watch {
         if !accepted.is_empty() {
             self.record(&mut state, Noted { node: node.to_string(), objects: accepted, ..Noted::default() });
         }
+
         let wait = state.waits.entry(node.to_string()).or_default();
-        wait.healthy_since = wait.healthy_since.or(Some(now)).filter(|_| worse.is_none());
-        let since = wait.healthy_since.filter(|since| now < *since + HOLD);
-        let holds = |since| {
-            let reason = format!("{} must stay healthy for {}", title(first), duration_value(HOLD));
-            Obstacle { since, limit: 2 * HOLD, ..Obstacle::other(first, reason) }
-        };
-        Ok(worse.or(since.map(holds)))
+        if worse.is_some() {
+            wait.healthy_since = None;
+            return Ok(worse);
+        }
+
+        let since = *wait.healthy_since.get_or_insert(now);
+        if now >= since + HOLD {
+            return Ok(None);
+        }
+        let reason = format!("{} must stay healthy for {}", title(first), duration_value(HOLD));
+        Ok(Some(Obstacle { since, limit: 2 * HOLD, ..Obstacle::other(first, reason) }))
     }
 }

@@ -9,7 +9,7 @@ use kube::client::Body;
 use runtime::address::mask_logins;
 use runtime::applications::Observation;
 
-use super::pods::Role;
+use super::pods::{Role, WorkloadId};
 use super::workloads::Moment;
 use super::{State, Watch};
 use crate::health::address;
@@ -46,9 +46,11 @@ impl Watch {
         if subject != API && self.is_simulated() {
             return self.record_reading(subject, Reading::NotMeasured, Duration::ZERO);
         }
+
         let (setting, budget) =
             if subject == API { ("api_harm", self.settings.api_harm) } else { ("harm", self.settings.harm) };
         let mut budget = budget.map(Duration::from_millis);
+
         let mut last = None;
         let mut spent = Duration::ZERO;
         let mut has_failed = false;
@@ -57,42 +59,51 @@ impl Watch {
                 self.record_reading(subject, reading, ago);
             }
         };
+
         self.await_work().await;
         loop {
             if self.is_simulated() && !*self.is_at_work.borrow() {
                 record(Reading::NotMeasured, Duration::ZERO);
                 self.await_work().await;
             }
+
             let sent = self.now();
             let answers = tokio::time::timeout(TIMEOUT, self.answers(subject)).await.unwrap_or(false);
-            match (std::mem::replace(&mut has_failed, !answers), answers) {
-                (false, false) => drop(working.fetch_sub(1, Ordering::Relaxed)),
-                (true, true) => drop(working.fetch_add(1, Ordering::Relaxed)),
-                _ => {}
+            if !answers && !has_failed {
+                working.fetch_sub(1, Ordering::Relaxed);
+            } else if answers && has_failed {
+                working.fetch_add(1, Ordering::Relaxed);
             }
-            let reading = match answers {
-                true => Reading::Ok,
-                false if working.load(Ordering::Relaxed) == 0 && self.is_cut_off().await => {
-                    Reading::NotMeasured
-                }
-                false => Reading::Failed,
+            has_failed = !answers;
+
+            let reading = if answers {
+                Reading::Ok
+            } else if working.load(Ordering::Relaxed) == 0 && self.is_cut_off().await {
+                Reading::NotMeasured
+            } else {
+                Reading::Failed
             };
             record(reading, if answers { Duration::ZERO } else { self.now() - sent });
+
             if reading == Reading::Failed {
                 spent += INTERVAL.max(self.now() - sent);
                 if let Some(budget) = budget.take_if(|budget| spent >= *budget) {
                     (self.send)(Observation::HarmSpent(why_spent(subject, setting, budget)));
                 }
             }
+
             self.session.ports.clock.sleep((sent + INTERVAL).saturating_sub(self.now())).await;
         }
     }
 
     /// Returns whether the API or an address answers.
     async fn answers(&self, subject: &str) -> bool {
-        if let Some(http) = self.session.ports.http.as_deref().filter(|_| subject != API) {
+        if subject != API
+            && let Some(http) = self.session.ports.http.as_deref()
+        {
             return address::ask(http, subject).await.is_ok();
         }
+
         let ask = async |connection: &str| {
             let request = http::Request::get(OBJECT)
                 .header(http::header::CONNECTION, connection)
@@ -104,6 +115,7 @@ impl Watch {
             // An API that refuses the user is up.
             (!status.is_server_error() && status != 429).then_some(())
         };
+
         // The second request closes its connection. So next time, one of the two needs a new connection, and one reuses the other.
         let (kept, closed) = futures::join!(ask("keep-alive"), ask("close"));
         kept.and(closed).is_some()
@@ -169,7 +181,7 @@ impl Watch {
             self.session.ports.clock.sleep(LASTING / 3).await;
 
             // Only its controller knows whether a pod that does not exist is missing.
-            let unexplained: Vec<usize> = {
+            let unexplained: Vec<WorkloadId> = {
                 let state = self.state();
                 let lasting = state.lasting_shortages(self.now()).into_iter();
                 lasting.filter(|index| state.expected_pods(*index) < state.pods_before(*index)).collect()
@@ -192,7 +204,7 @@ impl Watch {
 
 impl State {
     /// Returns how many ready pods a workload had before. A pod whose loss a user has accepted is still missing.
-    fn pods_before(&self, index: usize) -> u32 {
+    fn pods_before(&self, index: WorkloadId) -> u32 {
         if self.pods.workloads[index].controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted)
         {
             return 0;
@@ -204,7 +216,7 @@ impl State {
 
     /// Returns how many pods of a workload kup expects at most. Pods that have ended without a drain and without a successor
     /// were scaled away, unless the controller has said otherwise since.
-    fn expected_pods(&self, index: usize) -> u32 {
+    fn expected_pods(&self, index: WorkloadId) -> u32 {
         let workload = &self.pods.workloads[index];
         let seen = workload.living + workload.taken.values().sum::<u32>();
         let is_current =
@@ -212,7 +224,7 @@ impl State {
         if is_current { seen.max(workload.size()) } else { seen }
     }
 
-    fn lasting_shortages(&self, now: Duration) -> Vec<usize> {
+    fn lasting_shortages(&self, now: Duration) -> Vec<WorkloadId> {
         self.short
             .iter()
             .copied()
@@ -221,7 +233,7 @@ impl State {
     }
 
     /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
-    fn new_reading(&mut self, index: usize, is_lasting: bool) -> Option<Reading> {
+    fn new_reading(&mut self, index: WorkloadId, is_lasting: bool) -> Option<Reading> {
         let before = self.pods_before(index).min(self.expected_pods(index));
         let workload = &mut self.pods.workloads[index];
         let ready = workload.ready;

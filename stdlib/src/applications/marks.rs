@@ -27,6 +27,7 @@ impl Watch {
     pub(super) async fn marks_for(&self, node: &LiveNode, step: StepId) -> Result<Vec<String>> {
         let cluster = &mut self.shared.lock().await.marks;
         let plan = &self.plan;
+
         // Only the verbs set and remove marks. A command of the user would leave them on the node.
         let by_verb = |id: &StepId| plan.step(*id).can_change() && !plan.step(*id).is_custom();
         let returned = || {

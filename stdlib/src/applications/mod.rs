@@ -39,8 +39,8 @@ use runtime::session::Session;
 use tokio::sync::watch;
 
 pub(crate) use self::controller::{Controller, title};
-use self::pods::Pods;
 pub(crate) use self::pods::SETTLE;
+use self::pods::{Pods, WorkloadId};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
 use crate::verb::*;
@@ -83,7 +83,7 @@ struct State {
     /// The wait of each node.
     waits: HashMap<String, Wait>,
     /// The workloads that lack pods, until the journal has their number.
-    short: BTreeSet<usize>,
+    short: BTreeSet<WorkloadId>,
     /// What kup cannot watch, and whether a step has said so.
     warnings: BTreeMap<String, bool>,
 }
@@ -98,9 +98,13 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     if drains.is_empty() && !measures && !baseline::is_awaited_in(&plan) {
         return None;
     }
+
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
     let mut state = State { notes, ..State::default() };
-    noted.iter().for_each(|node| state.note_changed(node, HEAD_START + session.ports.clock.now()));
+    for node in &noted {
+        state.note_changed(node, HEAD_START + session.ports.clock.now());
+    }
+
     Some(Arc::new(Watch {
         plan,
         settings,
@@ -161,13 +165,19 @@ impl Watch {
         if let Some(node) = state.notes.add(&self.plan, event) {
             state.note_changed(node, self.now());
         }
-        let lane_of = |step: &StepId| self.plan.lane_node(self.plan.step(*step).scope);
-        if let Event::ScopeOpened { scope } = event {
-            state.expected.extend(self.plan.node_of(*scope).map(str::to_string));
-        } else if let Event::ScopeClosed { scope } = event {
-            self.plan.node_of(*scope).into_iter().for_each(|node| _ = state.expected.remove(node));
-        } else if let Event::StepFailed { step, .. } = event {
-            lane_of(step).into_iter().for_each(|node| _ = state.expected.remove(node));
+
+        if let Event::ScopeOpened { scope } = event
+            && let Some(node) = self.plan.node_of(*scope)
+        {
+            state.expected.insert(node.to_string());
+        } else if let Event::ScopeClosed { scope } = event
+            && let Some(node) = self.plan.node_of(*scope)
+        {
+            state.expected.remove(node);
+        } else if let Event::StepFailed { step, .. } = event
+            && let Some(node) = self.plan.lane_node(self.plan.step(*step).scope)
+        {
+            state.expected.remove(node);
         }
     }
 }
@@ -199,11 +209,14 @@ impl State {
 
     /// Returns the warnings that no step has shown yet.
     fn new_warnings(&mut self) -> Vec<String> {
-        let new = self
-            .warnings
-            .iter_mut()
-            .filter_map(|(text, is_shown)| (!std::mem::replace(is_shown, true)).then_some(text));
-        new.cloned().collect()
+        let mut new = Vec::new();
+        for (text, is_shown) in &mut self.warnings {
+            if !*is_shown {
+                *is_shown = true;
+                new.push(text.clone());
+            }
+        }
+        new
     }
 }
 

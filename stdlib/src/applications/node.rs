@@ -1,7 +1,6 @@
 //! Compares a node with its note: the pods that stayed on it must be Ready again, and it must have no new bad condition or taint.
 
 use engine::applications::NodeNote;
-use k8s_openapi::api::core::v1::Taint;
 
 use super::Watch;
 use super::controller::{self, Controller, Found, parts, title};
@@ -27,25 +26,27 @@ impl Watch {
         if self.settings.only_warns_at(&node.name) {
             return Ok(None);
         }
+
         let has_homeless = {
             let state = self.state();
             if let Some(unknown) = state.sight.problem(Duration::ZERO) {
                 return Ok(Some(Reason::from("kup reads the pods of the cluster").because(unknown)));
             }
-            let mut workloads = note.takes.keys().filter_map(|name| state.pods.workloads.get_index_of(name));
+            let mut workloads = note.takes.keys().filter_map(|name| state.pods.id_of(name));
             workloads.any(|index| state.pods.unready(index).any(|pod| pod.is_homeless))
         };
-        let obstacle = self.changed_node(node, &note);
-        let Some(obstacle) = (match obstacle {
-            Some(obstacle) => Some(obstacle),
-            None => {
-                // An agent can need a pod that only this node can take, such as that of the DNS. Then it is judged after the uncordon.
-                note.stay.retain(|_| !has_homeless || !node.is_unschedulable);
-                self.unready_agent(&node.name, &note, Duration::ZERO).await?
+
+        let mut obstacle = self.changed_node(node, &note);
+        if obstacle.is_none() {
+            // An agent can need a pod that only this node can take, such as that of the DNS. Then it is judged after the uncordon.
+            if has_homeless && node.is_unschedulable {
+                note.stay.clear();
             }
-        }) else {
-            return Ok(None);
-        };
+            obstacle = self.unready_agent(&node.name, &note, Duration::ZERO).await?;
+        }
+        let Some(obstacle) = obstacle else { return Ok(None) };
+
+        // Add what the pod says about the cause.
         let Some((name, _)) = &obstacle.pod else { return Ok(Some(obstacle.reason)) };
         let pod = self.read_pod(parts(&obstacle.place).0, name).await;
         let mut reason =
@@ -71,29 +72,34 @@ impl Watch {
     /// Returns a condition or a taint that has become worse.
     fn changed_node(&self, node: &LiveNode, note: &NodeNote) -> Option<Obstacle> {
         let name = &node.name;
-        let is_new = |condition: &&String| !is_good(condition) && !note.conditions.contains(*condition);
-        let is_lost = |condition: &&String| is_good(condition) && !node.problems.contains(condition);
-        let repels = |taint: &&Taint| {
-            let is_new = taint.key != UNSCHEDULABLE && !note.taints.contains(&taint.key);
-            is_new && taint.effect != "PreferNoSchedule" && !self.is_in_playbook(&taint.key)
-        };
-        let new =
-            node.problems.iter().find(is_new).map(|condition| format!("has the new condition {condition}"));
-        let lost = || {
-            note.conditions
-                .iter()
-                .find(is_lost)
-                .map(|condition| format!("has lost the condition {condition}"))
-        };
-        let taint = || {
-            node.taints
-                .iter()
-                .find(repels)
-                .map(|taint| format!("has the new taint {}:{}", taint.key, taint.effect))
-        };
-        let problem =
-            new.or_else(lost).or_else(taint).filter(|_| !self.state().notes.accepted.contains(name))?;
+        let problem = self.first_change(node, note)?;
+        if self.state().notes.accepted.contains(name) {
+            return None;
+        }
         Some(Obstacle::other(name, format!("node {name} {problem}")))
+    }
+
+    /// Describes the first way in which a node is worse than its note.
+    fn first_change(&self, node: &LiveNode, note: &NodeNote) -> Option<String> {
+        for condition in &node.problems {
+            if !is_good(condition) && !note.conditions.contains(condition) {
+                return Some(format!("has the new condition {condition}"));
+            }
+        }
+
+        for condition in &note.conditions {
+            if is_good(condition) && !node.problems.contains(condition) {
+                return Some(format!("has lost the condition {condition}"));
+            }
+        }
+
+        for taint in &node.taints {
+            let is_new = taint.key != UNSCHEDULABLE && !note.taints.contains(&taint.key);
+            if is_new && taint.effect != "PreferNoSchedule" && !self.is_in_playbook(&taint.key) {
+                return Some(format!("has the new taint {}:{}", taint.key, taint.effect));
+            }
+        }
+        None
     }
 
     /// Returns whether a command of the playbook names a taint. It then sets the taint on purpose.
@@ -113,6 +119,7 @@ impl Watch {
                 let own = state.pods.on(node).filter(|pod| state.pods.name(pod.workload) == name);
                 own.max_by_key(|pod| pod.ready_since.is_some()).cloned()
             };
+
             // `wait healthy` has already seen that the static pods are stable.
             let settle = if parts(name).1 == "DaemonSet" { settle } else { Duration::ZERO };
             let reason = match &pod {
@@ -125,6 +132,7 @@ impl Watch {
                 Some(_) => format!("{} worked on {node} before its drain", title(name)),
                 None => format!("{} has no pod on {node}, and had one before its drain", title(name)),
             };
+
             if self.is_wanted(name, pod.is_some()).await? {
                 let pod = pod.map(|pod| (pod.name.to_string(), node.to_string()));
                 return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));

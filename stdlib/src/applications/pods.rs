@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::ops::Bound;
+use std::ops::{Bound, Index, IndexMut};
 use std::sync::Arc;
 
 use engine::harm::Reading;
@@ -21,6 +21,24 @@ use crate::workload::{self, PodIdentity};
 /// How long a pod must be Ready before it counts. One that crashes at its start is often Ready for a moment.
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
+/// The place of a workload in [`Pods::workloads`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct WorkloadId(usize);
+
+impl Index<WorkloadId> for IndexMap<String, Workload> {
+    type Output = Workload;
+
+    fn index(&self, id: WorkloadId) -> &Workload {
+        &self[id.0]
+    }
+}
+
+impl IndexMut<WorkloadId> for IndexMap<String, Workload> {
+    fn index_mut(&mut self, id: WorkloadId) -> &mut Workload {
+        &mut self[id.0]
+    }
+}
+
 /// The pods of a cluster.
 #[derive(Default)]
 pub(super) struct Pods {
@@ -28,13 +46,13 @@ pub(super) struct Pods {
     /// The workloads by their names, `NAMESPACE/KIND/NAME`. Each keeps its index.
     pub(super) workloads: IndexMap<String, Workload>,
     /// The index of the workload of each controller, by its UID.
-    owners: HashMap<String, usize>,
+    owners: HashMap<String, WorkloadId>,
     /// The nodes by name. The pods without a node have the empty name.
     nodes: IndexMap<String, NodePods>,
     /// The pods that each noted node takes from its workloads.
     taken: HashMap<String, BTreeMap<String, u32>>,
     /// The workloads whose pods have changed since this set was emptied.
-    pub(super) changed: BTreeSet<usize>,
+    pub(super) changed: BTreeSet<WorkloadId>,
 }
 
 #[derive(Default)]
@@ -48,7 +66,7 @@ struct NodePods {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pod {
     pub(super) name: Arc<str>,
-    pub(super) workload: usize,
+    pub(super) workload: WorkloadId,
     node: usize,
     /// Since when it is Ready. `None` if it is not, or is ending.
     pub(super) ready_since: Option<Duration>,
@@ -141,7 +159,7 @@ impl Workload {
 
     /// Returns how many pods it should have. The `replicas` of an operator need not be its number of pods.
     pub(super) fn size(&self) -> u32 {
-        self.wanted().filter(|_| self.api_version == "apps/v1").unwrap_or(self.living)
+        if self.api_version == "apps/v1" { self.wanted().unwrap_or(self.living) } else { self.living }
     }
 
     /// Returns how long its pods must be Ready before they count.
@@ -183,7 +201,7 @@ impl Pods {
     }
 
     /// Returns the living pods of a workload that are not Ready.
-    pub(super) fn unready(&self, workload: usize) -> impl Iterator<Item = &Pod> {
+    pub(super) fn unready(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
         self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
     }
 
@@ -192,9 +210,14 @@ impl Pods {
         self.nodes.get_index(pod.node).map_or("", |(name, _)| name)
     }
 
+    /// Returns the workload with a name.
+    pub(super) fn id_of(&self, name: &str) -> Option<WorkloadId> {
+        self.workloads.get_index_of(name).map(WorkloadId)
+    }
+
     /// Returns the name of a workload.
-    pub(super) fn name(&self, workload: usize) -> &str {
-        self.workloads.get_index(workload).map_or("", |(name, _)| name)
+    pub(super) fn name(&self, workload: WorkloadId) -> &str {
+        self.workloads.get_index(workload.0).map_or("", |(name, _)| name)
     }
 
     /// Returns whether a drain is about to take the pods of a node.
@@ -208,10 +231,14 @@ impl Pods {
         if self.nodes[index].is_reserved == is_reserved {
             return;
         }
+
+        // The counts of the workloads depend on the reservation, so each pod is removed and inserted again.
         let uids: Vec<Arc<str>> = self.nodes[index].uids.iter().cloned().collect();
         let pods: Vec<_> = uids.into_iter().filter_map(|uid| Some((self.remove(&uid)?, uid))).collect();
         self.nodes[index].is_reserved = is_reserved;
-        pods.into_iter().for_each(|(pod, uid)| self.insert(uid, Pod { is_leaving: false, ..pod }));
+        for (pod, uid) in pods {
+            self.insert(uid, Pod { is_leaving: false, ..pod });
+        }
     }
 
     /// Sets the pods that a node takes from its workloads.
@@ -246,42 +273,20 @@ impl Pods {
         is_deleted: bool,
         (now, wall): (Duration, Duration),
     ) {
-        let PodObject { metadata, spec, status } = object;
+        let PodObject { metadata, status, .. } = object;
         let old = self.by_uid.get(&*metadata.uid).cloned();
         let is_gone = is_deleted || api::has_ended(status.phase.as_deref());
-        let new = (!is_gone).then(|| {
-            let condition =
-                |kind: &str| status.conditions.iter().flatten().find(|condition| condition.kind == kind);
-            let is_ending = metadata.deletion_timestamp.is_some();
-            let ready = condition("Ready").filter(|ready| ready.status == "True" && !is_ending);
-            let since = |ready: &Condition<'_>| match &old {
-                Some(old) => old.ready_since.unwrap_or(now),
-                // A simulated cluster begins at the same moment as its clock. Its first pods stand for old ones.
-                None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
-                None => now.saturating_sub(ready.age(wall)),
-            };
-            // A pod that kup returns to its ReplicaSet has no controller for a moment.
-            let is_orphan = metadata.owner_references.iter().flatten().next().is_none();
-            let returned = old.as_ref().filter(|old| old.is_replaced && is_orphan);
-            Pod {
-                name: old.as_ref().map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
-                workload: returned.map_or_else(|| self.index_of_workload(object), |old| old.workload),
-                node: self.index_of_node(&spec.node_name),
-                ready_since: ready.map(since),
-                is_ending,
-                is_homeless: condition("PodScheduled").is_some_and(|scheduled| scheduled.status == "False"),
-                is_leaving: old.as_ref().is_some_and(|old| old.is_leaving),
-                is_replaced: metadata.annotations.replaced.is_some(),
-            }
-        });
+        let new = if is_gone { None } else { Some(self.read(object, old.as_ref(), (now, wall))) };
         if new == old {
             return;
         }
+
         self.remove(&metadata.uid);
         for workload in old.iter().chain(&new).map(|pod| pod.workload) {
             self.changed.insert(workload);
             self.workloads[workload].changed_at = now;
         }
+
         if let Some(pod) = new {
             let index = pod.workload;
             self.insert(Arc::from(&*metadata.uid), pod);
@@ -289,6 +294,45 @@ impl Pods {
             if old.is_none() && workload.wanted().is_some_and(|wanted| workload.living > wanted) {
                 workload.has_grown = true;
             }
+        }
+    }
+
+    /// Returns what kup keeps of a pod. `old` is what it has known so far.
+    fn read(&mut self, object: &PodObject<'_>, old: Option<&Pod>, (now, wall): (Duration, Duration)) -> Pod {
+        let PodObject { metadata, spec, status } = object;
+        let is_ending = metadata.deletion_timestamp.is_some();
+
+        let mut ready_since = None;
+        if let Some(ready) = status.condition("Ready")
+            && ready.status == "True"
+            && !is_ending
+        {
+            ready_since = Some(match old {
+                Some(old) => old.ready_since.unwrap_or(now),
+                // A simulated cluster begins at the same moment as its clock. Its first pods stand for old ones.
+                None if now.saturating_sub(ready.age(wall)) == HEAD_START => Duration::ZERO,
+                None => now.saturating_sub(ready.age(wall)),
+            });
+        }
+
+        // A pod that kup returns to its ReplicaSet has no controller for a moment.
+        let is_orphan = metadata.owner_references.iter().flatten().next().is_none();
+        let workload = match old {
+            Some(old) if old.is_replaced && is_orphan => old.workload,
+            _ => self.index_of_workload(object),
+        };
+
+        Pod {
+            name: old.map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
+            workload,
+            node: self.index_of_node(&spec.node_name),
+            ready_since,
+            is_ending,
+            is_homeless: status
+                .condition("PodScheduled")
+                .is_some_and(|scheduled| scheduled.status == "False"),
+            is_leaving: old.is_some_and(|old| old.is_leaving),
+            is_replaced: metadata.annotations.replaced.is_some(),
         }
     }
 
@@ -306,7 +350,12 @@ impl Pods {
         let node = &mut self.nodes[pod.node];
         let workload = &mut self.workloads[pod.workload];
         node.uids.insert(uid.clone());
-        *if pod.is_ending { &mut workload.ending } else { &mut workload.living } += 1;
+
+        if pod.is_ending {
+            workload.ending += 1;
+        } else {
+            workload.living += 1;
+        }
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving += 1,
             Some(since) => {
@@ -317,6 +366,7 @@ impl Pods {
             None => drop(workload.unready.insert(uid.clone())),
         }
         workload.ready += u32::from(pod.ready_since.is_some());
+
         self.by_uid.insert(uid, pod);
     }
 
@@ -325,7 +375,12 @@ impl Pods {
         let node = &mut self.nodes[pod.node];
         let workload = &mut self.workloads[pod.workload];
         node.uids.remove(uid);
-        *if pod.is_ending { &mut workload.ending } else { &mut workload.living } -= 1;
+
+        if pod.is_ending {
+            workload.ending -= 1;
+        } else {
+            workload.living -= 1;
+        }
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving -= 1,
             Some(since) => {
@@ -337,6 +392,7 @@ impl Pods {
             None => drop(workload.unready.remove(uid)),
         }
         workload.ready -= u32::from(pod.ready_since.is_some());
+
         Some(pod)
     }
 
@@ -346,42 +402,55 @@ impl Pods {
     }
 
     /// Returns the workload of a pod, and adds it if it is new.
-    fn index_of_workload(&mut self, PodObject { metadata, spec, .. }: &PodObject<'_>) -> usize {
-        let owner = metadata.owner_references.iter().flatten().find(|owner| api::is_controller(owner));
+    fn index_of_workload(&mut self, object: &PodObject<'_>) -> WorkloadId {
+        let metadata = &object.metadata;
         // The owner of a static pod is its node.
-        let owner = owner.filter(|_| metadata.annotations.mirror.is_none());
-        let index = owner.and_then(|owner| self.owners.get(&owner.uid).copied()).unwrap_or_else(|| {
-            let labels = metadata.labels.and_then(|labels| serde_json::from_str(labels.get()).ok());
-            let labels: BTreeMap<String, String> = labels.unwrap_or_default();
-            let found = workload::Workload::new(PodIdentity {
-                namespace: &metadata.namespace,
-                name: &metadata.name,
-                generate_name: None,
-                controller: owner,
-                labels: Some(&labels),
-                replaced: metadata.annotations.replaced.as_deref(),
-            });
-            let role = match found.kind {
-                "DaemonSet" if found.api_version.starts_with("apps/") => Role::Stays,
-                "Pod" if metadata.annotations.mirror.is_some() => Role::Stays,
-                "Pod" | "Job" => Role::Ends,
-                _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Role::Ends,
-                _ => Role::Moves,
-            };
-            let entry = self.workloads.entry(found.to_string());
-            let index = entry.index();
-            let workload = entry.or_default();
-            if workload.api_version.is_empty() {
-                workload.role = role;
-                workload.needs_neighbours = spec.needs_neighbours();
-                workload.api_version = found.api_version.to_string();
-                workload.labels = labels;
-            }
-            self.owners.extend(owner.map(|owner| (owner.uid.clone(), index)));
-            index
-        });
+        let is_static = metadata.annotations.mirror.is_some();
+        let mut owners = metadata.owner_references.iter().flatten();
+        let owner = if is_static { None } else { owners.find(|owner| api::is_controller(owner)) };
+
+        let known = owner.and_then(|owner| self.owners.get(&owner.uid).copied());
+        let index = known.unwrap_or_else(|| self.add_workload(object, owner));
         self.workloads[index].has_ignored_pods |=
             super::annotations::ignores(metadata.annotations.health.as_deref());
+        index
+    }
+
+    /// Adds the workload of a pod whose `owner` is new or missing. Several owners can belong to one workload.
+    fn add_workload(&mut self, object: &PodObject<'_>, owner: Option<&OwnerReference>) -> WorkloadId {
+        let PodObject { metadata, spec, .. } = object;
+        let labels = metadata.labels.and_then(|labels| serde_json::from_str(labels.get()).ok());
+        let labels: BTreeMap<String, String> = labels.unwrap_or_default();
+        let found = workload::Workload::new(PodIdentity {
+            namespace: &metadata.namespace,
+            name: &metadata.name,
+            generate_name: None,
+            controller: owner,
+            labels: Some(&labels),
+            replaced: metadata.annotations.replaced.as_deref(),
+        });
+
+        let role = match found.kind {
+            "DaemonSet" if found.api_version.starts_with("apps/") => Role::Stays,
+            "Pod" if metadata.annotations.mirror.is_some() => Role::Stays,
+            "Pod" | "Job" => Role::Ends,
+            _ if matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure")) => Role::Ends,
+            _ => Role::Moves,
+        };
+
+        let entry = self.workloads.entry(found.to_string());
+        let index = WorkloadId(entry.index());
+        let workload = entry.or_default();
+        if workload.api_version.is_empty() {
+            workload.role = role;
+            workload.needs_neighbours = spec.needs_neighbours();
+            workload.api_version = found.api_version.to_string();
+            workload.labels = labels;
+        }
+
+        if let Some(owner) = owner {
+            self.owners.insert(owner.uid.clone(), index);
+        }
         index
     }
 }
@@ -451,6 +520,12 @@ struct Status<'a> {
     phase: Option<String>,
     #[serde(borrow)]
     conditions: Option<Vec<Condition<'a>>>,
+}
+
+impl<'a> Status<'a> {
+    fn condition(&self, kind: &str) -> Option<&Condition<'a>> {
+        self.conditions.iter().flatten().find(|condition| condition.kind == kind)
+    }
 }
 
 #[derive(Default, Deserialize)]

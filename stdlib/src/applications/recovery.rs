@@ -4,6 +4,7 @@
 use engine::applications::Noted;
 
 use super::controller::title;
+use super::pods::WorkloadId;
 use super::waiting::{Look, Obstacle};
 use super::workloads::Moment;
 use super::{State, Watch};
@@ -38,15 +39,18 @@ impl Action for WaitApplications {
 impl State {
     /// Returns the workloads of a node that have fewer ready pods than they need, without those that other nodes have taken.
     /// `pods` counts the pods of a workload.
-    fn short_workloads(&self, node: &str, pods: impl Fn(usize) -> u32) -> Vec<usize> {
+    fn short_workloads(&self, node: &str, pods: impl Fn(WorkloadId) -> u32) -> Vec<WorkloadId> {
         let Some(note) = self.notes.nodes.get(node) else { return Vec::new() };
-        let is_short = |(name, index): &(&String, usize)| {
-            let excused =
-                note.lacked.get(*name).copied().unwrap_or(0) + self.taken_by_others(*index, node, 0);
-            pods(*index) + excused < self.need(*index)
-        };
-        let all = note.takes.keys().filter_map(|name| Some((name, self.pods.workloads.get_index_of(name)?)));
-        all.filter(is_short).map(|(_, index)| index).collect()
+
+        let mut short = Vec::new();
+        for name in note.takes.keys() {
+            let Some(index) = self.pods.id_of(name) else { continue };
+            let excused = note.lacked.get(name).copied().unwrap_or(0) + self.taken_by_others(index, node, 0);
+            if pods(index) + excused < self.need(index) {
+                short.push(index);
+            }
+        }
+        short
     }
 
     fn obstacle_to_recovery(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
@@ -62,16 +66,17 @@ impl State {
         let Some(note) = self.notes.nodes.get(node) else {
             return Note::from("kup has noted no pods").with_warnings(warnings);
         };
+
         let short = self.short_workloads(node, |index| self.pods.workloads[index].available());
         let short: Vec<String> = short.into_iter().map(|index| title(self.pods.name(index))).collect();
         if !short.is_empty() {
             warnings.push(format!("kup does not wait for the pods of {}", first_of(&short, MOST_NAMED)));
         }
-        let mut text = match only_warns {
-            true => "`health` is `warn`".to_string(),
-            false => {
-                format!("{} as healthy as before", count(note.takes.len() + note.stay.len(), "workload"))
-            }
+
+        let mut text = if only_warns {
+            "`health` is `warn`".to_string()
+        } else {
+            format!("{} as healthy as before", count(note.takes.len() + note.stay.len(), "workload"))
         };
         let ended: Vec<String> = note.ends.iter().map(|name| title(name)).collect();
         if !ended.is_empty() {
@@ -99,9 +104,11 @@ impl Watch {
         if self.settings.only_warns_at(node) {
             return Ok(Look::Ready);
         }
-        let workloads: Vec<usize> = {
+
+        // First the workloads, which need no request while pods are missing.
+        let workloads: Vec<WorkloadId> = {
             let state = self.state();
-            note.takes.keys().filter_map(|name| state.pods.workloads.get_index_of(name)).collect()
+            note.takes.keys().filter_map(|name| state.pods.id_of(name)).collect()
         };
         self.read_controllers(&workloads, Moment::Look).await?;
         let of_workloads = {
@@ -113,6 +120,8 @@ impl Watch {
             return Ok(Look::Blocked(obstacle));
         }
         self.count_healed(&mut self.state(), node, &workloads);
+
+        // Then the node with the pods that have stayed, and the objects of operators.
         if let Some(live) = api::find_live_node(&self.kube, node).await?
             && let Some(obstacle) = self.obstacle_on_node(&live, &note).await?
         {

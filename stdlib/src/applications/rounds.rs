@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::controller::parts;
 use super::follow::Sight;
-use super::pods::Role;
+use super::pods::{Role, WorkloadId};
 use super::rules::{Decision, Missing, PodFacts};
 use super::waiting::Obstacle;
 use super::workloads::Moment;
@@ -53,7 +53,7 @@ impl State {
     }
 
     /// Returns whether a workload has a pod on a node that is not Ready.
-    fn is_starting(&self, index: usize) -> bool {
+    fn is_starting(&self, index: WorkloadId) -> bool {
         self.pods.unready(index).any(|pod| !pod.is_homeless)
     }
 
@@ -94,7 +94,7 @@ impl State {
 
     /// Returns the order of the pods that a drain has not evicted yet.
     fn order(&self, uids: &[&str], now: Duration) -> Order {
-        let mut ready: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+        let mut ready: BTreeMap<WorkloadId, Vec<&str>> = BTreeMap::new();
         for uid in uids {
             if let Some(pod) = self.pods.get(uid)
                 && pod.ready_since.is_some()

@@ -178,6 +178,7 @@ impl Watch {
             if !is_candidate || is_excluded {
                 continue;
             }
+
             let is_drained = self.state().pods.is_reserved(name);
             if is_drained && (!others.counts_drained || self.is_leaving(name)) {
                 continue;

@@ -9,7 +9,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use super::controller::{parts, title};
 use super::gates::Operators;
-use super::pods::Role;
+use super::pods::{Role, WorkloadId};
 use super::rules::OwnPods;
 use super::waiting::{Look, Obstacle, Subject};
 use super::workloads::Moment;
@@ -33,7 +33,7 @@ pub(super) struct Shared {
 
 impl State {
     /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
-    fn can_spare(&self, index: usize, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
+    fn can_spare(&self, index: WorkloadId, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
         let workload = &self.pods.workloads[index];
         let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
         let own_reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
@@ -52,6 +52,7 @@ impl State {
     fn obstacle_to_turn(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
         let mut all = self.workloads_on(node, now).into_iter();
         let (index, _) = all.find(|(index, own)| !self.can_spare(*index, node, *own, 0, now))?;
+
         let obstacle = self.shortage(index, now);
         let others = self.pods.workloads[index]
             .taken
@@ -61,6 +62,7 @@ impl State {
         if others.is_empty() {
             return Some(obstacle);
         }
+
         let reason = format!(
             "{} cannot spare more pods while {} is out of service",
             title(&obstacle.place),
@@ -71,20 +73,20 @@ impl State {
 
     /// Returns the place of the first node for which the fewest workloads would have to wait.
     pub(super) fn least_blocked(&self, nodes: &[&str], now: Duration) -> usize {
-        let mut soon: BTreeMap<usize, u32> = BTreeMap::new();
+        let mut soon: BTreeMap<WorkloadId, u32> = BTreeMap::new();
         for (index, own) in self.expected.iter().flat_map(|node| self.workloads_on(node, now)) {
             *soon.entry(index).or_default() += own.ready;
         }
-        let blocking = |node: &str| {
-            let all = self.workloads_on(node, now).into_iter();
-            all.filter(|(index, own)| {
-                !self.can_spare(*index, node, *own, soon.get(index).copied().unwrap_or(0), now)
-            })
-            .count()
-        };
         let mut best = (usize::MAX, 0);
         for (place, node) in nodes.iter().enumerate() {
-            best = best.min((blocking(node), place));
+            let mut blocking = 0;
+            for (index, own) in self.workloads_on(node, now) {
+                if !self.can_spare(index, node, own, soon.get(&index).copied().unwrap_or(0), now) {
+                    blocking += 1;
+                }
+            }
+
+            best = best.min((blocking, place));
             if best.0 == 0 {
                 break;
             }
@@ -102,25 +104,32 @@ impl State {
             if self.notes.counts.get(name) != Some(&count) {
                 counts.insert(name.to_string(), count);
             }
+
             if note.takes.contains_key(name) {
                 continue;
             }
+
             let reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
             let there = workload.available() + self.taken_by_others(index, node, reserved);
             // A pod that is starting counts as taken, so that kup waits for the one that replaces it.
             let starting = u32::from(own.ready == 0 && workload.has_budget);
             let lacked = self.need(index).saturating_sub(there + starting);
-            note.lacked.extend((lacked > 0).then(|| (name.to_string(), lacked)));
+            if lacked > 0 {
+                note.lacked.insert(name.to_string(), lacked);
+            }
             note.takes.insert(name.to_string(), own.ready);
         }
+
         for pod in self.pods.on(node) {
             let name = self.pods.name(pod.workload);
             let workload = &self.pods.workloads[pod.workload];
             match workload.role {
                 Role::Stays if pod.ready_since.is_some() && workload.is_awaited() => {
-                    _ = note.stay.insert(name.to_string())
+                    note.stay.insert(name.to_string());
                 }
-                Role::Ends => _ = note.ends.insert(name.to_string()),
+                Role::Ends => {
+                    note.ends.insert(name.to_string());
+                }
                 Role::Stays | Role::Moves => {}
             }
         }
@@ -134,34 +143,31 @@ impl Watch {
         if let Some(look) = self.look_without_pods(node) {
             return Ok(look);
         }
-        let workloads: Vec<usize> = self.state().workloads_on(node, self.now()).into_keys().collect();
+
+        let workloads: Vec<WorkloadId> = self.state().workloads_on(node, self.now()).into_keys().collect();
         self.read_budgets().await?;
         self.read_controllers(&workloads, Moment::Look).await?;
-        let obstacle = |state: &mut State| {
-            self.count_accepted(state, node);
-            let obstacle =
-                state.obstacle_to_turn(node, self.now()).filter(|_| !self.settings.only_warns_at(node))?;
-            if let Subject::Workload(index) = obstacle.subject {
-                let count = state.count(index);
-                self.count_once(state, node, &obstacle.place, count);
-            }
-            Some(obstacle)
-        };
-        if let Some(obstacle) = obstacle(&mut self.state()) {
+        if let Some(obstacle) = self.obstacle_of_workloads(&mut self.state(), node) {
             return Ok(Look::Blocked(obstacle));
         }
+
         let Some(live) = api::find_live_node(&self.kube, node).await? else { return Ok(Look::Ready) };
         let _lock = self.decisions.lock().await;
         let marks = self.marks_for(&live, step).await?;
         let objects = self.objects_of(node).await?;
+
         // Other lanes may have reserved pods in the meantime.
         let mut state = self.state();
-        let of_operators = || state.obstacle_of_objects(node, &objects, self.now());
-        if let Some(obstacle) =
-            of_operators().filter(|_| !self.settings.only_warns_at(node)).or_else(|| obstacle(&mut state))
+        if !self.settings.only_warns_at(node)
+            && let Some(obstacle) = state.obstacle_of_objects(node, &objects, self.now())
         {
             return Ok(Look::Blocked(obstacle));
         }
+        if let Some(obstacle) = self.obstacle_of_workloads(&mut state, node) {
+            return Ok(Look::Blocked(obstacle));
+        }
+
+        // A drain that is repeated adds to its earlier note.
         let known = state.notes.nodes.get(node).cloned();
         let mut note = known.clone().unwrap_or_else(|| NodeNote {
             conditions: live.problems.iter().cloned().collect(),
@@ -171,6 +177,7 @@ impl Watch {
         note.is_back = false;
         note.marks.extend(marks);
         note.objects.extend(objects.iter().map(|object| object.name.clone()));
+
         let counts = state.note_pods(node, &mut note, self.now());
         let objects = state.objects_to_note(&objects);
         if known.as_ref() != Some(&note) || !counts.is_empty() || !objects.is_empty() {
@@ -183,17 +190,34 @@ impl Watch {
         Ok(Look::Ready)
     }
 
+    /// Returns the first workload for which the drain of a node must wait, and notes its size.
+    fn obstacle_of_workloads(&self, state: &mut State, node: &str) -> Option<Obstacle> {
+        self.count_accepted(state, node);
+        let obstacle = state.obstacle_to_turn(node, self.now())?;
+        if self.settings.only_warns_at(node) {
+            return None;
+        }
+
+        if let Subject::Workload(index) = obstacle.subject {
+            let count = state.count(index);
+            self.count_once(state, node, &obstacle.place, count);
+        }
+        Some(obstacle)
+    }
+
     /// Finds the workloads that have a disruption budget, unless kup has just done so.
     pub(super) async fn read_budgets(&self) -> Result<()> {
         let mut shared = self.shared.lock().await;
         if shared.budgets_at.is_some_and(|at| self.now() < at + BUDGETS_AGE) {
             return Ok(());
         }
+
         let budgets = match api::all::<PodDisruptionBudget>("list the disruption budgets", &self.kube).await {
             // Without the right, all workloads get the stricter rule.
             Err(failure) if failure.class == Class::Final => Vec::new(),
             budgets => budgets?,
         };
+
         let index = BudgetIndex::new(&budgets);
         for (name, workload) in &mut self.state().pods.workloads {
             let labels = Some(&workload.labels);
@@ -208,6 +232,7 @@ impl Watch {
             let is_managed = own.iter().any(|budget| budget_operators::owner_of(budget).is_some());
             workload.spare = if is_managed { None } else { own.into_iter().map(spare).min() };
         }
+
         self.state().has_budgets = true;
         shared.budgets_at = Some(self.now());
         Ok(())

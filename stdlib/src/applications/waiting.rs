@@ -10,6 +10,7 @@ use runtime::applications::OnWait;
 use super::Watch;
 use super::controller::parts;
 use super::follow::Sight;
+use super::pods::WorkloadId;
 use super::workloads::Moment;
 use crate::finding::NOT_RECOVERED;
 use crate::health::blame;
@@ -59,7 +60,7 @@ pub(super) struct Obstacle {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject {
     /// A workload, by its index.
-    Workload(usize),
+    Workload(WorkloadId),
     /// A pod that stays on the node, the node itself, or the object of an operator.
     Other,
 }
@@ -156,21 +157,21 @@ impl Watch {
         let wait = self.wait_of(node);
         let now = self.now();
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
-        let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
-        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout_at(node)));
         let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
-        let of_probes =
-            workload.map_or(Duration::ZERO, |index| self.state().pods.workloads[index].start_allowed);
-        let mut limit =
-            usual.max(obstacle.limit).max(of_probes).max(if has_gpus { LONGEST } else { Duration::ZERO });
-        if let Some((reason, _)) = wait.shown.filter(|(_, at)| now < *at + SHOWN_FOR) {
+        let mut limit = self.time_limit(node, &wait, &obstacle);
+        if let Some((reason, at)) = wait.shown
+            && now < at + SHOWN_FOR
+        {
             return Ok(reason);
         }
+
         let mut reason = obstacle.reason.clone();
         if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
             drop(self.read_controllers(&[index], Moment::Wait).await);
         }
+
+        // Add the cause that a pod shows.
         if let Some((name, its_node)) = &obstacle.pod {
             let (namespace, ..) = parts(&obstacle.place);
             // Most pods start within seconds, and need no explanation.
@@ -184,6 +185,7 @@ impl Watch {
             reason = reason.because(
                 unready.unwrap_or_else(|| format!("pod {namespace}/{name}{on} is not Ready").into()),
             );
+
             if let Some(pod) = &pod {
                 let allowed = startup_allowance(pod).min(LONGEST);
                 limit = limit.max(allowed);
@@ -195,30 +197,51 @@ impl Watch {
         }
 
         let mut reason = reason.blaming(culprit_of(&obstacle.place));
-        if reason.is_lasting() && self.can_recover_anyway(node, &obstacle).await {
-            reason.culprit.iter_mut().for_each(|culprit| culprit.waiting_helps = true);
+        if reason.is_lasting()
+            && self.can_recover_anyway(node, &obstacle).await
+            && let Some(culprit) = &mut reason.culprit
+        {
+            culprit.waiting_helps = true;
         }
 
         // A pod that finds no other node needs the one that is drained.
         let is_homeless = obstacle.pod.as_ref().is_some_and(|(_, its_node)| its_node.is_empty());
         let is_drained = self.state().notes.nodes.get(node).is_some_and(|note| !note.is_back);
-        if let Some(culprit) = reason.culprit.as_mut().filter(|_| is_homeless && is_drained) {
+        if is_homeless
+            && is_drained
+            && let Some(culprit) = &mut reason.culprit
+        {
             culprit.blocks = node.to_string();
         }
 
+        // Give up if waiting cannot help, or if the time is over.
         let lasting = self.state().waits.get_mut(node).map(|wait| wait.lasting.note(&reason, now));
         if let Some(Err(failure)) = lasting {
             return Err(not_recovered(&obstacle, failure));
         }
+
         if stalled >= limit {
             let failure = Failure::last(format!("no progress for {}", duration_value(limit)));
             return Err(not_recovered(&obstacle, failure.waiting_for(&reason)));
         }
+
         let reason = reason.awaiting(Awaited::Applications);
         if let Some(wait) = self.state().waits.get_mut(node) {
             wait.shown = Some((reason.clone(), now));
         }
         Ok(reason)
+    }
+
+    /// Returns how long an obstacle may make no progress.
+    fn time_limit(&self, node: &str, wait: &Wait, obstacle: &Obstacle) -> Duration {
+        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout_at(node)));
+        let mut limit = usual.max(obstacle.limit);
+        if let Subject::Workload(index) = obstacle.subject {
+            limit = limit.max(self.state().pods.workloads[index].start_allowed);
+        }
+
+        let has_gpus = self.session.inventory.nodes.get(node).is_some_and(|node| node.gpu > 0);
+        if has_gpus { limit.max(LONGEST) } else { limit }
     }
 
     /// Returns whether a workload can get the pods that it needs although some are stuck, because these were missing before.

@@ -6,7 +6,7 @@ use engine::applications::{Count, Noted};
 use futures::{StreamExt, TryStreamExt};
 
 use super::controller::{self, Controller, Found, parts, title};
-use super::pods::Role;
+use super::pods::{Role, WorkloadId};
 use super::rules::{Counts, OwnPods};
 use super::waiting::{Obstacle, Subject};
 use super::{State, Watch};
@@ -35,8 +35,8 @@ pub(super) enum Moment {
 
 impl State {
     /// Returns the workloads that a drain of a node moves, and that kup waits for.
-    pub(super) fn workloads_on(&self, node: &str, now: Duration) -> BTreeMap<usize, OwnPods> {
-        let mut all: BTreeMap<usize, OwnPods> = BTreeMap::new();
+    pub(super) fn workloads_on(&self, node: &str, now: Duration) -> BTreeMap<WorkloadId, OwnPods> {
+        let mut all: BTreeMap<WorkloadId, OwnPods> = BTreeMap::new();
         for pod in self.pods.on(node).filter(|pod| !pod.is_leaving) {
             let workload = &self.pods.workloads[pod.workload];
             if workload.role == Role::Moves && workload.is_awaited() {
@@ -50,7 +50,7 @@ impl State {
 
     /// Returns the size of a workload as kup would note it now. It is the noted one, unless the workload has been scaled or has
     /// healed since.
-    pub(super) fn count(&self, index: usize) -> Count {
+    pub(super) fn count(&self, index: WorkloadId) -> Count {
         let workload = &self.pods.workloads[index];
         let Some(noted) = self.notes.counts.get(self.pods.name(index)) else {
             let ready = workload.ready_at_start.max(workload.ready).min(workload.size());
@@ -63,19 +63,19 @@ impl State {
     }
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
-    pub(super) fn need(&self, index: usize) -> u32 {
+    pub(super) fn need(&self, index: WorkloadId) -> u32 {
         if self.is_protected(index) { self.count(index).ready } else { 0 }
     }
 
     /// Returns whether the rules apply to a workload.
-    fn is_protected(&self, index: usize) -> bool {
+    fn is_protected(&self, index: WorkloadId) -> bool {
         let workload = &self.pods.workloads[index];
         workload.is_awaited()
             && workload.controller.as_ref().is_none_or(|(controller, _)| !controller.is_deleted)
     }
 
     /// Returns the numbers of a workload for the rules.
-    pub(super) fn counts(&self, index: usize, now: Duration) -> Counts {
+    pub(super) fn counts(&self, index: WorkloadId, now: Duration) -> Counts {
         let workload = &self.pods.workloads[index];
         let (_, kind, _) = parts(self.pods.name(index));
         let count = self.count(index);
@@ -93,39 +93,46 @@ impl State {
     }
 
     /// Returns whether only its last ready pod is in the way. A user who accepts the workload then gives this pod up.
-    fn is_about_last_pod(&self, index: usize) -> bool {
+    fn is_about_last_pod(&self, index: WorkloadId) -> bool {
         self.pods.workloads[index].available() == 1 && self.need(index) < 2
     }
 
     /// Returns how many pods other nodes have taken from a workload so far. `own` are its reserved pods on this node.
-    pub(super) fn taken_by_others(&self, index: usize, node: &str, own: u32) -> u32 {
+    pub(super) fn taken_by_others(&self, index: WorkloadId, node: &str, own: u32) -> u32 {
         let workload = &self.pods.workloads[index];
         let others = workload.taken.iter().filter(|(other, _)| *other != node);
         others.map(|(_, pods)| pods).sum::<u32>().saturating_sub(workload.reserved.saturating_sub(own))
     }
 
     /// Describes a workload that lacks pods, and records its progress.
-    pub(super) fn shortage(&mut self, index: usize, now: Duration) -> Obstacle {
+    pub(super) fn shortage(&mut self, index: WorkloadId, now: Duration) -> Obstacle {
         let name = self.pods.name(index).to_string();
         let need = self.need(index);
         let keeps_last_pod = self.is_about_last_pod(index);
+
         let workload = &mut self.pods.workloads[index];
         let size = workload.size();
         let steady = workload.steady(now);
         let available = workload.available();
         let settle = workload.settle();
+
         if steady > workload.progress.0 {
             workload.progress = (steady, now);
         }
         let since = workload.progress.1;
+
         let has_all_pods = workload.living >= if keeps_last_pod { size.max(need) } else { need };
         let is_ending = workload.ending > 0;
+
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
         let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).to_string()));
-        let has = match available >= need && size > 1 {
-            true => format!("{} has {} of {size}", title(&name), count(available, "ready pod")),
-            false => format!("{} has {}, {need} before", title(&name), count(available, "ready pod")),
+
+        let ready = count(available, "ready pod");
+        let has = if available >= need && size > 1 {
+            format!("{} has {ready} of {size}", title(&name))
+        } else {
+            format!("{} has {ready}, {need} before", title(&name))
         };
         let reason = match &pod {
             None if available > steady => {
@@ -140,6 +147,7 @@ impl State {
             }
             _ => has.into(),
         };
+
         Obstacle {
             subject: Subject::Workload(index),
             pod,
@@ -149,7 +157,7 @@ impl State {
         }
     }
 
-    fn must_read_controller(&self, index: usize, moment: Moment, now: Duration) -> bool {
+    fn must_read_controller(&self, index: WorkloadId, moment: Moment, now: Duration) -> bool {
         let workload = &self.pods.workloads[index];
         let Some((_, read_at)) = &workload.controller else { return true };
         if workload.has_grown {
@@ -170,7 +178,8 @@ impl State {
     fn accepted_counts(&self) -> BTreeMap<String, Count> {
         let mut counts = BTreeMap::new();
         for name in &self.notes.accepted {
-            let Some((index, _, workload)) = self.pods.workloads.get_full(name) else { continue };
+            let Some(index) = self.pods.id_of(name) else { continue };
+            let workload = &self.pods.workloads[index];
             if workload.role == Role::Moves {
                 let count = self.count(index);
                 let ready = count.ready.min(workload.available());
@@ -192,7 +201,7 @@ impl Watch {
     }
 
     /// Protects the only pod of some workloads again, if a user has given up the one before it.
-    pub(super) fn count_healed(&self, state: &mut State, node: &str, workloads: &[usize]) {
+    pub(super) fn count_healed(&self, state: &mut State, node: &str, workloads: &[WorkloadId]) {
         let mut counts = BTreeMap::new();
         for index in workloads {
             let count = state.count(*index);
@@ -214,27 +223,20 @@ impl Watch {
     }
 
     /// Reads the controllers of those of some workloads that kup has not read, or that may have changed.
-    pub(super) async fn read_controllers(&self, workloads: &[usize], moment: Moment) -> Result<()> {
-        let due = || {
-            let state = self.state();
-            let now = self.now();
-            let is_due = |index: &&usize| state.must_read_controller(**index, moment, now);
-            let read = |index: &usize| {
-                // After a resume, a workload can have no pod that names its API version.
-                let version = Some(state.pods.workloads[*index].api_version.as_str())
-                    .filter(|version| !version.is_empty());
-                (*index, version.unwrap_or("apps/v1").to_string(), state.pods.name(*index).to_string())
-            };
-            workloads.iter().filter(is_due).map(read).collect::<Vec<_>>()
-        };
-        if due().is_empty() {
+    pub(super) async fn read_controllers(&self, workloads: &[WorkloadId], moment: Moment) -> Result<()> {
+        if self.due_controllers(workloads, moment).is_empty() {
             return Ok(());
         }
+
+        // Another lane may read them while this one waits for the lock.
         let _turn = self.shared.lock().await;
-        let reads = due().into_iter().map(|(index, version, name)| async move {
+        let due = self.due_controllers(workloads, moment);
+        let reads = due.into_iter().map(|(index, version, name)| async move {
             controller::find(&self.kube, &version, &name).await.map(|found| (index, found))
         });
-        let found: Vec<(usize, Found)> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+        let found: Vec<(WorkloadId, Found)> =
+            futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+
         let mut state = self.state();
         for (index, found) in found {
             let controller = match found {
@@ -252,5 +254,24 @@ impl Watch {
             workload.has_grown = false;
         }
         Ok(())
+    }
+
+    /// Returns the workloads whose controller kup must read, each with its API version and its name.
+    fn due_controllers(&self, workloads: &[WorkloadId], moment: Moment) -> Vec<(WorkloadId, String, String)> {
+        let state = self.state();
+        let now = self.now();
+
+        let mut due = Vec::new();
+        for index in workloads.iter().copied() {
+            if !state.must_read_controller(index, moment, now) {
+                continue;
+            }
+
+            // After a resume, a workload can have no pod that names its API version.
+            let known = state.pods.workloads[index].api_version.as_str();
+            let version = if known.is_empty() { "apps/v1" } else { known };
+            due.push((index, version.to_string(), state.pods.name(index).to_string()));
+        }
+        due
     }
 }

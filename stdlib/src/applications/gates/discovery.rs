@@ -20,6 +20,7 @@ pub(super) async fn resource(
             if written != own && written != format!("{version}.{own}") {
                 continue;
             }
+
             let path = format!("/apis/{own}/{version}");
             let listed = api::unless(&[403, 404], &format!("list {path}"), api::get(kube, &path)).await?;
             let listed = listed.unwrap_or_default();

@@ -101,6 +101,7 @@ impl Operators {
         } else if let Some(field) = &gate.node {
             nodes.extend(objects.iter().map(|object| text(object, field)));
         }
+
         nodes.remove("");
         Ok(nodes)
     }

@@ -144,6 +144,7 @@ impl Gate {
     fn wrong_part(&self) -> Option<String> {
         let mut fields: Vec<&String> = self.node.iter().collect();
         fields.extend(self.parts.iter().flat_map(|parts| [&parts.node, &parts.owner]));
+
         let mut mistakes = vec![self.pods.as_deref().and_then(spelling::label_mistake)];
         for rule in self.healthy.iter().chain(&self.advice) {
             fields.extend(rule.field.iter().chain(&rule.same_as));
@@ -157,6 +158,7 @@ impl Gate {
                     .push(Some("has a rule with `field` and `condition`; write a rule for each".to_string()));
             }
         }
+
         mistakes.extend(fields.into_iter().map(|field| spelling::field_mistake(field)));
         mistakes.into_iter().flatten().next()
     }
@@ -265,34 +267,31 @@ impl Rule {
 
     fn problems(&self, evidence: Evidence<'_>) -> Vec<(String, u64)> {
         if let Some(key) = &self.no_taint {
-            return Vec::from_iter(
-                evidence.taints.contains(key).then(|| (format!("its node has the taint {key}"), 1)),
-            );
+            if evidence.taints.contains(key) {
+                return vec![(format!("its node has the taint {key}"), 1)];
+            }
+            return Vec::new();
         }
         let Some(annotation) = &self.pod_annotation else {
             return self.problems_in(evidence.object, evidence.returned);
         };
-        let of_pod = |pod: &Json| {
-            let state = pod["metadata"]["annotations"][annotation]
-                .as_str()
-                .and_then(|text| serde_json::from_str(text).ok());
-            let state: Json = state.unwrap_or_default();
-            let problems = if self.except_roles.contains(&text(&state, "role")) {
-                Vec::new()
-            } else {
-                self.problems_in(&state, None)
-            };
-            // A pod of a Deployment gets another name when it moves, and its problem is still the old one.
-            let name = match pod["metadata"]["ownerReferences"][0]["kind"] == "ReplicaSet" {
-                true => format!("{}*", text(pod, "metadata.generateName")),
-                false => text(pod, "metadata.name"),
-            };
-            problems.into_iter().map(move |(problem, size)| (format!("{problem} in pod {name}"), size))
-        };
-
         let mut all = Problems::new();
-        for (problem, size) in evidence.pods.iter().flat_map(of_pod) {
-            *all.entry(problem).or_default() += size;
+        for pod in evidence.pods {
+            let written = pod["metadata"]["annotations"][annotation].as_str().unwrap_or_default();
+            let state: Json = serde_json::from_str(written).unwrap_or_default();
+            if self.except_roles.contains(&text(&state, "role")) {
+                continue;
+            }
+
+            // A pod of a Deployment gets another name when it moves, and its problem is still the old one.
+            let name = if pod["metadata"]["ownerReferences"][0]["kind"] == "ReplicaSet" {
+                format!("{}*", text(pod, "metadata.generateName"))
+            } else {
+                text(pod, "metadata.name")
+            };
+            for (problem, size) in self.problems_in(&state, None) {
+                *all.entry(format!("{problem} in pod {name}")).or_default() += size;
+            }
         }
         Vec::from_iter(all)
     }
@@ -301,31 +300,35 @@ impl Rule {
         let field = self.field.as_deref().unwrap_or_default();
         let (name, found) = self.read(object);
         let is_among = |values: &[String]| values.iter().any(|value| value.eq_ignore_ascii_case(&found));
+
         let mut problems = Vec::new();
         if (!self.is.is_empty() && !is_among(&self.is)) || is_among(&self.is_not) {
-            problems.push((
-                if found.is_empty() { format!("{name} is missing") } else { format!("{name} is `{found}`") },
-                1,
-            ));
+            let problem =
+                if found.is_empty() { format!("{name} is missing") } else { format!("{name} is `{found}`") };
+            problems.push((problem, 1));
         }
+
         if let Some(other) = &self.same_as {
             // The API leaves out a number that is 0.
             let [own, wanted] = [field, other].map(|field| value(object, field).as_i64().unwrap_or(0));
             let differs =
                 if value(object, other).is_number() { own != wanted } else { found != text(object, other) };
-            problems.extend(
-                differs.then(|| (format!("{name} differs from {other}"), own.abs_diff(wanted).max(1))),
-            );
+            if differs {
+                problems.push((format!("{name} differs from {other}"), own.abs_diff(wanted).max(1)));
+            }
         }
+
         if self.no_new_keys {
             let keys = value(object, field).as_object().into_iter().flat_map(|fields| fields.keys());
             problems.extend(keys.map(|key| (format!("{name} has {key}"), 1)));
         }
+
         if self.newer_than_node
             && returned.is_some_and(|returned| found.parse::<Timestamp>().is_ok_and(|time| time < returned))
         {
             problems.push((format!("{name} is older than the return of the node"), 1));
         }
+
         problems
     }
 }
