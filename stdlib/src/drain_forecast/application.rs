@@ -1,6 +1,7 @@
 //! An application in the forecast: the pods of one workload, or of the workloads that follow each other under one name.
 
 use super::cluster::Labels;
+use super::ids::BudgetId;
 use crate::applications::rules::Counts;
 use crate::applications::{Controller, SETTLE};
 use crate::finding::NOT_RECOVERED;
@@ -46,7 +47,7 @@ pub(super) struct App {
     /// Whether a rule, a volume or their size keeps its pods from meeting on a node.
     pub(super) is_apart: bool,
     /// The labels of its last pod, and the budgets that select them. Most pods of a controller have the same labels.
-    pub(super) selected: Option<(Labels, Vec<usize>)>,
+    pub(super) selected: Option<(Labels, Vec<BudgetId>)>,
 }
 
 impl App {

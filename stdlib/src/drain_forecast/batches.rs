@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use engine::finding::Finding;
 
 use super::cluster::Cluster;
+use super::ids::AppId;
 use super::{DrainForecast, Shortage, Turn};
 use crate::finding::BATCH_TOO_LARGE;
 
@@ -24,19 +25,25 @@ pub(crate) fn stopped_by_batches(
     if stopped.is_empty() {
         return Vec::new();
     }
+
+    // Those that also stop with one node at a time are not the fault of the batch.
     let alone = cluster.play(&one_at_a_time(turns)).drains;
     let anyway = self::stopped(cluster, &alone);
-    let because_of_batch = stopped.into_iter().filter(|(name, _)| !anyway.contains_key(name));
-    let finding = |(name, (drain, short)): (&str, (&DrainForecast, &Shortage))| {
+    let mut findings = Vec::new();
+    for (name, (drain, short)) in stopped {
+        if anyway.contains_key(name) {
+            continue;
+        }
+
         let Shortage { ready, wanted, .. } = short;
         let majority = if *ready > 0 { ", which is no majority" } else { "" };
         let text = format!(
             "{name} would have {ready} of {wanted} pods{majority}, because several of its nodes are drained together"
         );
         let hint = "use a smaller `batch` for these nodes, or give the application a disruption budget";
-        (drain.step.clone(), BATCH_TOO_LARGE.at(name, text).with_hint(hint))
-    };
-    because_of_batch.map(finding).collect()
+        findings.push((drain.step.clone(), BATCH_TOO_LARGE.at(name, text).with_hint(hint)));
+    }
+    findings
 }
 
 /// Returns the applications without a budget that stop until a node is back, each at its worst moment. One whose pods have an
@@ -45,10 +52,11 @@ fn stopped<'f>(
     cluster: &Cluster,
     drains: &'f [DrainForecast],
 ) -> BTreeMap<&'f str, (&'f DrainForecast, &'f Shortage)> {
-    let protected: HashSet<usize> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
-    let apps = cluster.apps.values().enumerate().filter(|(id, app)| !protected.contains(id) && !app.is_job);
+    let protected: HashSet<AppId> = cluster.budgets.iter().flat_map(|budget| &budget.apps).copied().collect();
+    let apps = cluster.all_apps().filter(|(id, app)| !protected.contains(id) && !app.is_job);
     let is_stateful: HashMap<&str, bool> =
         apps.map(|(_, app)| (app.name.as_str(), app.is_stateful)).collect();
+
     let mut stopped: BTreeMap<&str, (&DrainForecast, &Shortage)> = BTreeMap::new();
     for drain in drains {
         for short in drain.short.iter().filter(|short| !short.why.is_empty()) {
@@ -71,6 +79,7 @@ fn is_drained_together(application: &str, turns: &[Turn], planned: &[DrainForeca
     let is_meant = |short: &Shortage| short.application == application && !short.why.is_empty();
     let own = planned.iter().filter(|drain| !drain.leaves && drain.short.iter().any(is_meant));
     let own: HashSet<&str> = own.map(|drain| drain.node.as_str()).collect();
+
     let mut out: HashSet<&str> = HashSet::new();
     for turn in turns.iter().filter(|turn| own.contains(turn.node.as_str())) {
         match turn.drain {

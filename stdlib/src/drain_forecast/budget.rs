@@ -7,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use serde_json::{Map, Value, json};
 
+use super::ids::{AppId, BudgetId};
 use crate::scheduling::budget_operators::{self, Operator};
 use crate::scheduling::budgets::{expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
@@ -32,7 +33,7 @@ pub(super) struct BudgetChange {
 /// The change with which a budget releases the pods of one drain.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Loosening {
-    pub(super) budget: usize,
+    pub(super) budget: BudgetId,
     /// How many pods must stay healthy instead.
     pub(super) needed: Option<i32>,
     /// Whether pods that are not Ready can always be evicted.
@@ -57,7 +58,7 @@ pub(super) struct BudgetState {
     owner: Option<String>,
     /// The operator that manages it, if it lifts the budget during a drain.
     pub(super) operator: Option<&'static Operator>,
-    pub(super) apps: BTreeSet<usize>,
+    pub(super) apps: BTreeSet<AppId>,
     pods: i32,
     /// Whether one of its pods has a controller.
     has_controller: bool,
@@ -94,7 +95,7 @@ impl BudgetState {
     }
 
     /// Adds a pod that the budget selects.
-    pub(super) fn add(&mut self, app: usize, pod: &Pod, is_ready: bool) {
+    pub(super) fn add(&mut self, app: AppId, pod: &Pod, is_ready: bool) {
         self.apps.insert(app);
         self.pods += 1;
         self.has_controller |= api::controller(&pod.metadata).is_some();
@@ -111,12 +112,14 @@ impl BudgetState {
                 || webhooks.is_none_or(|all| all.iter().any(|name| name.contains(&operator.webhook)))
         };
         self.operator = self.manager.filter(|operator| operator.lifts(is_alone) && has_webhook(operator));
+
         if self.expected == 0 {
             self.expected = self.pods;
         }
         let uncounted = uncounted(&self.spec, self.has_controller, self.failure.as_deref());
         self.is_uncounted = uncounted.is_some();
         self.never = uncounted.or_else(|| never(&self.spec, self.expected));
+
         let count = |value| api::pod_count(value, self.expected).unwrap_or_default();
         self.needed = match (&self.spec.max_unavailable, &self.spec.min_available) {
             _ if self.is_uncounted => i32::MAX,
@@ -194,6 +197,7 @@ impl BudgetState {
             (None, None, Some(why)) => (format!("{needed} healthy pods and has {healthy}"), why.clone()),
             (None, None, None) => return self.delay(),
         };
+
         Reason::from(format!("budget {self} needs {has}")).because(why).to_string()
     }
 
@@ -211,7 +215,11 @@ impl BudgetState {
     /// Returns why it cannot be changed as necessary.
     pub(super) fn obstacle(&self) -> Option<String> {
         let has_setting = self.manager.is_some_and(|manager| !manager.alone.is_empty());
-        let owner = self.owner.as_ref().filter(|_| self.change.is_deleted && !has_setting)?;
+        if !self.change.is_deleted || has_setting {
+            return None;
+        }
+
+        let owner = self.owner.as_ref()?;
         Some(match self.manager.filter(|manager| self.operator.is_none() && !manager.webhook.is_empty()) {
             Some(manager) => format!(
                 "install `{}`; do not change budget {self}, because {owner} creates it again",
@@ -229,19 +237,23 @@ impl BudgetState {
             let delete = || format!("kubectl delete pdb {name} -n {namespace} --ignore-not-found");
             return Some(self.manager.map_or_else(delete, |manager| manager.alone.clone()));
         }
+
         let mut spec = Map::new();
         if let Some(needed) = change.needed {
             let is_upper = self.spec.max_unavailable.is_some();
             if is_upper && !self.is_uncounted {
                 spec.insert("maxUnavailable".to_string(), json!(self.expected - needed));
             } else {
-                spec.extend(is_upper.then(|| ("maxUnavailable".to_string(), Value::Null)));
+                if is_upper {
+                    spec.insert("maxUnavailable".to_string(), Value::Null);
+                }
                 spec.insert("minAvailable".to_string(), json!(needed));
             }
         }
         if change.frees_unready {
             spec.insert("unhealthyPodEvictionPolicy".to_string(), json!("AlwaysAllow"));
         }
+
         let patch = if !spec.is_empty() {
             json!({ "spec": spec })
         } else if change.is_kept && !self.is_managed() {

@@ -8,6 +8,7 @@ use engine::finding::Offer;
 
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
+use super::ids::{BudgetId, DrainId};
 use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
 
@@ -28,7 +29,7 @@ struct Trial {
     turns: Vec<Turn>,
     seen: Seen,
     /// The budgets that the setting `surge` frees.
-    surged: BTreeSet<Vec<usize>>,
+    surged: BTreeSet<Vec<BudgetId>>,
 }
 
 /// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which applications are short of pods
@@ -49,7 +50,7 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
 
     // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
     let mut blocked = seen.blocked.clone();
-    let mut known: BTreeSet<(usize, Vec<usize>)> =
+    let mut known: BTreeSet<(DrainId, Vec<BudgetId>)> =
         blocked.iter().map(|pods| (pods.drain, pods.budgets.clone())).collect();
     loop {
         let new = trial.seen.blocked.iter().filter(|pods| known.insert((pods.drain, pods.budgets.clone())));
@@ -120,7 +121,7 @@ impl Cluster {
         let seen = self.play(&turns);
         let mut freed = BTreeSet::new();
         for (index, budget) in self.budgets.iter().enumerate() {
-            let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&index));
+            let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&BudgetId(index)));
             if !blocks && !budget.apps.is_disjoint(&seen.surged) {
                 freed.insert(budget.to_string());
             }
@@ -133,7 +134,7 @@ impl Trial {
     /// Turns `surge` on if it frees a budget. It comes first, because the application then loses no pod at all.
     fn try_surge(&mut self) {
         let candidates = self.seen.blocked.iter().filter(|pods| pods.could_surge);
-        let mut freed: BTreeSet<Vec<usize>> = candidates.map(|pods| pods.budgets.clone()).collect();
+        let mut freed: BTreeSet<Vec<BudgetId>> = candidates.map(|pods| pods.budgets.clone()).collect();
         if freed.is_empty() {
             return;
         }
@@ -188,7 +189,7 @@ impl Trial {
         Cause { text, pods, fix, then }
     }
 
-    fn is_changed(&self, budgets: &[usize]) -> bool {
+    fn is_changed(&self, budgets: &[BudgetId]) -> bool {
         budgets.iter().any(|budget| self.cluster.budgets[*budget].change != BudgetChange::default())
     }
 }
@@ -200,7 +201,9 @@ fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
     for BlockedPods { budgets, webhook, .. } in blocked {
         if let Some(webhook) = webhook {
             cluster.ignore_webhook(webhook);
-            budgets.iter().for_each(|budget| cluster.budgets[*budget].add_missing());
+            for budget in budgets {
+                cluster.budgets[*budget].add_missing();
+            }
             is_any = true;
         }
     }
@@ -208,7 +211,7 @@ fn ignore_webhooks(cluster: &mut Cluster, blocked: &[BlockedPods]) -> bool {
 }
 
 /// Returns the applications of some budgets that are short of pods during a drain, or none if the budgets cannot be changed.
-fn shortages(cluster: &Cluster, budgets: &[usize], drain: &DrainForecast) -> Vec<Shortage> {
+fn shortages(cluster: &Cluster, budgets: &[BudgetId], drain: &DrainForecast) -> Vec<Shortage> {
     let budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &cluster.budgets[*budget]).collect();
     if budgets.iter().any(|budget| budget.obstacle().is_some()) {
         return Vec::new();
@@ -220,18 +223,20 @@ fn shortages(cluster: &Cluster, budgets: &[usize], drain: &DrainForecast) -> Vec
 
 /// Deletes budgets until at most one selects each blocked pod, because the API evicts no pod with several budgets.
 fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
-    let shared: BTreeSet<&[usize]> =
+    let shared: BTreeSet<&[BudgetId]> =
         blocked.iter().map(|pods| pods.budgets.as_slice()).filter(|budgets| budgets.len() > 1).collect();
+
     let mut deleted = Vec::new();
     loop {
-        let mut rivals: BTreeMap<usize, BTreeSet<usize>> = BTreeMap::new();
+        let mut rivals: BTreeMap<BudgetId, BTreeSet<BudgetId>> = BTreeMap::new();
         for budgets in shared.iter().map(|budgets| existing(all, budgets)).filter(|left| left.len() > 1) {
             for budget in &budgets {
                 rivals.entry(*budget).or_default().extend(&budgets);
             }
         }
+
         // Few deletions are best. Then, the budget stays that releases pods, or else the one that protects more.
-        let rank = |(budget, rivals): &(&usize, &BTreeSet<usize>)| {
+        let rank = |(budget, rivals): &(&BudgetId, &BTreeSet<BudgetId>)| {
             let budget = &all[**budget];
             (!budget.is_managed(), rivals.len(), !budget.allows(true), Reverse(budget.size()))
         };
@@ -239,22 +244,25 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
         all[worst].change.is_deleted = true;
         deleted.push(worst);
     }
+
     // A later deletion can make an earlier one unnecessary.
     for budget in deleted {
         all[budget].change.is_deleted = false;
         all[budget].change.is_deleted = shared.iter().any(|budgets| existing(all, budgets).len() > 1);
     }
-    for budget in shared.iter().flat_map(|budgets| existing(all, budgets)).collect::<Vec<usize>>() {
+
+    for budget in shared.iter().flat_map(|budgets| existing(all, budgets)).collect::<Vec<BudgetId>>() {
         all[budget].change.is_kept = true;
     }
 }
 
 /// Returns the changes that release the pods of some budgets. `webhook` is the one that refuses their new pods.
-fn fix(all: &[BudgetState], budgets: &[usize], webhook: Option<&str>) -> String {
+fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&str>) -> String {
     let mut budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &all[*budget]).collect();
     if let Some(obstacle) = budgets.iter().find_map(|budget| budget.obstacle()) {
         return obstacle;
     }
+
     // The pods of the last budget must be counted after the others are deleted.
     budgets.sort_by_key(|budget| !budget.change.is_deleted);
     let fail_open = "let it fail open during the upgrade (failurePolicy: Ignore)";
@@ -263,6 +271,7 @@ fn fix(all: &[BudgetState], budgets: &[usize], webhook: Option<&str>) -> String 
     if changes.is_empty() {
         return "the changes for the other drains also help here".to_string();
     }
+
     let is_command = |change: &String| change.starts_with("kubectl ");
     changes.join(if changes.iter().all(is_command) { " && " } else { "; " })
 }

@@ -13,6 +13,7 @@ use kube::api::ObjectMeta;
 
 use super::application::App;
 use super::budget::BudgetState;
+use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::placement::{Demand, Placement};
 use super::volumes::Volumes;
 use crate::applications::{Controller, annotations, startup_allowance};
@@ -56,7 +57,7 @@ pub struct Cluster {
     /// The applications by their namespace, their kind and their stable name.
     pub(super) apps: IndexMap<String, App>,
     /// The application of each controller, by its UID.
-    owners: HashMap<String, usize>,
+    owners: HashMap<String, AppId>,
     /// Whether the run waits for applications.
     pub(super) waits: bool,
     read_at: Duration,
@@ -65,7 +66,7 @@ pub struct Cluster {
     webhooks: Vec<(Webhook, Vec<String>)>,
     webhook_names: Option<Vec<String>>,
     /// The pods that answer webhooks, by the index of the webhook.
-    servers: Vec<Vec<usize>>,
+    servers: Vec<Vec<PodId>>,
 }
 
 /// A pod, reduced to what matters for drains.
@@ -76,12 +77,12 @@ pub(super) struct PodState {
     namespace: String,
     /// Most pods of a controller share them.
     labels: Labels,
-    pub(super) app: usize,
+    pub(super) app: AppId,
     /// Its node. A pod that waits for a node has none.
-    pub(super) node: Option<usize>,
+    pub(super) node: Option<NodeId>,
     pub(super) demand: Demand,
     /// The budgets that select it.
-    pub(super) budgets: Vec<usize>,
+    pub(super) budgets: Vec<BudgetId>,
     /// Whether it is Ready while it has a node, after its start. A pod that is still starting will be Ready before the run.
     pub(super) is_ready: bool,
     /// Whether it has just moved to its node, and is not Ready yet.
@@ -102,6 +103,11 @@ pub(super) struct PodState {
     pub(super) migration: Option<Migration>,
 }
 
+index!(Vec<PodState>, PodId => PodState);
+index!(Vec<BudgetState>, BudgetId => BudgetState);
+index!([BudgetState], BudgetId => BudgetState);
+index!(IndexMap<String, App>, AppId => App);
+
 /// The labels of a pod. Most pods of a controller share them.
 pub(super) type Labels = Arc<BTreeMap<String, String>>;
 
@@ -112,7 +118,7 @@ impl PodState {
     }
 
     /// Returns whether a budget counts it as healthy while it has a node, after its start.
-    pub(super) fn counts_for(&self, budget: usize) -> bool {
+    pub(super) fn counts_for(&self, budget: BudgetId) -> bool {
         self.is_ready && self.budgets.contains(&budget)
     }
 }
@@ -188,7 +194,7 @@ impl Cluster {
     }
 
     /// Returns whether a pod that is not Ready is young, and shows no sign of a failure.
-    fn is_still_starting(&self, pod: &Pod, node: usize) -> bool {
+    fn is_still_starting(&self, pod: &Pod, node: NodeId) -> bool {
         let Some(created) = &pod.metadata.creation_timestamp else { return false };
         let age = self.read_at.as_secs().saturating_sub(created.0.as_second().unsigned_abs());
 
@@ -206,7 +212,7 @@ impl Cluster {
     }
 
     /// Adds what a pod shows about its application.
-    fn describe_app(&mut self, app: usize, pod: &Pod, spec: &PodSpec, has_budget: bool) {
+    fn describe_app(&mut self, app: AppId, pod: &Pod, spec: &PodSpec, has_budget: bool) {
         let owner = api::controller(&pod.metadata);
         let ends = matches!(spec.restart_policy.as_deref(), Some("Never" | "OnFailure"));
 
@@ -221,17 +227,24 @@ impl Cluster {
     }
 
     /// Returns the labels of a pod, and the budgets that select them. They are often those of the application's last pod.
-    fn selection(&mut self, app: usize, namespace: &str, metadata: &ObjectMeta) -> (Labels, Vec<usize>) {
+    fn selection(&mut self, app: AppId, namespace: &str, metadata: &ObjectMeta) -> (Labels, Vec<BudgetId>) {
         let none = BTreeMap::new();
         let labels = metadata.labels.as_ref().unwrap_or(&none);
         let last = &mut self.apps[app].selected;
         last.take_if(|(known, _)| **known != *labels);
+
         let select = || {
-            let mut budgets = self.budget_index.candidates(namespace, Some(labels));
+            let candidates = self.budget_index.candidates(namespace, Some(labels));
+            let mut budgets: Vec<BudgetId> = candidates.into_iter().map(BudgetId).collect();
             budgets.retain(|budget| self.budgets[*budget].selects(labels));
             (Arc::new(labels.clone()), budgets)
         };
         last.get_or_insert_with(select).clone()
+    }
+
+    /// Returns all applications with their places.
+    pub(super) fn all_apps(&self) -> impl Iterator<Item = (AppId, &App)> {
+        self.apps.values().enumerate().map(|(place, app)| (AppId(place), app))
     }
 
     /// Returns how many pods a drain of this node evicts now.
@@ -241,9 +254,10 @@ impl Cluster {
     }
 
     /// Returns the application of a pod.
-    fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> usize {
+    fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> AppId {
         // The static pods of a node have the same owner, and a replaced pod can still have its ReplicaSet.
-        let owner = pod.owner.as_ref().filter(|_| !pod.is_static && pod.replaced.is_none());
+        let has_own_owner = !pod.is_static && pod.replaced.is_none();
+        let owner = if has_own_owner { pod.owner.as_ref() } else { None };
         if let Some(app) = owner.and_then(|owner| self.owners.get(&owner.uid)) {
             return *app;
         }
@@ -251,7 +265,7 @@ impl Cluster {
         let workload = Workload::of(metadata);
         let Workload { namespace, kind, stable_name, .. } = workload;
         let entry = self.apps.entry(format!("{namespace}/{kind}/{stable_name}"));
-        let index = entry.index();
+        let index = AppId(entry.index());
         let app = entry.or_insert_with(|| App {
             name: workload.application(),
             workload: workload.to_string(),
@@ -284,25 +298,30 @@ impl Cluster {
             app.grace = app.grace.max(pod.grace);
             app.is_apart = self.placement.keeps_apart(&pod.demand, pod.node);
         }
-        for pod in 0..self.pods.len() {
+
+        // Only now do the pods use the resources of their nodes, and count for their applications and budgets.
+        for pod in (0..self.pods.len()).map(PodId) {
             if let Some(node) = self.pods[pod].node.take() {
                 self.join(pod, node);
             }
         }
+
         // A pod that waits for a node will be Ready there if others of its application are.
         for pod in self.pods.iter_mut().filter(|pod| pod.node.is_none()) {
             pod.is_ready = pod.is_replaced && self.apps[pod.app].ready > 0;
         }
-        self.apps.values_mut().for_each(|app| app.need = app.ready);
-        for budget in &mut self.budgets {
-            budget.conclude(
-                budget.apps.iter().all(|app| self.apps[*app].pods < 2),
-                self.webhook_names.as_deref(),
-            );
+        for app in self.apps.values_mut() {
+            app.need = app.ready;
         }
+
+        for budget in &mut self.budgets {
+            let is_alone = budget.apps.iter().all(|app| self.apps[*app].pods < 2);
+            budget.conclude(is_alone, self.webhook_names.as_deref());
+        }
+
         if !self.webhooks.is_empty() {
-            let known: HashMap<&str, usize> =
-                self.pods.iter().enumerate().map(|(id, pod)| (pod.name.as_str(), id)).collect();
+            let known: HashMap<&str, PodId> =
+                self.pods.iter().enumerate().map(|(place, pod)| (pod.name.as_str(), PodId(place))).collect();
             let id = |name: &String| known.get(name.as_str()).copied();
             let servers = self.webhooks.iter().map(|(_, names)| names.iter().filter_map(id).collect());
             self.servers = servers.collect();
@@ -323,7 +342,7 @@ impl Cluster {
 
     /// Lets the forecast wait for no application whose pods are all on nodes with `health=warn`.
     pub(super) fn expect_waits_only(&mut self, waits_at: impl Fn(&str) -> bool) {
-        let mut is_awaited: BTreeMap<usize, bool> = BTreeMap::new();
+        let mut is_awaited: BTreeMap<AppId, bool> = BTreeMap::new();
         for pod in &self.pods {
             let Some(node) = pod.node else { continue };
             *is_awaited.entry(pod.app).or_default() |= waits_at(self.placement.name(node));
@@ -346,7 +365,7 @@ impl Cluster {
     }
 
     /// Counts the ready pods of each application among some pods.
-    pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = usize>) -> BTreeMap<usize, usize> {
+    pub(super) fn ready_by_app(&self, pods: impl Iterator<Item = PodId>) -> BTreeMap<AppId, usize> {
         let mut counts = BTreeMap::new();
         for pod in pods.map(|pod| &self.pods[pod]).filter(|pod| pod.is_healthy() && !pod.stays) {
             *counts.entry(pod.app).or_default() += 1;
@@ -355,7 +374,7 @@ impl Cluster {
     }
 
     /// Puts a pod on a node.
-    pub(super) fn join(&mut self, id: usize, node: usize) {
+    pub(super) fn join(&mut self, id: PodId, node: NodeId) {
         let pod = &mut self.pods[id];
         pod.node = Some(node);
         self.apps[pod.app].broken += usize::from(pod.is_replaced && !pod.is_ready);
@@ -364,13 +383,13 @@ impl Cluster {
     }
 
     /// Puts a new pod on a node, where it is not Ready yet.
-    pub(super) fn start(&mut self, id: usize, node: usize) {
+    pub(super) fn start(&mut self, id: PodId, node: NodeId) {
         self.pods[id].is_starting = true;
         self.join(id, node);
     }
 
     /// Lets a pod be Ready that has started, if it is still on a node.
-    pub(super) fn end_start(&mut self, id: usize) {
+    pub(super) fn end_start(&mut self, id: PodId) {
         let pod = &mut self.pods[id];
         if std::mem::take(&mut pod.is_starting) {
             pod.is_free &= !pod.is_ready;
@@ -379,24 +398,26 @@ impl Cluster {
     }
 
     /// Changes how many Ready pods its application and its budgets have, if it is Ready.
-    fn count(&mut self, id: usize, change: i32) {
+    fn count(&mut self, id: PodId, change: i32) {
         let pod = &self.pods[id];
         if pod.is_healthy() {
             let ready = &mut self.apps[pod.app].ready;
             *ready = ready.saturating_add_signed(change as isize);
-            pod.budgets.iter().for_each(|budget| self.budgets[*budget].healthy += change);
+            for budget in &pod.budgets {
+                self.budgets[*budget].healthy += change;
+            }
         }
     }
 
     /// Takes a pod from its node.
-    pub(super) fn leave(&mut self, id: usize) {
+    pub(super) fn leave(&mut self, id: PodId) {
         self.count(id, -1);
         self.pods[id].is_starting = false;
         self.move_away(id);
     }
 
     /// Takes a pod from its node that continues to run somewhere else, where no drain reaches it.
-    pub(super) fn move_away(&mut self, id: usize) {
+    pub(super) fn move_away(&mut self, id: PodId) {
         let pod = &mut self.pods[id];
         if let Some(node) = pod.node.take() {
             self.apps[pod.app].broken -= usize::from(pod.is_replaced && !pod.is_ready);
@@ -412,7 +433,7 @@ impl Cluster {
     }
 
     /// Returns whether the API evicts a ready pod after its successor has become Ready.
-    pub(super) fn allows_with_second_pod(&self, pod: usize) -> bool {
+    pub(super) fn allows_with_second_pod(&self, pod: PodId) -> bool {
         self.asks_budget(&self.pods[pod], BudgetState::allows_with_second_pod)
     }
 
@@ -441,7 +462,7 @@ impl Cluster {
     }
 
     /// Returns whether a new pod starts before this one is evicted. `setting` is that of the drain.
-    pub(super) fn surges(&self, pod: usize, setting: bool) -> bool {
+    pub(super) fn surges(&self, pod: PodId, setting: bool) -> bool {
         let pod = &self.pods[pod];
         let app = &self.apps[pod.app];
         app.pods == 1 && !app.is_stateful && !pod.is_followed && app.controller.surges(setting)
@@ -449,7 +470,7 @@ impl Cluster {
 
     /// Returns which webhooks answer now.
     pub(super) fn answering(&self) -> Vec<bool> {
-        let is_healthy = |pod: &usize| self.pods[*pod].is_healthy();
+        let is_healthy = |pod: &PodId| self.pods[*pod].is_healthy();
         self.servers.iter().map(|pods| pods.iter().any(is_healthy)).collect()
     }
 
@@ -459,12 +480,14 @@ impl Cluster {
     }
 
     /// Returns the webhook that prevents the creation of a pod because it does not answer.
-    pub(super) fn silent_webhook(&self, id: usize, answering: &[bool]) -> Option<&str> {
+    pub(super) fn silent_webhook(&self, id: PodId, answering: &[bool]) -> Option<&str> {
         let pod = &self.pods[id];
-        let silent = self.webhooks.iter().zip(answering);
-        let mut silent = silent.filter(|((webhook, _), answers)| webhook.must_answer && !**answers);
-        let is_called = |webhook: &Webhook| webhook.covers(&pod.namespace, Some(&*pod.labels));
-        silent.find(|((webhook, _), _)| is_called(webhook)).map(|((webhook, _), _)| webhook.name.as_str())
+        for ((webhook, _), answers) in self.webhooks.iter().zip(answering) {
+            if webhook.must_answer && !*answers && webhook.covers(&pod.namespace, Some(&*pod.labels)) {
+                return Some(webhook.name.as_str());
+            }
+        }
+        None
     }
 
     /// Continues as if a webhook were no longer required.
@@ -476,7 +499,7 @@ impl Cluster {
 }
 
 /// Returns those of some budgets that are not deleted.
-pub(super) fn existing(all: &[BudgetState], budgets: &[usize]) -> Vec<usize> {
+pub(super) fn existing(all: &[BudgetState], budgets: &[BudgetId]) -> Vec<BudgetId> {
     budgets.iter().copied().filter(|budget| !all[*budget].change.is_deleted).collect()
 }
 

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::application::App;
 use super::cluster::Cluster;
+use super::ids::{AppId, NodeId};
 use super::timeline::{Pause, Seen, Timeout};
 use super::{DrainForecast, DrainVerdict, Pace};
 use crate::finding::DATA_LOSS;
@@ -88,31 +89,31 @@ impl Played<'_> {
     pub(super) fn dangers(&self, losses: &Losses) -> Vec<Danger> {
         let mut found: Vec<Danger> = losses.all().filter_map(Danger::of_loss).collect();
         found.extend(self.pauses());
-        found.extend(
-            self.cluster.apps.values().enumerate().filter_map(|(index, app)| self.slow_start(index, app)),
-        );
+        found.extend(self.cluster.all_apps().filter_map(|(index, app)| self.slow_start(index, app)));
         found.sort_by_key(|danger| (danger.kind, !danger.certain));
         found
     }
 
     fn pauses(&self) -> Vec<Danger> {
         let floors = self.cluster.floors();
-        let mut nodes: BTreeMap<(usize, Pause), BTreeSet<usize>> = BTreeMap::new();
+        let mut nodes: BTreeMap<(AppId, Pause), BTreeSet<NodeId>> = BTreeMap::new();
         for (key, at) in self.all.iter().flat_map(|seen| &seen.pauses) {
             nodes.entry(*key).or_default().extend(at);
         }
-        for (index, _) in self.cluster.apps.values().enumerate().filter(|(_, app)| app.has_budget) {
-            // The scheduler can put more pods on one node than it has in the timelines.
-            if self
-                .timeout(index)
-                .is_some_and(|timeout| self.longest_drain(index, floors[index]) > timeout.ms)
+
+        // The scheduler can put more pods on one node than it has in the timelines.
+        for (index, app) in self.cluster.all_apps() {
+            if app.has_budget
+                && let Some(timeout) = self.timeout(index)
+                && self.longest_drain(index, floors[index.0]) > timeout.ms
             {
                 nodes.entry((index, Pause::Budget)).or_default();
             }
         }
+
         // The forecast of a blocked drain has the exact change that helps.
         let is_explained = self.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked);
-        let blocked: Vec<usize> =
+        let blocked: Vec<AppId> =
             nodes.keys().filter(|(_, cause)| *cause == Pause::Blocked).map(|(app, _)| *app).collect();
         nodes.retain(|(app, cause), _| match cause {
             Pause::Blocked => !is_explained,
@@ -120,14 +121,25 @@ impl Played<'_> {
             Pause::Budget => !blocked.contains(app),
             Pause::SlowStop | Pause::NoNode | Pause::LastPod => true,
         });
-        nodes.iter().filter_map(|(key, nodes)| self.pause(*key, nodes, floors[key.0])).collect()
+
+        let mut dangers = Vec::new();
+        for ((app, cause), nodes) in nodes {
+            dangers.extend(self.pause((app, cause), &nodes, floors[app.0]));
+        }
+        dangers
     }
 
-    fn pause(&self, (index, cause): (usize, Pause), nodes: &BTreeSet<usize>, floor: usize) -> Option<Danger> {
+    fn pause(
+        &self,
+        (index, cause): (AppId, Pause),
+        nodes: &BTreeSet<NodeId>,
+        floor: usize,
+    ) -> Option<Danger> {
         let app = &self.cluster.apps[index];
         let timeout = self.timeout(index)?;
         let limit = duration(timeout.ms);
         let certain = self.all.iter().all(|seen| seen.pauses.contains_key(&(index, cause)));
+
         let (why, fix) = match cause {
             Pause::Budget => {
                 let start = duration(app.start_ms());
@@ -156,13 +168,18 @@ impl Played<'_> {
                 format!("repair it, or let it stop with `--accept {} --why \"...\"`", app.finding()),
             ),
         };
+
         let at = if certain { format!(" at {}", self.names(nodes)) } else { String::new() };
         Some(pause(app, certain, &format!("{at}, because {why}"), fix))
     }
 
     /// Returns the pause for an application whose pods need longer to start than kup waits.
-    fn slow_start(&self, index: usize, app: &App) -> Option<Danger> {
-        let timeout = self.timeout(index).filter(|_| app.is_awaited)?;
+    fn slow_start(&self, index: AppId, app: &App) -> Option<Danger> {
+        if !app.is_awaited {
+            return None;
+        }
+
+        let timeout = self.timeout(index)?;
         let limit =
             self.plan.applications.as_ref()?.recovery_timeout_at(self.cluster.placement.name(timeout.node));
         let slowest = Pace::Slow.of_start(app.start_ms());
@@ -170,6 +187,7 @@ impl Played<'_> {
         if slowest <= limit || app.start_ms() <= app.start_allowed || self.has_gpus(timeout.node) {
             return None;
         }
+
         let why = format!(
             ", because a new pod needs {}, and kup waits for {}",
             duration(app.start_ms()),
@@ -180,7 +198,7 @@ impl Played<'_> {
     }
 
     /// Returns how long the budget of an application can hold a drain that runs alone.
-    fn longest_drain(&self, index: usize, floor: usize) -> u64 {
+    fn longest_drain(&self, index: AppId, floor: usize) -> u64 {
         let app = &self.cluster.apps[index];
         let pods =
             app.most_on_node(self.all.iter().map(|seen| seen.apps[index].most_on_node).max().unwrap_or(0));
@@ -190,7 +208,7 @@ impl Played<'_> {
         waits as u64 * (Pace::Usual.of_start(app.start_ms()) + app.settle())
     }
 
-    fn timeout(&self, app: usize) -> Option<Timeout> {
+    fn timeout(&self, app: AppId) -> Option<Timeout> {
         self.all.iter().filter_map(|seen| seen.apps[app].timeout).min()
     }
 
@@ -205,11 +223,11 @@ impl Played<'_> {
         }
     }
 
-    fn has_gpus(&self, node: usize) -> bool {
+    fn has_gpus(&self, node: NodeId) -> bool {
         self.inventory.nodes.get(self.cluster.placement.name(node)).is_some_and(|node| node.gpu > 0)
     }
 
-    fn names(&self, nodes: &BTreeSet<usize>) -> String {
+    fn names(&self, nodes: &BTreeSet<NodeId>) -> String {
         plan::names(&nodes.iter().map(|node| self.cluster.placement.name(*node)).collect::<Vec<&str>>())
     }
 }

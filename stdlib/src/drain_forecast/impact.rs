@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::application::App;
 use super::cluster::Cluster;
+use super::ids::AppId;
 use super::timeline::Seen;
 
 /// The worst moment of an application in a run without faults.
@@ -48,11 +49,12 @@ impl Cluster {
         let of_rounds =
             |app: &App| if app.is_awaited && app.need > 1 { app.counts().floor() as usize } else { 0 };
         let mut floors: Vec<usize> = self.apps.values().map(of_rounds).collect();
+
         for budget in &self.budgets {
             let (_, needed) = budget.size();
             let spare = usize::try_from(budget.healthy.saturating_sub(needed)).unwrap_or(0).max(1);
             for app in &budget.apps {
-                floors[*app] = floors[*app].max(self.apps[*app].need.saturating_sub(spare));
+                floors[app.0] = floors[app.0].max(self.apps[*app].need.saturating_sub(spare));
             }
         }
         floors
@@ -63,33 +65,49 @@ impl Cluster {
 pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
-    let impact = |(index, app): (usize, &App)| {
-        let own = || all.iter().map(move |seen| &seen.apps[index]);
-        let (usual, (at, node)) = own().find_map(|seen| Some((seen, seen.first?)))?;
-        let floor = floors[index];
-        let together = match app.is_awaited {
-            true => nodes * app.most_on_node(own().map(|seen| seen.most_on_node).max()?),
-            // The run drains the next node while pods are still starting.
-            false => app.need,
-        };
-        let highest = own().map(|seen| seen.lowest).max()?;
-        let certain = app.need.saturating_sub(usual.most_unmoved).max(floor);
-        Some(Impact {
-            application: app.name.clone(),
-            before: app.need,
-            lowest: usual.lowest,
-            at_worst: own().map(|seen| seen.lowest).min()?.min(app.need.saturating_sub(together).max(floor)),
-            // Below the floor, it lacks nodes, and no luck helps.
-            at_best: if highest < floor { highest } else { highest.max(certain) },
-            node: cluster.placement.name(node).to_string(),
-            at,
-            ms: usual.lasts,
-            stays: usual.stays_short,
-            until_back: usual.until_back,
-        })
-    };
-    let mut found: Vec<Impact> =
-        cluster.apps.values().enumerate().filter(|(_, app)| app.moves).filter_map(impact).collect();
+    let mut found: Vec<Impact> = Vec::new();
+    for (index, app) in cluster.all_apps() {
+        if app.moves {
+            found.extend(of_one(cluster, index, all, floors[index.0], nodes));
+        }
+    }
+
     found.sort_by_key(|impact| (impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
     found
+}
+
+/// Returns the impact on one application, if it loses pods. `nodes` is the most nodes that are drained at the same time.
+fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: usize) -> Option<Impact> {
+    let app = &cluster.apps[index];
+    let own = all.iter().map(|seen| &seen.apps[index]);
+    let usual = own.clone().find(|seen| seen.first.is_some())?;
+    let (at, node) = usual.first?;
+
+    // With bad luck, all drained nodes have as many of its pods as can meet there.
+    let together = if app.is_awaited {
+        nodes * app.most_on_node(own.clone().map(|seen| seen.most_on_node).max()?)
+    } else {
+        // The run drains the next node while pods are still starting.
+        app.need
+    };
+    let lowest = own.clone().map(|seen| seen.lowest).min()?;
+    let at_worst = lowest.min(app.need.saturating_sub(together).max(floor));
+
+    // With good luck, it loses only pods that have not moved. Below the floor, it lacks nodes, and no luck helps.
+    let highest = own.map(|seen| seen.lowest).max()?;
+    let certain = app.need.saturating_sub(usual.most_unmoved).max(floor);
+    let at_best = if highest < floor { highest } else { highest.max(certain) };
+
+    Some(Impact {
+        application: app.name.clone(),
+        before: app.need,
+        lowest: usual.lowest,
+        at_worst,
+        at_best,
+        node: cluster.placement.name(node).to_string(),
+        at,
+        ms: usual.lasts,
+        stays: usual.stays_short,
+        until_back: usual.until_back,
+    })
 }

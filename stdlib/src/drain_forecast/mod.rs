@@ -12,6 +12,7 @@ mod budget;
 mod changes;
 mod cluster;
 mod dangers;
+mod ids;
 mod impact;
 mod losses;
 mod order;
@@ -38,6 +39,7 @@ use runtime::port::Ports;
 use serde::Serialize;
 
 use self::cluster::Objects;
+use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
 use crate::applications::Controller;
 use crate::node::drain::pods::DrainedPod;
@@ -164,7 +166,7 @@ impl PlanForecast {
         }
 
         self.applications = impact::of_all(cluster, all);
-        let surged: BTreeSet<&usize> = all.iter().flat_map(|seen| &seen.surged).collect();
+        let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
         self.dangers =
             dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers(&self.losses);
@@ -214,6 +216,8 @@ pub struct DrainForecast {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub leaves: bool,
 }
+
+index!(Vec<DrainForecast>, DrainId => DrainForecast);
 
 /// Whether a drain finishes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
@@ -274,6 +278,7 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
         Ok(read) => read,
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
+
     if !replaced.is_empty() {
         let nodes = count(replaced.len(), "node");
         unknown.push(format!(
@@ -291,6 +296,7 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     let misread = expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
     cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
+
     let gates = warnings::of_gates(kube, plan).await;
     let warnings = [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, misread].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
@@ -365,9 +371,12 @@ async fn read_with_new_nodes(
         api::all::<PodDisruptionBudget>("list the disruption budgets", &kube),
         drain::pods::daemon_sets(&kube),
     )?;
+
     let old = nodes.iter().filter(|node| replaced.contains(api::name(&node.metadata)));
     let new: Vec<Node> = old.map(successor).collect();
     nodes.extend(new);
+
+    // The forecast can do without the volumes and the webhooks.
     let volumes = Volumes::read(&kube).await;
     let all = webhooks::all(&kube).await;
     let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
@@ -376,6 +385,7 @@ async fn read_with_new_nodes(
     let mut unread: Vec<String> = unread.map(|failure| failure.message.clone()).collect();
     let volumes = volumes.unwrap_or_default();
     let webhooks = webhooks.unwrap_or_default();
+
     let read_at = ports.clock.wall();
     losses.daemon_sets.clone_from(&daemon_sets);
     let mut cluster =
@@ -414,8 +424,10 @@ async fn add_pods(
     }
 
     let right = kubevirt::RIGHT;
-    Ok((!is_allowed)
-        .then(|| format!("kup lacks the right `{right}`, so it assumes that no virtual machine migrates")))
+    if is_allowed {
+        return Ok(None);
+    }
+    Ok(Some(format!("kup lacks the right `{right}`, so it assumes that no virtual machine migrates")))
 }
 
 /// Returns a new node like this one.
@@ -433,7 +445,9 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     let mut nodes = Vec::new();
     api::each("list the nodes", kube, |mut node: Node| {
         node.metadata.managed_fields = None;
-        node.status.iter_mut().for_each(|status| status.images = None);
+        if let Some(status) = &mut node.status {
+            status.images = None;
+        }
         nodes.push(node);
     })
     .await?;
@@ -444,8 +458,11 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
 async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec<(Webhook, Vec<String>)>> {
     let mut required = Vec::new();
     for webhook in all {
-        let is_required = webhook.must_answer && webhook.is_for_pods;
-        let Some(service) = webhook.service.as_ref().filter(|_| is_required) else { continue };
+        if !webhook.must_answer || !webhook.is_for_pods {
+            continue;
+        }
+        let Some(service) = &webhook.service else { continue };
+
         let endpoints = webhooks::ready_endpoints(kube, service).await?;
         let pods = endpoints.iter().filter_map(|endpoint| endpoint.target_ref.as_ref());
         let names =
@@ -465,20 +482,26 @@ fn turns(plan: &Plan, started: &[(u64, StepId)]) -> Vec<Turn> {
     let joined: HashSet<&str> = steps().filter_map(|step| Name::Deleted.subject_in(&step.follows)).collect();
     let deleted = steps().filter_map(|step| Name::Deleted.subject_in(&step.ensures));
     let leaving: HashSet<&str> = deleted.filter(|node| !joined.contains(node)).collect();
-    let turn = |(at, id): &(u64, StepId)| {
+
+    let mut turns = Vec::new();
+    for (at, id) in started {
         let step = plan.step(*id);
         if let Some(node) = Name::Drained.subject_in(&step.ensures) {
             let drain = DrainStep { leaves: leaving.contains(node), ..DrainStep::of(step) };
-            return Some(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
+            turns.push(Turn { at: *at, node: node.to_string(), drain: Some(drain), is_new: false });
+        } else if let Some((node, is_new)) = returned_node(step) {
+            turns.push(Turn { at: *at, node: node.to_string(), drain: None, is_new });
         }
-        let (node, is_new) = returned_node(step)?;
-        Some(Turn { at: *at, node: node.to_string(), drain: None, is_new })
-    };
-    started.iter().filter_map(turn).collect()
+    }
+    turns
 }
 
 /// Returns the node that a step returns to service, and whether it is a new one. A deleted node returns when its host joins again.
 fn returned_node(step: &Step) -> Option<(&str, bool)> {
-    let back = Name::Drained.subject_in(&step.ends).filter(|_| !Name::Deleted.is_in(&step.ensures));
-    Some((back.or_else(|| Name::Deleted.subject_in(&step.follows))?, back.is_none()))
+    if !Name::Deleted.is_in(&step.ensures)
+        && let Some(node) = Name::Drained.subject_in(&step.ends)
+    {
+        return Some((node, false));
+    }
+    Some((Name::Deleted.subject_in(&step.follows)?, true))
 }

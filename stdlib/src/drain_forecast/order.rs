@@ -59,12 +59,15 @@ pub(super) fn better(
     let is_worker = |name: &&str| inventory.nodes.get(*name).is_some_and(|node| node.role() == "worker");
     let drained = planned.iter().map(|drain| drain.node.as_str()).filter(is_worker);
     let workers: Vec<&str> = drained.filter(|name| seen.insert(*name)).collect();
+
     let is_hard =
         |drain: &&DrainForecast| drain.verdict == DrainVerdict::Blocked || lasting_shortages(drain) > 0;
     let hard: HashSet<&str> = planned.iter().filter(is_hard).map(|drain| drain.node.as_str()).collect();
     if hard.is_empty() {
         return None;
     }
+
+    // Begin with the workers that are easy to drain, and have few pods.
     let mut first = workers.clone();
     first.sort_by_cached_key(|name| (hard.contains(name), cluster.leaving(name)));
     first.truncate(NAMED);
@@ -76,11 +79,14 @@ pub(super) fn better(
     if first.is_empty() || order == workers {
         return None;
     }
+
+    // Give the turn of each worker to the one that has its place in the new order.
     let others: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
     let moved = turns.iter().map(|turn| {
         let node = others.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
         Turn { node, ..turn.clone() }
     });
+
     // Both orders are played in the same way, so that only the order makes a difference.
     let before = Disruption::of(&cluster.play(turns).drains);
     let then = Disruption::of(&cluster.play(&moved.collect::<Vec<Turn>>()).drains);

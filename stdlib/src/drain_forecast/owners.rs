@@ -42,6 +42,7 @@ pub async fn moved_namespaces(
     let kube = api::client(ports)?;
     let pods = pods_on(&kube, node, api::Source::Etcd);
     let (pods, daemon_sets) = futures::try_join!(pods, daemon_sets(&kube))?;
+
     // If the drain refuses a pod, it fails before it moves any.
     let mut counts: BTreeMap<String, usize> = BTreeMap::new();
     for pod in pods.iter().filter(|pod| !pod.is_finished) {
@@ -49,6 +50,7 @@ pub async fn moved_namespaces(
             *counts.entry(pod.target.namespace.clone()).or_default() += 1;
         }
     }
+
     let namespaces = Api::<Namespace>::all(kube);
     let mut moved = Vec::new();
     for (name, pods) in counts.into_iter().filter(|(name, _)| !known.contains(name)) {

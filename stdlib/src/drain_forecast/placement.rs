@@ -8,6 +8,7 @@ use indexmap::{IndexMap, IndexSet};
 use k8s_openapi::api::core::v1::{Container, Node, NodeSelector, PodSpec, ResourceRequirements};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
+use super::ids::{AppId, NodeId, PodId, index};
 use crate::api;
 use crate::document::thousandths;
 use crate::scheduling::cordon::{CORDONED, CordonOwner};
@@ -34,7 +35,7 @@ pub(super) struct Placement {
     /// The names of the resources. The nodes have their amounts in the same order.
     resources: IndexSet<String>,
     /// The sets of nodes that pods can use, by what the pods require.
-    node_sets: IndexMap<String, Vec<usize>>,
+    node_sets: IndexMap<String, Vec<NodeId>>,
     /// The topologies by their keys.
     topologies: IndexMap<String, Topology>,
     /// The terms by their namespaces, their selector and their topology key.
@@ -42,7 +43,7 @@ pub(super) struct Placement {
     /// The terms by the namespace of the pods that they are about; an empty name means all namespaces.
     terms_of: HashMap<String, Vec<usize>>,
     /// The number of pods of an application on a node.
-    siblings: HashMap<(usize, usize), usize>,
+    siblings: HashMap<(AppId, NodeId), usize>,
     /// The number of searches so far. Each begins at another node, so that the pods spread.
     searches: usize,
 }
@@ -52,7 +53,7 @@ pub(super) struct Placement {
 pub(super) struct NodeState {
     pub(super) object: Node,
     /// The indices of its pods.
-    pub(super) pods: Vec<usize>,
+    pub(super) pods: Vec<PodId>,
     /// Whether it takes no new pods now.
     pub(super) is_out: bool,
     /// Whether kup makes it schedulable again. A node that someone else has cordoned stays cordoned.
@@ -61,6 +62,8 @@ pub(super) struct NodeState {
     pub(super) leaves: bool,
     free: Vec<i64>,
 }
+
+index!(IndexMap<String, NodeState>, NodeId => NodeState);
 
 impl NodeState {
     fn new(object: Node) -> NodeState {
@@ -92,7 +95,7 @@ struct Term {
 /// The needs of a pod.
 #[derive(Clone, Default)]
 pub(super) struct Demand {
-    app: usize,
+    app: AppId,
     node_set: usize,
     resources: Vec<(usize, i64)>,
     rules: Vec<Rule>,
@@ -131,19 +134,19 @@ impl Placement {
     }
 
     /// Returns the index of a node.
-    pub(super) fn node(&self, name: &str) -> Option<usize> {
-        self.nodes.get_index_of(name)
+    pub(super) fn node(&self, name: &str) -> Option<NodeId> {
+        self.nodes.get_index_of(name).map(NodeId)
     }
 
     /// Returns the name of a node.
-    pub(super) fn name(&self, node: usize) -> &str {
+    pub(super) fn name(&self, node: NodeId) -> &str {
         api::name(&self.nodes[node].object.metadata)
     }
 
     /// Returns whether a pod cannot move to the node of another one like it. `node` is its own, and must still be empty.
-    pub(super) fn keeps_apart(&self, demand: &Demand, node: Option<usize>) -> bool {
+    pub(super) fn keeps_apart(&self, demand: &Demand, node: Option<NodeId>) -> bool {
         let repels = |rule: &Rule| matches!(rule.kind, RuleKind::Apart) && demand.terms.contains(&rule.term);
-        let fills = |node: usize| {
+        let fills = |node: NodeId| {
             demand.resources.iter().any(|(resource, amount)| *amount > self.nodes[node].free[*resource] / 2)
         };
         self.is_pinned(demand) || demand.rules.iter().any(repels) || node.is_some_and(fills)
@@ -155,14 +158,14 @@ impl Placement {
     }
 
     /// Returns whether a pod may use a node, whether it has room or not.
-    pub(super) fn may_use(&self, demand: &Demand, node: usize) -> bool {
+    pub(super) fn may_use(&self, demand: &Demand, node: NodeId) -> bool {
         self.node_sets[demand.node_set].binary_search(&node).is_ok()
     }
 
     /// Returns what a pod needs. `volumes` are the nodes from which its volumes can be reached.
     pub(super) fn demand(
         &mut self,
-        app: usize,
+        app: AppId,
         namespace: &str,
         labels: &BTreeMap<String, String>,
         pod: &PodSpec,
@@ -170,12 +173,20 @@ impl Placement {
     ) -> Demand {
         let resources = self.resources_of(pod);
         let node_set = self.node_set(pod, volumes, true);
+        let mut rules = self.affinity_rules(namespace, pod);
+        self.add_spread_rules(&mut rules, namespace, labels, pod);
+        Demand { app, node_set, resources, rules, terms: Vec::new() }
+    }
+
+    /// Returns the rules for the required affinity and anti-affinity of a pod.
+    fn affinity_rules(&mut self, namespace: &str, pod: &PodSpec) -> Vec<Rule> {
         let affinity = pod.affinity.as_ref();
         let near = affinity.and_then(|affinity| affinity.pod_affinity.as_ref());
         let near = near.and_then(|near| near.required_during_scheduling_ignored_during_execution.as_deref());
         let apart = affinity.and_then(|affinity| affinity.pod_anti_affinity.as_ref());
         let apart =
             apart.and_then(|apart| apart.required_during_scheduling_ignored_during_execution.as_deref());
+
         let mut rules = Vec::new();
         for (terms, kind) in [(near, RuleKind::Near), (apart, RuleKind::Apart)] {
             for term in terms.unwrap_or_default() {
@@ -189,18 +200,29 @@ impl Placement {
                 rules.push(Rule { term: self.term(namespaces, selector.clone(), &term.topology_key), kind });
             }
         }
+        rules
+    }
+
+    /// Adds the rules for the required topology spread of a pod.
+    fn add_spread_rules(
+        &mut self,
+        rules: &mut Vec<Rule>,
+        namespace: &str,
+        labels: &BTreeMap<String, String>,
+        pod: &PodSpec,
+    ) {
         let spread = pod.topology_spread_constraints.iter().flatten();
         for rule in spread.filter(|rule| rule.when_unsatisfiable == "DoNotSchedule") {
             let Some(mut selector) = rule.label_selector.clone() else { continue };
             let keys = rule.match_label_keys.iter().flatten();
             let same = keys.filter_map(|key| Some((key.clone(), labels.get(key)?.clone())));
             selector.match_labels.get_or_insert_default().extend(same);
+
             let term = self.term(vec![namespace.to_string()], selector, &rule.topology_key);
             let honors_taints = rule.node_taints_policy.as_deref() == Some("Honor");
             let among = self.node_set(pod, &[], honors_taints);
             rules.push(Rule { term, kind: RuleKind::Spread { skew: rule.max_skew, among, honors_taints } });
         }
-        Demand { app, node_set, resources, rules, terms: Vec::new() }
     }
 
     /// Finds the terms that select a pod. All pods must be known before.
@@ -211,32 +233,34 @@ impl Placement {
     }
 
     /// Puts a pod on a node.
-    pub(super) fn put(&mut self, pod: usize, demand: &Demand, node: usize) {
+    pub(super) fn put(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
         self.nodes[node].pods.push(pod);
         self.count(demand, node, 1);
     }
 
     /// Takes a pod from its node.
-    pub(super) fn take(&mut self, pod: usize, demand: &Demand, node: usize) {
+    pub(super) fn take(&mut self, pod: PodId, demand: &Demand, node: NodeId) {
         self.nodes[node].pods.retain(|other| *other != pod);
         self.count(demand, node, -1);
     }
 
-    fn count(&mut self, demand: &Demand, node: usize, by: i32) {
+    fn count(&mut self, demand: &Demand, node: NodeId, by: i32) {
         for (resource, amount) in &demand.resources {
             self.nodes[node].free[*resource] -= amount * i64::from(by);
         }
+
         let siblings = self.siblings.entry((demand.app, node)).or_default();
         *siblings = siblings.saturating_add_signed(by as isize);
+
         for term in &demand.terms {
             let Term { topology, pods, .. } = &mut self.terms[*term];
-            if let Some(domain) = self.topologies[*topology].domains[node] {
+            if let Some(domain) = self.topologies[*topology].domains[node.0] {
                 pods[domain] += by;
             }
         }
         for rule in demand.rules.iter().filter(|rule| matches!(rule.kind, RuleKind::Apart)) {
             let Term { topology, opponents, .. } = &mut self.terms[rule.term];
-            if let Some(domain) = self.topologies[*topology].domains[node] {
+            if let Some(domain) = self.topologies[*topology].domains[node.0] {
                 opponents[domain] += by;
             }
         }
@@ -244,13 +268,14 @@ impl Placement {
 
     /// Returns a node that can take a pod. Of those that fit, it prefers the one with the fewest pods of the same
     /// application, and then with the fewest pods.
-    pub(super) fn find(&mut self, demand: &Demand) -> Option<usize> {
+    pub(super) fn find(&mut self, demand: &Demand) -> Option<NodeId> {
         self.searches += 1;
         let nodes = &self.node_sets[demand.node_set];
         let (before, after) = nodes.split_at(self.searches % nodes.len().max(1));
         let least = self.least_pods(demand);
         let fitting = after.iter().chain(before).filter(|node| self.takes(demand, &least, **node));
-        let load = |node: &usize| {
+
+        let load = |node: &NodeId| {
             let siblings = self.siblings.get(&(demand.app, *node)).copied().unwrap_or_default();
             (siblings, self.nodes[*node].pods.len())
         };
@@ -259,9 +284,12 @@ impl Placement {
 
     /// Returns which of these pods get a node if all of them move, one after another. Each has its index, its demand and its
     /// current node. Afterwards, all are where they were.
-    pub(super) fn movable(&mut self, pods: &[(usize, &Demand, Option<usize>)]) -> Vec<usize> {
+    pub(super) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
-        placed.clone().for_each(|(pod, demand, node)| self.take(pod, demand, node));
+        for (pod, demand, node) in placed.clone() {
+            self.take(pod, demand, node);
+        }
+
         let mut moved = Vec::new();
         let mut full = HashSet::new();
         for (pod, demand, _) in pods {
@@ -277,13 +305,19 @@ impl Placement {
                 full.insert(kind);
             }
         }
-        moved.iter().for_each(|(pod, demand, node)| self.take(*pod, demand, *node));
-        placed.for_each(|(pod, demand, node)| self.put(pod, demand, node));
+
+        // Put all pods back.
+        for (pod, demand, node) in &moved {
+            self.take(*pod, demand, *node);
+        }
+        for (pod, demand, node) in placed {
+            self.put(pod, demand, node);
+        }
         moved.into_iter().map(|(pod, ..)| pod).collect()
     }
 
     /// Returns whether one node can take a pod.
-    pub(super) fn fits(&self, demand: &Demand, node: usize) -> bool {
+    pub(super) fn fits(&self, demand: &Demand, node: NodeId) -> bool {
         self.may_use(demand, node) && self.takes(demand, &self.least_pods(demand), node)
     }
 
@@ -293,10 +327,12 @@ impl Placement {
         if self.is_pinned(demand) {
             return "no other node may run it because of taints, node selectors or volumes".to_string();
         }
-        let open: Vec<&usize> = nodes.iter().filter(|node| !self.nodes[**node].is_out).collect();
+
+        let open: Vec<&NodeId> = nodes.iter().filter(|node| !self.nodes[**node].is_out).collect();
         if open.is_empty() {
             return "all other nodes that may run it are out of service".to_string();
         }
+
         let is_short = |(resource, amount): &&(usize, i64)| {
             open.iter().all(|node| self.nodes[**node].free[*resource] < *amount)
         };
@@ -311,28 +347,39 @@ impl Placement {
     }
 
     /// Returns whether a node has room for a pod and keeps its rules. `least` is the result of `least_pods`.
-    fn takes(&self, demand: &Demand, least: &[i32], node: usize) -> bool {
+    fn takes(&self, demand: &Demand, least: &[i32], node: NodeId) -> bool {
         let state = &self.nodes[node];
-        let domain = |term: usize| self.topologies[self.terms[term].topology].domains[node];
-        let is_welcome =
-            |term: &usize| domain(*term).is_none_or(|domain| self.terms[*term].opponents[domain] == 0);
-        let keeps = |(rule, least): (&Rule, &i32)| {
-            let pods = &self.terms[rule.term].pods;
-            let selects_itself = demand.terms.contains(&rule.term);
-            let Some(domain) = domain(rule.term) else { return matches!(rule.kind, RuleKind::Apart) };
-            match rule.kind {
-                RuleKind::Apart => pods[domain] == 0,
-                // The first of several pods that want to be near each other can go anywhere.
-                RuleKind::Near => {
-                    pods[domain] > 0 || (selects_itself && pods.iter().all(|count| *count == 0))
-                }
-                RuleKind::Spread { skew, .. } => pods[domain] + i32::from(selects_itself) - least <= skew,
+        if state.is_out || demand.resources.iter().any(|(resource, amount)| state.free[*resource] < *amount) {
+            return false;
+        }
+
+        // Other pods may not want it near them.
+        for term in &demand.terms {
+            if self.domain(*term, node).is_some_and(|domain| self.terms[*term].opponents[domain] != 0) {
+                return false;
             }
-        };
-        !state.is_out
-            && demand.resources.iter().all(|(resource, amount)| state.free[*resource] >= *amount)
-            && demand.terms.iter().all(is_welcome)
-            && demand.rules.iter().zip(least).all(keeps)
+        }
+
+        demand.rules.iter().zip(least).all(|(rule, least)| self.keeps(demand, rule, *least, node))
+    }
+
+    /// Returns whether a pod keeps one of its rules on a node. `least` is the result of `least_pods` for this rule.
+    fn keeps(&self, demand: &Demand, rule: &Rule, least: i32, node: NodeId) -> bool {
+        let Some(domain) = self.domain(rule.term, node) else { return matches!(rule.kind, RuleKind::Apart) };
+        let pods = &self.terms[rule.term].pods;
+        let selects_itself = demand.terms.contains(&rule.term);
+
+        match rule.kind {
+            RuleKind::Apart => pods[domain] == 0,
+            // The first of several pods that want to be near each other can go anywhere.
+            RuleKind::Near => pods[domain] > 0 || (selects_itself && pods.iter().all(|count| *count == 0)),
+            RuleKind::Spread { skew, .. } => pods[domain] + i32::from(selects_itself) - least <= skew,
+        }
+    }
+
+    /// Returns the domain of a node in the topology of a term.
+    fn domain(&self, term: usize, node: NodeId) -> Option<usize> {
+        self.topologies[self.terms[term].topology].domains[node.0]
     }
 
     /// Returns for each rule that spreads pods the smallest number of them in a domain.
@@ -343,7 +390,7 @@ impl Placement {
             let domains = &self.topologies[*topology].domains;
             let nodes =
                 self.node_sets[among].iter().filter(|node| !honors_taints || !self.nodes[**node].is_out);
-            nodes.filter_map(|node| Some(pods[domains[*node]?])).min().unwrap_or_default()
+            nodes.filter_map(|node| Some(pods[domains[node.0]?])).min().unwrap_or_default()
         };
         demand.rules.iter().map(least).collect()
     }
@@ -356,13 +403,14 @@ impl Placement {
         if let Some(id) = self.node_sets.get_index_of(&known) {
             return id;
         }
+
         let is_allowed = |node: &Node| {
             (!with_taints || is_tolerated(node, pod))
                 && is_selected(node, pod)
                 && volumes.iter().all(|volume| matches_any(node, volume))
         };
         let nodes = self.nodes.values().enumerate().filter(|(_, node)| is_allowed(&node.object));
-        self.node_sets.insert_full(known, nodes.map(|(id, _)| id).collect()).0
+        self.node_sets.insert_full(known, nodes.map(|(place, _)| NodeId(place)).collect()).0
     }
 
     fn term(&mut self, namespaces: Vec<String>, selector: LabelSelector, key: &str) -> usize {
@@ -370,6 +418,7 @@ impl Placement {
         if let Some(id) = self.terms.get_index_of(&known) {
             return id;
         }
+
         let topology = self.topology(key);
         let none = vec![0; self.topologies[topology].count];
         let term = Term { selector, topology, pods: none.clone(), opponents: none };
@@ -406,6 +455,7 @@ impl Placement {
                 }
             }
         }
+
         // The other init containers end before the pod's containers start.
         for container in setup.filter(|container| !stays(container)) {
             for (name, amount) in reserved(container.resources.as_ref()) {
@@ -413,6 +463,7 @@ impl Placement {
                 *most = amount.max(*most);
             }
         }
+
         for (name, amount) in pod.overhead.iter().flatten() {
             *amounts.entry(name.clone()).or_default() += thousandths(&amount.0).unwrap_or_default();
         }

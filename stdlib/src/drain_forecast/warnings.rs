@@ -34,9 +34,11 @@ pub(super) async fn all(kube: &kube::Client, plan: &Plan, cluster: &Cluster, tur
         let found = webhooks::findings(kube).await.map(|(found, _)| found).unwrap_or_default();
         findings.extend(found.named.into_iter().chain(found.warnings));
     }
+
     let with_hint =
         |finding: Finding| [finding.text, finding.hint].join("; ").trim_end_matches("; ").to_string();
     let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
+
     warnings.extend(broken_before(cluster));
     let nodes = turns.iter().filter(|turn| turn.drain.is_some()).map(|turn| turn.node.as_str()).collect();
     warnings.extend(last_replicas(kube, &nodes).await.unwrap_or_else(|failure| vec![failure.message]));
@@ -85,22 +87,19 @@ fn broken_before(cluster: &Cluster) -> Option<String> {
 /// Names the volumes of Longhorn whose only healthy replica is on a node that is drained.
 async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<Vec<String>> {
     let list = async |kind: &str| {
-        let objects = api::objects(
-            &format!("list the {kind} of Longhorn"),
-            kube,
-            &format!("{LONGHORN}/{kind}"),
-            ListParams::default(),
-        )
-        .await;
+        let what = format!("list the {kind} of Longhorn");
+        let objects = api::objects(&what, kube, &format!("{LONGHORN}/{kind}"), ListParams::default()).await;
         objects.map(Option::unwrap_or_default)
     };
     let replicas = list("replicas").await?;
     if replicas.is_empty() {
         return Ok(Vec::new());
     }
+
     let settings = list("settings").await?;
     let policy = settings.iter().find(|setting| setting["metadata"]["name"] == "node-drain-policy");
     let policy = policy.and_then(|setting| setting["value"].as_str()).unwrap_or(DEFAULT_POLICY);
+
     let mut nodes_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for spec in replicas.iter().map(|replica| &replica["spec"]) {
         let [volume, node, healthy, failed] = ["volumeName", "nodeID", "healthyAt", "failedAt"]
@@ -109,13 +108,20 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
             nodes_of.entry(volume).or_default().insert(node);
         }
     }
-    let last = nodes_of.iter().filter(|(_, nodes)| nodes.len() == 1 && nodes.is_subset(drained));
-    let last: Vec<String> = last
-        .flat_map(|(volume, nodes)| nodes.iter().map(move |node| format!("{volume} on {node}")))
-        .collect();
+
+    let mut last: Vec<String> = Vec::new();
+    for (volume, nodes) in &nodes_of {
+        if nodes.len() == 1 && nodes.is_subset(drained) {
+            last.extend(nodes.iter().map(|node| format!("{volume} on {node}")));
+        }
+    }
+    if last.is_empty() || !KEEPS_LAST_REPLICA.contains(&policy) {
+        return Ok(Vec::new());
+    }
+
     let warning = format!(
         "Longhorn keeps the only healthy replica of a volume on its node, so the drain cannot end: {}; add a replica, or change its setting `node-drain-policy`, which is `{policy}`",
         first_of(&last, MOST_NAMED)
     );
-    Ok(Vec::from_iter((!last.is_empty() && KEEPS_LAST_REPLICA.contains(&policy)).then_some(warning)))
+    Ok(vec![warning])
 }

@@ -7,13 +7,14 @@ use std::time::Duration;
 use super::{Change, Drain, Pause, Timeline, Timeout, Wait};
 use crate::applications::rules::{Counts, Decision, Missing, OwnPods, PodFacts};
 use crate::drain_forecast::Pace;
+use crate::drain_forecast::ids::{AppId, NodeId, PodId};
 use crate::node::drain::kubevirt::{self, Migration};
 
 /// The result of a look.
 enum Next {
     End,
     /// It waits for this application.
-    Await(usize),
+    Await(AppId),
     /// It waits for a time, or for another node.
     Sleep,
 }
@@ -45,7 +46,7 @@ impl Timeline {
     }
 
     /// Lets the step of a node continue as far as it can.
-    pub(super) fn look(&mut self, node: usize) {
+    pub(super) fn look(&mut self, node: NodeId) {
         let Some(mut task) = self.tasks.remove(&node) else { return };
         let next = match &mut task.drain {
             Some(drain) => self.continue_drain(node, drain),
@@ -63,30 +64,30 @@ impl Timeline {
         self.tasks.insert(node, task);
     }
 
-    fn pods_on(&self, node: usize) -> impl Iterator<Item = usize> {
+    fn pods_on(&self, node: NodeId) -> impl Iterator<Item = PodId> {
         self.cluster.placement.nodes[node].pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays)
     }
 
     /// Returns the numbers of an application for the rules.
-    pub(super) fn counts(&self, app: usize) -> Counts {
+    pub(super) fn counts(&self, app: AppId) -> Counts {
         let counts = self.cluster.apps[app].counts();
         Counts { steady: counts.available.saturating_sub(self.apps[app].settling as u32), ..counts }
     }
 
     /// Returns whether a ready pod has been Ready for long enough.
-    fn is_steady(&self, pod: usize) -> bool {
+    fn is_steady(&self, pod: PodId) -> bool {
         let is_any_settling = self.apps[self.cluster.pods[pod].app].settling > 0;
         !is_any_settling || self.new_pods.get(&pod).is_none_or(|new| new.steady_at.is_none())
     }
 
     /// Returns whether an application has a pod on a node that is not Ready.
-    fn is_starting(&self, app: usize) -> bool {
+    fn is_starting(&self, app: AppId) -> bool {
         self.apps[app].starting > 0 || self.cluster.apps[app].broken > 0
     }
 
     /// Returns the applications that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
-    fn obstacles_to_turn(&self, node: usize, is_last: bool) -> impl Iterator<Item = usize> {
-        let mut all: BTreeMap<usize, OwnPods> = BTreeMap::new();
+    fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = AppId> {
+        let mut all: BTreeMap<AppId, OwnPods> = BTreeMap::new();
         for id in self.pods_on(node) {
             let pod = &self.cluster.pods[id];
             let own = all.entry(pod.app).or_default();
@@ -96,20 +97,21 @@ impl Timeline {
             }
         }
 
-        let must_wait = move |(app, own): &(usize, OwnPods)| {
+        let must_wait = move |(app, own): &(AppId, OwnPods)| {
             let state = &self.apps[*app];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
-            let is_recovering = |node: &usize| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
+            let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
             !self.counts(*app).can_spare(*own, reserved as u32, || state.taken.keys().any(is_recovering))
         };
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
 
-    fn continue_drain(&mut self, node: usize, drain: &mut Drain) -> Next {
+    fn continue_drain(&mut self, node: NodeId, drain: &mut Drain) -> Next {
         if drain.follows.is_some() {
             return Next::Sleep;
         }
 
+        // Add the wait that ends now to the duration.
         let forecast = &mut self.records[drain.record].forecast;
         match drain.wait.take() {
             Some(Wait::Budget { since }) => forecast.ms += self.now - since,
@@ -132,6 +134,7 @@ impl Timeline {
             return Next::Await(self.cluster.pods[*pod].app);
         }
 
+        // All pods are evicted, and the last one must still end.
         let Some((end, app)) = drain.last_end else { return Next::End };
         if end > self.now {
             self.schedule(end - self.now, Change::Look(node));
@@ -141,7 +144,7 @@ impl Timeline {
         Next::End
     }
 
-    pub(super) fn cordon(&mut self, node: usize, drain: &mut Drain) {
+    pub(super) fn cordon(&mut self, node: NodeId, drain: &mut Drain) {
         self.cluster.placement.nodes[node].is_out = true;
         self.stop_expecting(node);
         drain.is_cordoned = true;
@@ -161,6 +164,7 @@ impl Timeline {
             *known = Some(known.map_or(timeout, |known| known.min(timeout)));
         }
 
+        // Reserve the ready pods, as a run does.
         let unmoved = drain.pods.iter().copied().filter(|pod| !self.new_pods.contains_key(pod));
         let unmoved = self.cluster.ready_by_app(unmoved);
         for (app, ready) in self.cluster.ready_by_app(drain.pods.iter().copied()) {
@@ -189,9 +193,9 @@ impl Timeline {
     }
 
     /// Returns the applications whose pods leave a drained node before the others.
-    pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<usize> {
+    pub(super) fn first_to_go(&self, drain: &Drain) -> BTreeSet<AppId> {
         // By application, its ready pods on the node, and how many pods its budget can spare.
-        let mut budgeted: BTreeMap<usize, (u32, u32)> = BTreeMap::new();
+        let mut budgeted: BTreeMap<AppId, (u32, u32)> = BTreeMap::new();
         if drain.options.has_rounds && self.cluster.waits {
             for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
                 if pod.is_healthy()
@@ -212,14 +216,14 @@ impl Timeline {
     }
 
     /// Returns whether a pod waits because the applications in `first` go before it.
-    pub(super) fn yields(&self, pod: usize, first: &BTreeSet<usize>) -> bool {
+    pub(super) fn yields(&self, pod: PodId, first: &BTreeSet<AppId>) -> bool {
         let pod = &self.cluster.pods[pod];
         !first.is_empty() && !first.contains(&pod.app) && pod.is_healthy()
     }
 
     /// Evicts the pods that can leave now.
-    fn evict_round(&mut self, node: usize, drain: &mut Drain) {
-        let apps: Vec<usize> = drain.pods.iter().map(|pod| self.cluster.pods[*pod].app).collect();
+    fn evict_round(&mut self, node: NodeId, drain: &mut Drain) {
+        let apps: Vec<AppId> = drain.pods.iter().map(|pod| self.cluster.pods[*pod].app).collect();
         for app in &apps {
             if self.apps[*app].held_on.remove(&node) {
                 self.check_timeout(node, drain, *app, Pause::Budget);
@@ -227,6 +231,7 @@ impl Timeline {
         }
         drain.timed_since.get_or_insert(self.now);
 
+        // Try each pod. Those that stay return to the list.
         let answering = self.cluster.answering();
         let first = self.first_to_go(drain);
         let mut has_round_wait = false;
@@ -258,11 +263,13 @@ impl Timeline {
             self.due.insert(node);
         }
 
+        // Note since when the drain and the budgets wait.
         for app in apps {
             let state = &mut self.apps[app];
             state.held_since =
                 if state.held_on.is_empty() { None } else { state.held_since.or(Some(self.now)) };
         }
+
         // With both kinds of waits, the pod that the drain reports decides whether its timeout runs.
         if has_round_wait && (!has_budget_wait || self.pace == Pace::Fast) {
             drain.timed_since = None;
@@ -273,6 +280,7 @@ impl Timeline {
             drain.wait = Some(Wait::Applications { since: self.now });
         }
 
+        // Look again when the application of a remaining pod changes, or another one with the same budget.
         for pod in drain.pods.iter().map(|pod| &self.cluster.pods[*pod]) {
             let of_budgets = pod.budgets.iter().flat_map(|budget| &self.cluster.budgets[*budget].apps);
             for app in of_budgets.chain([&pod.app]) {
@@ -281,7 +289,7 @@ impl Timeline {
         }
     }
 
-    fn try_to_evict(&mut self, pod: usize, node: usize, drain: &mut Drain, answering: &[bool]) -> Attempt {
+    fn try_to_evict(&mut self, pod: PodId, node: NodeId, drain: &mut Drain, answering: &[bool]) -> Attempt {
         let mut successor = None;
         match self.decide(pod, drain) {
             Decision::Evict => {}
@@ -301,6 +309,7 @@ impl Timeline {
             Decision::Wait(None) | Decision::Delay => return Attempt::Kept,
         }
 
+        // The rules let the pod go, but the API can still refuse.
         let state = &self.cluster.pods[pod];
         if successor.is_none() && !self.cluster.allows(state, false) {
             self.records[drain.record].kept_by.extend(&state.budgets);
@@ -320,7 +329,7 @@ impl Timeline {
     }
 
     /// Asks the rules about a pod.
-    fn decide(&self, pod: usize, drain: &Drain) -> Decision {
+    fn decide(&self, pod: PodId, drain: &Drain) -> Decision {
         if !drain.options.has_rounds || !self.cluster.pods[pod].is_healthy() {
             return Decision::Evict;
         }
@@ -339,14 +348,14 @@ impl Timeline {
     }
 
     /// Returns whether the budgets of a pod let it go. An operator lifts its budget only while the application is complete.
-    pub(super) fn is_released(&self, pod: usize) -> bool {
+    pub(super) fn is_released(&self, pod: PodId) -> bool {
         let pod = &self.cluster.pods[pod];
         let is_complete = self.counts(pod.app).steady as usize >= self.cluster.apps[pod.app].need;
         self.cluster.allows(pod, is_complete)
     }
 
     /// Returns a node for a new pod that starts while the old one still runs on `node`.
-    fn node_for_successor(&mut self, pod: usize, node: usize, answering: &[bool]) -> Option<usize> {
+    fn node_for_successor(&mut self, pod: PodId, node: NodeId, answering: &[bool]) -> Option<NodeId> {
         if self.cluster.silent_webhook(pod, answering).is_some() {
             return None;
         }
@@ -359,12 +368,12 @@ impl Timeline {
     }
 
     /// Returns whether another drained node may run a pod of `node` after its return.
-    fn is_node_expected(&self, pod: usize, node: usize) -> bool {
+    fn is_node_expected(&self, pod: PodId, node: NodeId) -> bool {
         self.drained.keys().any(|other| *other != node && self.could_take(*other, pod))
     }
 
     /// Returns whether a node that the run has cordoned may run a pod after its return.
-    pub(super) fn could_take(&self, node: usize, pod: usize) -> bool {
+    pub(super) fn could_take(&self, node: NodeId, pod: PodId) -> bool {
         let state = &self.cluster.placement.nodes[node];
         state.is_out
             && state.comes_back
@@ -372,7 +381,7 @@ impl Timeline {
     }
 
     /// Records a pause if a drain has used its time. The run then continues as if a person had resumed it at once.
-    fn check_timeout(&mut self, node: usize, drain: &mut Drain, app: usize, cause: Pause) {
+    fn check_timeout(&mut self, node: NodeId, drain: &mut Drain, app: AppId, cause: Pause) {
         // Drains that wait for the same budget have no queue, so one of them can lose against all the others.
         let is_unlucky = self.pace == Pace::Slow && cause == Pause::Budget;
         let held_since = if is_unlucky { self.apps[app].held_since } else { None };
@@ -385,7 +394,7 @@ impl Timeline {
     }
 
     /// Returns whether an application lacks pods that the drain of a node has taken.
-    fn is_short(&self, app: usize, node: usize) -> bool {
+    fn is_short(&self, app: AppId, node: NodeId) -> bool {
         let counts = self.counts(app);
         let missing = counts.need.saturating_sub(counts.steady) as usize;
         if missing == 0 {
@@ -397,9 +406,9 @@ impl Timeline {
         of_others.sum::<usize>().saturating_sub(state.reserved) < missing
     }
 
-    fn continue_recovery(&mut self, node: usize, began: u64) -> Next {
+    fn continue_recovery(&mut self, node: NodeId, began: u64) -> Next {
         let pods = self.drained.get(&node).into_iter().flatten();
-        let apps: Vec<usize> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
+        let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
         if let Some(app) = apps.iter().find(|app| self.is_short(**app, node)) {
             return Next::Await(*app);
         }
@@ -413,6 +422,7 @@ impl Timeline {
             self.app_changed(app);
         }
 
+        // The drains that have given way to this node can start again.
         for (other, task) in &mut self.tasks {
             if let Some(drain) = &mut task.drain
                 && drain.follows == Some(node)

@@ -24,6 +24,7 @@ use engine::plan::{Step, StepId};
 use self::records::Record;
 pub(super) use self::stalls::BlockedPods;
 use super::cluster::Cluster;
+use super::ids::{AppId, DrainId, NodeId, PodId, index};
 use super::{DrainForecast, DrainStep, Pace, Turn, returned_node};
 
 /// How long Kubernetes needs to replace kube-proxy on one node. It takes one node at a time.
@@ -40,37 +41,37 @@ pub struct Timeline {
     added: usize,
     apps: Vec<AppState>,
     /// The pods that have replaced evicted ones.
-    new_pods: HashMap<usize, NewPod>,
+    new_pods: HashMap<PodId, NewPod>,
     /// The new pods that get their nodes at the end of this moment.
-    created: Vec<usize>,
+    created: Vec<PodId>,
     /// The new pods for which no node has room.
-    homeless: Vec<usize>,
+    homeless: Vec<PodId>,
     /// The new pods that a webhook refuses, because it does not answer.
-    refused: Vec<usize>,
+    refused: Vec<PodId>,
     /// The steps that wait for pods, by their node.
-    tasks: BTreeMap<usize, Task>,
+    tasks: BTreeMap<NodeId, Task>,
     /// The step of the plan for each of these tasks.
-    steps: HashMap<usize, StepId>,
+    steps: HashMap<NodeId, StepId>,
     /// The nodes whose step may be able to continue now.
-    due: BTreeSet<usize>,
+    due: BTreeSet<NodeId>,
     /// The nodes whose step looks again when another node is back.
-    awaiting_room: BTreeSet<usize>,
+    awaiting_room: BTreeSet<NodeId>,
     /// One record for each drain, in the order in which they have begun.
     records: Vec<Record>,
     /// The record of each node whose applications have not recovered yet.
-    last_records: HashMap<usize, usize>,
+    last_records: HashMap<NodeId, DrainId>,
     /// The evicted pods, each after its time.
-    evictions: Vec<(u64, usize)>,
+    evictions: Vec<(u64, PodId)>,
     /// The nodes whose lane is open, and whose drain has not begun, each with its ready pods by application.
-    expected: HashMap<usize, BTreeMap<usize, usize>>,
+    expected: HashMap<NodeId, BTreeMap<AppId, usize>>,
     /// The pods that were on each drained node, until its applications have recovered.
-    drained: HashMap<usize, Vec<usize>>,
+    drained: HashMap<NodeId, Vec<PodId>>,
     /// When kube-proxy has its new version on all nodes.
     proxies_at: u64,
     /// When the last pod that is starting will be Ready, of those for which a run waits.
     all_ready_at: u64,
     /// The nodes whose task has just ended.
-    ended: Vec<usize>,
+    ended: Vec<NodeId>,
     seen: Seen,
 }
 
@@ -85,9 +86,9 @@ pub struct Seen {
     /// One entry for each application of the cluster.
     pub(super) apps: Vec<AppSeen>,
     /// The nodes at which the run pauses, by application and cause.
-    pub(super) pauses: BTreeMap<(usize, Pause), Vec<usize>>,
+    pub(super) pauses: BTreeMap<(AppId, Pause), Vec<NodeId>>,
     /// The applications whose new pod has started before the old one was evicted.
-    pub(super) surged: BTreeSet<usize>,
+    pub(super) surged: BTreeSet<AppId>,
     /// The most nodes that were drained or recovering at the same time.
     pub(super) most_nodes: usize,
 }
@@ -98,7 +99,7 @@ pub(super) struct AppSeen {
     /// The lowest number of ready pods.
     pub(super) lowest: usize,
     /// When it first had this number, and the node whose drain was the cause.
-    pub(super) first: Option<(u64, usize)>,
+    pub(super) first: Option<(u64, NodeId)>,
     /// How long it had this number, in total.
     pub(super) lasts: u64,
     /// Whether it still lacks pods that find no node when the run ends.
@@ -117,7 +118,7 @@ pub(super) struct AppSeen {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Timeout {
     pub(super) ms: u64,
-    pub(super) node: usize,
+    pub(super) node: NodeId,
 }
 
 /// Why a run pauses.
@@ -138,16 +139,16 @@ pub(super) enum Pause {
 #[derive(Clone, Copy)]
 enum Change {
     /// The controller creates the pod that replaces an evicted one.
-    Created(usize),
+    Created(PodId),
     /// The scheduler looks for nodes for the pods that have just been created.
     Scheduled,
-    Ready(usize),
+    Ready(PodId),
     /// The pod has been Ready for long enough to count.
-    Steady(usize),
+    Steady(PodId),
     /// An evicted pod of this application has ended.
-    Ended(usize),
+    Ended(AppId),
     /// The step of this node looks again.
-    Look(usize),
+    Look(NodeId),
 }
 
 /// The numbers of an application, besides those that [`Cluster`] has.
@@ -163,17 +164,21 @@ struct AppState {
     /// The ready pods on nodes whose drain begins soon.
     expected: usize,
     /// How many ready pods each drained node takes.
-    taken: BTreeMap<usize, usize>,
+    taken: BTreeMap<NodeId, usize>,
     changed_at: u64,
     /// Since when it has its lowest number of ready pods.
     lowest_since: Option<u64>,
     /// Since when its budget keeps pods of some drain without a break.
     held_since: Option<u64>,
     /// The nodes on which its budget keeps pods.
-    held_on: BTreeSet<usize>,
+    held_on: BTreeSet<NodeId>,
     /// The nodes whose step looks again when these numbers change.
-    waiting: BTreeSet<usize>,
+    waiting: BTreeSet<NodeId>,
 }
+
+index!(Vec<AppState>, AppId => AppState);
+index!(Vec<AppSeen>, AppId => AppSeen);
+index!(Vec<Record>, DrainId => Record);
 
 #[derive(Clone, Copy, Default)]
 struct NewPod {
@@ -188,7 +193,7 @@ struct NewPod {
 #[derive(Clone, Copy)]
 struct Eviction {
     at: u64,
-    record: usize,
+    record: DrainId,
 }
 
 /// A step that waits for pods.
@@ -197,12 +202,12 @@ struct Task {
     /// `None` for the wait after the return of the node.
     drain: Option<Drain>,
     /// The application for which it waits.
-    awaited: Option<usize>,
+    awaited: Option<AppId>,
 }
 
 impl Task {
     /// Returns the place of its drain among all drains. A recovery has none.
-    fn place(&self) -> Option<usize> {
+    fn place(&self) -> Option<DrainId> {
         self.drain.as_ref().map(|drain| drain.record)
     }
 }
@@ -210,20 +215,20 @@ impl Task {
 #[derive(Default)]
 struct Drain {
     options: DrainStep,
-    /// The index of its record.
-    record: usize,
+    /// Its record.
+    record: DrainId,
     is_cordoned: bool,
     /// The pods that it has not evicted yet.
-    pods: Vec<usize>,
+    pods: Vec<PodId>,
     wait: Option<Wait>,
     /// When its last round was.
     last_round: Option<u64>,
     /// When the last evicted pod has ended, and its application.
-    last_end: Option<(u64, usize)>,
+    last_end: Option<(u64, AppId)>,
     /// Since when its timeout runs. It does not run while kup itself waits for new pods.
     timed_since: Option<u64>,
     /// The node that must be back before this drain starts again, after it has given way.
-    follows: Option<usize>,
+    follows: Option<NodeId>,
 }
 
 /// What keeps a drain from evicting its next pod.
@@ -245,7 +250,7 @@ impl Timeline {
             ..Timeline::default()
         };
 
-        for id in 0..timeline.cluster.pods.len() {
+        for id in (0..timeline.cluster.pods.len()).map(PodId) {
             let pod = &timeline.cluster.pods[id];
             if pod.node.is_none() && pod.is_replaced {
                 timeline.add_homeless(id);
@@ -260,12 +265,14 @@ impl Timeline {
         self.stop_expecting(node);
         if is_open {
             let pods = self.cluster.ready_by_app(self.cluster.placement.nodes[node].pods.iter().copied());
-            pods.iter().for_each(|(app, pods)| self.apps[*app].expected += pods);
+            for (app, ready) in &pods {
+                self.apps[*app].expected += ready;
+            }
             self.expected.insert(node, pods);
         }
     }
 
-    fn stop_expecting(&mut self, node: usize) {
+    fn stop_expecting(&mut self, node: NodeId) {
         for (app, pods) in self.expected.remove(&node).unwrap_or_default() {
             self.apps[app].expected -= pods;
         }
@@ -273,7 +280,7 @@ impl Timeline {
 
     /// Begins a step. Returns true if the pods decide when it ends; [`Timeline::advance`] then returns it.
     pub fn begin(&mut self, id: StepId, step: &Step) -> bool {
-        let drained = Name::Drained.subject_in(&step.ensures).filter(|_| step.changes());
+        let drained = if step.changes() { Name::Drained.subject_in(&step.ensures) } else { None };
         let node = drained.or(step.recovered_node()).and_then(|node| self.cluster.placement.node(node));
         let Some(node) = node.filter(|node| !self.tasks.contains_key(node)) else { return false };
 
@@ -287,12 +294,12 @@ impl Timeline {
         true
     }
 
-    fn begin_drain(&mut self, node: usize, options: DrainStep) {
+    fn begin_drain(&mut self, node: NodeId, options: DrainStep) {
         let name = self.cluster.placement.name(node).to_string();
         let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };
         self.seen.turns.push(turn);
 
-        let record = self.records.len();
+        let record = DrainId(self.records.len());
         self.last_records.insert(node, record);
         self.records.push(Record {
             forecast: DrainForecast {
@@ -313,13 +320,13 @@ impl Timeline {
         self.due.insert(node);
     }
 
-    fn begin_recovery(&mut self, node: usize) {
+    fn begin_recovery(&mut self, node: NodeId) {
         self.tasks.insert(node, Task { began: self.now, drain: None, awaited: None });
         self.due.insert(node);
     }
 
     /// Returns a node to service. A new node with the same name is not cordoned.
-    fn return_node(&mut self, node: usize, is_new: bool) {
+    fn return_node(&mut self, node: NodeId, is_new: bool) {
         let name = self.cluster.placement.name(node).to_string();
         self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
         self.cluster.placement.nodes[node].comes_back |= is_new;
@@ -349,6 +356,7 @@ impl Timeline {
             let nodes = self.cluster.placement.nodes.len() as u64;
             self.proxies_at = self.now + self.pace.of_step(nodes * PROXY_PER_NODE);
         }
+
         let Some((name, is_new)) = returned_node(step) else { return };
         if let Some(node) = self.cluster.placement.node(name) {
             self.return_node(node, is_new);
@@ -367,13 +375,14 @@ impl Timeline {
     }
 
     /// Lets the time pass. Returns the nodes whose task has ended.
-    fn pass_until(&mut self, now: u64) -> Vec<usize> {
+    fn pass_until(&mut self, now: u64) -> Vec<NodeId> {
         while let Some(entry) = self.changes.first_entry().filter(|entry| entry.key().0 <= now) {
             let ((at, _), change) = entry.remove_entry();
             self.now = at;
             self.apply(change);
         }
         self.now = now;
+
         while !self.due.is_empty() {
             // If drains compete for a budget, the one that has begun first asks first.
             let mut due = Vec::from_iter(self.due.iter().copied());

@@ -2,15 +2,16 @@
 
 use super::{Change, Drain, Eviction, NewPod, Timeline};
 use crate::drain_forecast::DrainVerdict;
+use crate::drain_forecast::ids::{AppId, DrainId, NodeId, PodId};
 
 impl Timeline {
     /// Evicts a pod from a node. `successor` is the node of a new pod that takes over before this one ends. `answering` are the
     /// webhooks that answered before this round of evictions.
     pub(super) fn evict(
         &mut self,
-        pod: usize,
-        node: usize,
-        successor: Option<usize>,
+        pod: PodId,
+        node: NodeId,
+        successor: Option<NodeId>,
         drain: &mut Drain,
         answering: &[bool],
     ) {
@@ -22,6 +23,7 @@ impl Timeline {
         let grace = drain.options.grace.unwrap_or(state.grace);
         let mut stop = self.pace.of_stop(grace * 1000);
 
+        // The new pod takes the place of the old one, which may itself be new.
         let eviction = Some(Eviction { at: self.now, record: drain.record });
         let old = self.new_pods.insert(pod, NewPod { eviction, ..NewPod::default() }).unwrap_or_default();
         self.apps[app].starting -= usize::from(old.ready_at.is_some());
@@ -61,7 +63,7 @@ impl Timeline {
     }
 
     /// Adds the eviction of a pod to the record of its drain, if the pod is lost or leaves its application short.
-    fn note_eviction(&mut self, pod: usize, record: usize) {
+    fn note_eviction(&mut self, pod: PodId, record: DrainId) {
         let state = &self.cluster.pods[pod];
         let app = state.app;
         let counts = &self.cluster.apps[app];
@@ -81,14 +83,14 @@ impl Timeline {
     }
 
     /// Notes that a pod is not on a cordoned node any more.
-    pub(super) fn release(&mut self, pod: usize) {
+    pub(super) fn release(&mut self, pod: PodId) {
         let pod = &self.cluster.pods[pod];
         let reserved = &mut self.apps[pod.app].reserved;
         *reserved = reserved.saturating_sub(usize::from(pod.is_healthy()));
     }
 
     /// Returns a node to service, where some of the waiting pods then start.
-    pub(super) fn reopen(&mut self, node: usize) {
+    pub(super) fn reopen(&mut self, node: NodeId) {
         let state = &mut self.cluster.placement.nodes[node];
         state.is_out = !state.comes_back;
         self.due.append(&mut self.awaiting_room);
@@ -118,12 +120,14 @@ impl Timeline {
                 self.apps[app].ending -= 1;
                 self.app_changed(app);
             }
-            Change::Look(node) => _ = self.due.insert(node),
+            Change::Look(node) => {
+                self.due.insert(node);
+            }
         }
     }
 
     /// Creates a new pod, unless a webhook refuses it. It gets its node after all evictions of this moment.
-    fn create(&mut self, pod: usize, answering: &[bool]) {
+    fn create(&mut self, pod: PodId, answering: &[bool]) {
         if self.cluster.silent_webhook(pod, answering).is_some() {
             self.refused.push(pod);
             return self.note_waiting(pod);
@@ -149,7 +153,7 @@ impl Timeline {
     }
 
     /// Starts a new pod on a node. Returns false if no node has room.
-    pub(super) fn place(&mut self, pod: usize) -> bool {
+    pub(super) fn place(&mut self, pod: PodId) -> bool {
         let node = self.cluster.placement.find(&self.cluster.pods[pod].demand);
         match node {
             Some(node) => self.start(pod, node),
@@ -158,12 +162,12 @@ impl Timeline {
         node.is_some()
     }
 
-    pub(super) fn add_homeless(&mut self, pod: usize) {
+    pub(super) fn add_homeless(&mut self, pod: PodId) {
         self.homeless.push(pod);
         self.apps[self.cluster.pods[pod].app].homeless += 1;
     }
 
-    pub(super) fn take_homeless(&mut self) -> Vec<usize> {
+    pub(super) fn take_homeless(&mut self) -> Vec<PodId> {
         for pod in &self.homeless {
             self.apps[self.cluster.pods[*pod].app].homeless -= 1;
         }
@@ -171,7 +175,7 @@ impl Timeline {
     }
 
     /// Adds why a new pod cannot start to the record of the drain that has evicted the old one.
-    fn note_waiting(&mut self, pod: usize) {
+    fn note_waiting(&mut self, pod: PodId) {
         let Some(Eviction { record, .. }) = self.new_pods.get(&pod).and_then(|new| new.eviction) else {
             return;
         };
@@ -188,18 +192,18 @@ impl Timeline {
     }
 
     /// Returns why a new pod cannot start.
-    pub(super) fn why_waiting(&self, pod: usize) -> String {
+    pub(super) fn why_waiting(&self, pod: PodId) -> String {
         match self.cluster.silent_webhook(pod, &self.cluster.answering()) {
             Some(webhook) => no_answer(webhook),
             None => self.cluster.placement.why_none(&self.cluster.pods[pod].demand),
         }
     }
 
-    fn start_time(&self, app: usize) -> u64 {
+    fn start_time(&self, app: AppId) -> u64 {
         self.pace.of_start(self.cluster.apps[app].start_ms())
     }
 
-    fn start(&mut self, pod: usize, node: usize) {
+    fn start(&mut self, pod: PodId, node: NodeId) {
         let app = self.cluster.pods[pod].app;
         let time = self.start_time(app);
         self.cluster.start(pod, node);
@@ -213,7 +217,7 @@ impl Timeline {
         self.app_changed(app);
     }
 
-    fn become_ready(&mut self, pod: usize) {
+    fn become_ready(&mut self, pod: PodId) {
         let new = self.new_pods.entry(pod).or_default();
         // Another drain can have evicted it during its start.
         if new.ready_at.take_if(|at| *at == self.now).is_none() {
@@ -243,6 +247,7 @@ impl Timeline {
         }
         self.app_changed(app);
 
+        // The pod may answer a webhook that has refused other pods.
         if !self.refused.is_empty() {
             let answering = self.cluster.answering();
             for pod in std::mem::take(&mut self.refused) {
@@ -252,7 +257,7 @@ impl Timeline {
     }
 
     /// Records the ready pods of an application after an eviction from a node.
-    fn note_loss(&mut self, app: usize, node: usize) {
+    fn note_loss(&mut self, app: AppId, node: NodeId) {
         let ready = self.cluster.apps[app].ready;
         let seen = &mut self.seen.apps[app];
         if ready < seen.lowest {
@@ -266,7 +271,7 @@ impl Timeline {
     }
 
     /// Wakes the steps that wait for an application.
-    pub(super) fn app_changed(&mut self, app: usize) {
+    pub(super) fn app_changed(&mut self, app: AppId) {
         let state = &mut self.apps[app];
         let counts = &self.cluster.apps[app];
         if counts.ready >= counts.need && state.reserved == 0 {

@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 
 use super::Timeline;
 use crate::drain_forecast::cluster::Cluster;
+use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use crate::drain_forecast::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage};
 use crate::node::drain::filters::{ALLOW_EMPTYDIR, ALLOW_UNMANAGED};
 
@@ -22,7 +23,7 @@ const LONG_WAIT: u64 = 60_000;
 pub(super) struct Record {
     /// Its `ms` has only the waits for budgets until the timeline ends.
     pub(super) forecast: DrainForecast,
-    pub(super) node: usize,
+    pub(super) node: NodeId,
     /// Whether the node takes pods again after this drain.
     pub(super) comes_back: bool,
     pub(super) timeout: u64,
@@ -31,13 +32,13 @@ pub(super) struct Record {
     /// The longest start of a pod that has started before the old one was evicted.
     pub(super) surge_ms: u64,
     /// The budgets that have kept pods on the node.
-    pub(super) kept_by: BTreeSet<usize>,
+    pub(super) kept_by: BTreeSet<BudgetId>,
     /// The last application for which kup has waited.
-    pub(super) awaited: Option<usize>,
+    pub(super) awaited: Option<AppId>,
     /// The application at which the run pauses, because its pods find no node.
-    pub(super) paused_by: Option<usize>,
+    pub(super) paused_by: Option<AppId>,
     /// The shortages by application.
-    pub(super) short: IndexMap<usize, Shortage>,
+    pub(super) short: IndexMap<AppId, Shortage>,
 }
 
 impl Record {
@@ -56,7 +57,7 @@ impl Record {
     }
 
     /// Records the pods that the drain refuses before its first eviction.
-    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[usize], options: &DrainStep) {
+    pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[PodId], options: &DrainStep) {
         let rules = [(options.emptydir, ALLOW_EMPTYDIR), (options.unmanaged, ALLOW_UNMANAGED)];
         for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
             for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
@@ -117,7 +118,7 @@ impl Record {
 
 impl Timeline {
     /// Records that an application is short of pods during a drain, and returns this shortage.
-    pub(super) fn note_shortage(&mut self, record: usize, app: usize) -> &mut Shortage {
+    pub(super) fn note_shortage(&mut self, record: DrainId, app: AppId) -> &mut Shortage {
         let counts = &self.cluster.apps[app];
         let shortage = self.records[record].short.entry(app).or_insert_with(|| Shortage {
             application: counts.name.clone(),
@@ -140,7 +141,7 @@ impl Timeline {
 
     /// Finds the applications that are still short of pods after the run, because a drained node stays cordoned.
     fn note_cordoned(&mut self) {
-        let mut cordoned: BTreeMap<usize, String> = BTreeMap::new();
+        let mut cordoned: BTreeMap<NodeId, String> = BTreeMap::new();
         for record in &self.records {
             if !self.cluster.placement.nodes[record.node].comes_back {
                 cordoned.insert(record.node, record.forecast.node.clone());

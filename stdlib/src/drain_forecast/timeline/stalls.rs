@@ -8,6 +8,7 @@ use super::{Drain, Pause, Timeline};
 use crate::drain_forecast::DrainVerdict;
 use crate::drain_forecast::budget::Loosening;
 use crate::drain_forecast::cluster::{Cluster, existing};
+use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 
 /// The fix for a virtual machine that has no node to migrate to.
 const NO_TARGET: &str = "add a node that can run it, or stop it before the drain";
@@ -15,9 +16,9 @@ const NO_TARGET: &str = "add a node that can run it, or stop it before the drain
 /// Pods that the same budgets keep on a node for ever.
 #[derive(Clone, Debug)]
 pub(in crate::drain_forecast) struct BlockedPods {
-    /// The index of the drain.
-    pub(in crate::drain_forecast) drain: usize,
-    pub(in crate::drain_forecast) budgets: Vec<usize>,
+    /// The drain that they block.
+    pub(in crate::drain_forecast) drain: DrainId,
+    pub(in crate::drain_forecast) budgets: Vec<BudgetId>,
     /// Why the budgets do not release them.
     pub(in crate::drain_forecast) text: String,
     /// The webhook without which no new pod can replace them.
@@ -68,14 +69,14 @@ impl Timeline {
         self.due.insert(node);
     }
 
-    pub(super) fn note_pause(&mut self, app: usize, cause: Pause, node: usize) {
+    pub(super) fn note_pause(&mut self, app: AppId, cause: Pause, node: NodeId) {
         self.seen.pauses.entry((app, cause)).or_default().push(node);
     }
 
     /// Returns the node whose step most probably keeps the others waiting.
-    fn stalled_node(&self) -> Option<usize> {
+    fn stalled_node(&self) -> Option<NodeId> {
         let pods = &self.cluster.pods;
-        let without_room: BTreeSet<&[usize]> =
+        let without_room: BTreeSet<&[BudgetId]> =
             self.homeless.iter().map(|pod| pods[*pod].budgets.as_slice()).collect();
 
         let mut ranked = Vec::new();
@@ -95,15 +96,15 @@ impl Timeline {
     }
 
     /// Returns the pods of a drain, without those that only wait for others to go first.
-    fn stuck_pods(&self, drain: &Drain) -> Vec<usize> {
+    fn stuck_pods(&self, drain: &Drain) -> Vec<PodId> {
         let first = self.first_to_go(drain);
         drain.pods.iter().copied().filter(|pod| !self.yields(*pod, &first)).collect()
     }
 
     /// Records why a drain keeps its pods, and moves them to a node that no drain reaches.
-    fn remove_kept_pods(&mut self, node: usize, drain: &mut Drain) {
+    fn remove_kept_pods(&mut self, node: NodeId, drain: &mut Drain) {
         let stuck = self.stuck_pods(drain);
-        let mut by_budgets: BTreeMap<Vec<usize>, Vec<usize>> = BTreeMap::new();
+        let mut by_budgets: BTreeMap<Vec<BudgetId>, Vec<PodId>> = BTreeMap::new();
         let mut pauses = BTreeSet::new();
         for id in &stuck {
             let pod = &self.cluster.pods[*id];
@@ -144,14 +145,14 @@ impl Timeline {
     }
 
     /// Describes the pods that some budgets keep on the node of a drain.
-    fn blocked_pods(&mut self, drain: &Drain, budgets: Vec<usize>, pods: &[usize]) -> BlockedPods {
+    fn blocked_pods(&mut self, drain: &Drain, budgets: Vec<BudgetId>, pods: &[PodId]) -> BlockedPods {
         let loosening = match existing(&self.cluster.budgets, &budgets)[..] {
             [budget] => Some(self.loosening(budget, drain, pods)),
             _ => None,
         };
 
         let cluster = &self.cluster;
-        let is_own = |pod: &&usize| cluster.pods[**pod].budgets.iter().any(|budget| budgets.contains(budget));
+        let is_own = |pod: &&PodId| cluster.pods[**pod].budgets.iter().any(|budget| budgets.contains(budget));
         let homeless = self.homeless.iter().find(is_own);
         let refused = self.refused.iter().find(is_own);
         // A webhook that did not answer before the run refuses all new pods, and has perhaps refused some already.
@@ -175,7 +176,7 @@ impl Timeline {
         };
 
         let could_surge =
-            |pod: &usize| cluster.surges(*pod, true) && !cluster.surges(*pod, drain.options.surge);
+            |pod: &PodId| cluster.surges(*pod, true) && !cluster.surges(*pod, drain.options.surge);
         BlockedPods {
             drain: drain.record,
             text,
@@ -189,7 +190,7 @@ impl Timeline {
     }
 
     /// Returns the smallest change with which a budget releases some pods of a drain.
-    fn loosening(&mut self, budget: usize, drain: &Drain, pods: &[usize]) -> Loosening {
+    fn loosening(&mut self, budget: BudgetId, drain: &Drain, pods: &[PodId]) -> Loosening {
         let has_unready = pods.iter().any(|pod| !self.cluster.pods[*pod].is_ready);
         if !pods.iter().any(|pod| self.cluster.pods[*pod].is_ready) {
             return Loosening { budget, needed: None, frees_unready: true };
@@ -207,17 +208,18 @@ impl Timeline {
 
     /// Returns how many pods of a budget are healthy after the current drains, before a node is back, and whether one of the
     /// drained pods finds another node. If there is too little room, other pods get it.
-    fn worst_case(&mut self, budget: usize, drain: &Drain) -> (i32, bool) {
+    fn worst_case(&mut self, budget: BudgetId, drain: &Drain) -> (i32, bool) {
         let all = &self.cluster.pods;
         let record = &self.records[drain.record];
         let others = self.tasks.values().filter_map(|task| task.drain.as_ref());
         let kept = drain.pods.iter().chain(others.flat_map(|other| &other.pods));
-        let mut own: Vec<usize> = kept.copied().filter(|pod| all[*pod].counts_for(budget)).collect();
+        let mut own: Vec<PodId> = kept.copied().filter(|pod| all[*pod].counts_for(budget)).collect();
         // Pods that never share a node can leave one after the other: the next drain waits until this node is back.
         if record.comes_back && own.iter().all(|pod| self.cluster.apps[all[*pod].app].is_apart) {
             own.retain(|pod| drain.pods.contains(pod));
         }
 
+        // Add the pods that have moved since this drain began, because they could have found no room.
         let since = self.evictions.partition_point(|(at, _)| *at < record.forecast.at);
         let mut moved = BTreeSet::new();
         for (_, pod) in &self.evictions[since..] {
@@ -229,7 +231,7 @@ impl Timeline {
         }
 
         // A waiting pod could have got the node of a moved one.
-        let mut order: Vec<usize> = Vec::new();
+        let mut order: Vec<PodId> = Vec::new();
         if !moved.is_empty() {
             order.extend(self.homeless.iter().copied().filter(|pod| !all[*pod].counts_for(budget)));
         }
@@ -259,7 +261,8 @@ impl Timeline {
 
         let Some(((first, pod), others)) = kept.split_first() else { return false };
         let others = others.iter().map(|(node, _)| *node).filter(|node| self.could_take(*node, *pod));
-        let others: Vec<usize> = others.collect();
+        let others: Vec<NodeId> = others.collect();
+
         for node in &others {
             let Some(task) = self.tasks.get_mut(node) else { continue };
             let Some(drain) = &mut task.drain else { continue };

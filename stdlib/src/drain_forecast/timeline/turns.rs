@@ -3,11 +3,12 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 
 use super::{Seen, Timeline};
+use crate::drain_forecast::ids::NodeId;
 use crate::drain_forecast::{Cluster, Pace, Turn};
 
 /// A drain with the return of its node, or a return without a drain.
 struct Lane<'t> {
-    node: usize,
+    node: NodeId,
     first: &'t Turn,
     back: Option<&'t Turn>,
     /// How many lanes must have closed before it opens.
@@ -24,9 +25,9 @@ struct OpenLane<'t> {
 struct Lanes<'t> {
     timeline: Timeline,
     waiting: VecDeque<Lane<'t>>,
-    open: HashMap<usize, OpenLane<'t>>,
+    open: HashMap<NodeId, OpenLane<'t>>,
     /// When each empty node returns.
-    returns: BTreeSet<(u64, usize)>,
+    returns: BTreeSet<(u64, NodeId)>,
     closed: usize,
     /// How much later than planned the last lane has opened.
     late: u64,
@@ -55,7 +56,7 @@ impl Cluster {
     /// Pairs each drain with the return of its node.
     fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
         let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
-        let mut drained: HashMap<usize, usize> = HashMap::new();
+        let mut drained: HashMap<NodeId, usize> = HashMap::new();
         let mut returned = 0;
         for turn in turns {
             let Some(node) = self.placement.node(&turn.node) else { continue };
