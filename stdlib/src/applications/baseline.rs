@@ -95,7 +95,9 @@ impl State {
     }
 
     fn unready_in_service(&self, index: WorkloadId, left_out: &[String]) -> impl Iterator<Item = &Pod> {
-        self.pods.unready(index).filter(move |pod| left_out.iter().all(|node| node != self.pods.node_of(pod)))
+        self.pods
+            .unready(index)
+            .filter(move |pod| left_out.iter().all(|node| Some(node.as_str()) != self.pods.node_of(pod)))
     }
 
     fn obstacle_of(&mut self, name: &str, reason: String, left_out: &[String], now: Duration) -> Obstacle {
@@ -106,7 +108,7 @@ impl State {
 
         let pod =
             self.unready_in_service(index, left_out).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
-        let pod = pod.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).to_string()));
+        let pod = pod.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
         Obstacle { reason: reason.into(), pod: pod.or(obstacle.pod), ..obstacle }
     }
 }

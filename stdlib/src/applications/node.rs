@@ -134,7 +134,7 @@ impl Watch {
             };
 
             if self.is_wanted(name, pod.is_some()).await? {
-                let pod = pod.map(|pod| (pod.name.to_string(), node.to_string()));
+                let pod = pod.map(|pod| (pod.name.to_string(), Some(node.to_string())));
                 return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));
             }
         }

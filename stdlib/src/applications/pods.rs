@@ -47,7 +47,7 @@ pub(super) struct Pods {
     pub(super) workloads: IndexMap<String, Workload>,
     /// The index of the workload of each controller, by its UID.
     owners: HashMap<String, WorkloadId>,
-    /// The nodes by name. The pods without a node have the empty name.
+    /// The nodes by name.
     nodes: IndexMap<String, NodePods>,
     /// The pods that each noted node takes from its workloads.
     taken: HashMap<String, BTreeMap<String, u32>>,
@@ -67,7 +67,8 @@ struct NodePods {
 pub(super) struct Pod {
     pub(super) name: Arc<str>,
     pub(super) workload: WorkloadId,
-    node: usize,
+    /// The place of its node in [`Pods::nodes`], if it has one.
+    node: Option<usize>,
     /// Since when it is Ready. `None` if it is not, or is ending.
     pub(super) ready_since: Option<Duration>,
     pub(super) is_ending: bool,
@@ -205,9 +206,10 @@ impl Pods {
         self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
     }
 
-    /// Returns the node of a pod; empty if it has none.
-    pub(super) fn node_of(&self, pod: &Pod) -> &str {
-        self.nodes.get_index(pod.node).map_or("", |(name, _)| name)
+    /// Returns the node of a pod, if it has one.
+    pub(super) fn node_of(&self, pod: &Pod) -> Option<&str> {
+        let (name, _) = self.nodes.get_index(pod.node?)?;
+        Some(name.as_str())
     }
 
     /// Returns the workload with a name.
@@ -325,7 +327,7 @@ impl Pods {
         Pod {
             name: old.map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
             workload,
-            node: self.index_of_node(&spec.node_name),
+            node: if spec.node_name.is_empty() { None } else { Some(self.index_of_node(&spec.node_name)) },
             ready_since,
             is_ending,
             is_homeless: status
@@ -347,10 +349,13 @@ impl Pods {
     }
 
     fn insert(&mut self, uid: Arc<str>, pod: Pod) {
-        let node = &mut self.nodes[pod.node];
-        let workload = &mut self.workloads[pod.workload];
-        node.uids.insert(uid.clone());
+        let mut is_reserved = false;
+        if let Some(node) = pod.node {
+            self.nodes[node].uids.insert(uid.clone());
+            is_reserved = self.nodes[node].is_reserved;
+        }
 
+        let workload = &mut self.workloads[pod.workload];
         if pod.is_ending {
             workload.ending += 1;
         } else {
@@ -359,7 +364,7 @@ impl Pods {
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving += 1,
             Some(since) => {
-                workload.reserved += u32::from(node.is_reserved);
+                workload.reserved += u32::from(is_reserved);
                 *workload.ready_since.entry(since).or_default() += 1;
             }
             None if pod.is_ending => {}
@@ -372,10 +377,13 @@ impl Pods {
 
     fn remove(&mut self, uid: &str) -> Option<Pod> {
         let pod = self.by_uid.remove(uid)?;
-        let node = &mut self.nodes[pod.node];
-        let workload = &mut self.workloads[pod.workload];
-        node.uids.remove(uid);
+        let mut is_reserved = false;
+        if let Some(node) = pod.node {
+            self.nodes[node].uids.remove(uid);
+            is_reserved = self.nodes[node].is_reserved;
+        }
 
+        let workload = &mut self.workloads[pod.workload];
         if pod.is_ending {
             workload.ending -= 1;
         } else {
@@ -384,7 +392,7 @@ impl Pods {
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving -= 1,
             Some(since) => {
-                workload.reserved -= u32::from(node.is_reserved);
+                workload.reserved -= u32::from(is_reserved);
                 if let Some(pods @ 2..) = workload.ready_since.remove(&since) {
                     workload.ready_since.insert(since, pods - 1);
                 }

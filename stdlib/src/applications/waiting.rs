@@ -47,7 +47,7 @@ pub(super) struct Obstacle {
     pub(super) place: String,
     pub(super) reason: Reason,
     /// The name and the node of a pod that can show the cause. It is in the namespace of the place.
-    pub(super) pod: Option<(String, String)>,
+    pub(super) pod: Option<(String, Option<String>)>,
     /// When it last made progress.
     pub(super) since: Duration,
     /// Its own time limit, if that is longer than the usual one.
@@ -177,7 +177,7 @@ impl Watch {
             // Most pods start within seconds, and need no explanation.
             let pod =
                 if stalled >= SHOWN_FOR.min(limit) { self.read_pod(namespace, name).await } else { None };
-            let on = if its_node.is_empty() { String::new() } else { format!(" on {its_node}") };
+            let on = its_node.as_ref().map(|its_node| format!(" on {its_node}")).unwrap_or_default();
             let unready = match &pod {
                 Some(pod) => blame::unready(&self.session, pod).await,
                 None => None,
@@ -205,7 +205,7 @@ impl Watch {
         }
 
         // A pod that finds no other node needs the one that is drained.
-        let is_homeless = obstacle.pod.as_ref().is_some_and(|(_, its_node)| its_node.is_empty());
+        let is_homeless = obstacle.pod.as_ref().is_some_and(|(_, its_node)| its_node.is_none());
         let is_drained = self.state().notes.nodes.get(node).is_some_and(|note| !note.is_back);
         if is_homeless
             && is_drained

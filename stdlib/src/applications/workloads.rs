@@ -126,7 +126,7 @@ impl State {
 
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
-        let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).to_string()));
+        let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
 
         let ready = count(available, "ready pod");
         let has = if available >= need && size > 1 {
