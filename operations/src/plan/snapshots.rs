@@ -9,8 +9,12 @@ use engine::claim::Name;
 use super::planning::Planned;
 use crate::files::paths::normalized;
 
-/// Returns a warning if a plan saves a snapshot in a work tree.
+/// Returns a warning if a plan saves a snapshot in a work tree. A simulation writes no file.
 pub fn warning(planned: &Planned) -> Option<String> {
+    if planned.cluster.simulated {
+        return None;
+    }
+
     let saves =
         planned.plan.steps.iter().filter(|step| step.work.is_wanted() && Name::Snapshot.is_in(&step.ensures));
     let folders: BTreeSet<&str> = saves.filter_map(|step| step.args.get("into")?.as_text()).collect();
