@@ -41,6 +41,8 @@ pub enum Notice<'a> {
     RequestKept,
     /// A connection to a node works, but has a problem.
     SshWarning { text: &'a str },
+    /// sudo needs a password on these nodes, so kup asks the caller for it.
+    PasswordNeeded { nodes: &'a [String] },
     /// sudo has refused the password of the caller, so kup needs it again.
     WrongPassword,
     /// A simulation has an answer for a command line that the plan does not have.

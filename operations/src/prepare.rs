@@ -1,7 +1,10 @@
 //! The way from a request to a rehearsed plan: connects, plans and rehearses.
 
+use runtime::port::Ports;
+
 use crate::environment::simulation::Simulation;
 use crate::environment::{Environment, sudo};
+use crate::options::RunOptions;
 use crate::plan::params::Given;
 use crate::plan::planning::{Planned, Refusal};
 use crate::plan::request::RunRequest;
@@ -10,24 +13,61 @@ use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
 use crate::{Context, Result};
 
-/// Makes the plan, and rehearses it. This must be called inside the runtime of the environment.
-///
-/// The verdict also needs [`crate::plan::forecast::forecast`]. That can take long, so a caller can name the cluster first.
-pub async fn prepare(cx: &Context, request: &RunRequest, given: &Given) -> Result<Planned> {
-    let (planned, cluster) = loop {
-        let (ports, cluster) = request.environment.connect_named(cx).await?;
-        match request.plan_with(&ports, given).await {
-            Err(Refusal::Sudo(_)) if sudo::asks_again(cx) => {}
-            planned => break (planned, cluster),
-        }
-    };
-    let mut planned = planned.map_err(|refusal| request.error(cx, refusal))?;
-    planned.cluster = cluster.unwrap_or_else(|| ClusterName::without_kubeconfig(&request.args));
-    if let Some(simulation) = request.environment.simulation() {
-        simulation.warn_of_unused_answers(cx, &planned.plan);
+/// A connection to a cluster and its nodes. Several plans can share it, so that kup asks for a password only once.
+pub struct Connection {
+    /// The context for all that follows. Its options have `--ask-sudo-password` as soon as kup has had to ask.
+    pub context: Context,
+    ports: Ports,
+    cluster: ClusterName,
+    may_ask: bool,
+}
+
+impl Connection {
+    /// Connects. With `may_ask`, kup asks for the password of sudo if a plan needs one that no option gives. This must be
+    /// called inside the runtime of the environment.
+    pub async fn open(
+        cx: &Context,
+        environment: &Environment,
+        args: &RunOptions,
+        may_ask: bool,
+    ) -> Result<Connection> {
+        let (ports, cluster) = environment.connect_named(cx).await?;
+        let cluster = cluster.unwrap_or_else(|| ClusterName::without_kubeconfig(args));
+        Ok(Connection { context: cx.clone(), ports, cluster, may_ask })
     }
-    rehearse(request, &request.environment, &mut planned);
-    Ok(planned)
+
+    /// Makes a plan, without its rehearsal.
+    pub async fn plan(&mut self, request: &RunRequest, given: &Given) -> Result<Planned> {
+        loop {
+            let refusal = match request.plan_with(&self.ports, given).await {
+                Ok(mut planned) => {
+                    planned.cluster = self.cluster.clone();
+                    return Ok(planned);
+                }
+                Err(refusal) => refusal,
+            };
+
+            let Refusal::Sudo(closed) = &refusal else { return Err(request.error(&self.context, refusal)) };
+            let asks = sudo::asks_again(&self.context)
+                || (self.may_ask && sudo::begins_to_ask(&mut self.context, closed));
+            if !asks {
+                return Err(request.error(&self.context, refusal));
+            }
+            self.ports = request.environment.connect(&self.context).await?;
+        }
+    }
+
+    /// Makes a plan, and rehearses it.
+    ///
+    /// The verdict also needs [`crate::plan::forecast::forecast`]. That can take long, so a caller can name the cluster first.
+    pub async fn prepare(&mut self, request: &RunRequest, given: &Given) -> Result<Planned> {
+        let mut planned = self.plan(request, given).await?;
+        if let Some(simulation) = request.environment.simulation() {
+            simulation.warn_of_unused_answers(&self.context, &planned.plan);
+        }
+        rehearse(request, &request.environment, &mut planned);
+        Ok(planned)
+    }
 }
 
 /// Rehearses a plan, and adds the broken laws to it.

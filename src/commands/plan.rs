@@ -4,16 +4,19 @@ use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
 use operations::plan::request::RunRequest;
 use operations::plan::untrusted::refuse_own_commands;
-use operations::prepare::prepare;
+use operations::prepare::Connection;
 use operations::{Exit, Result};
 
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
 use crate::report::plan::nothing;
 use crate::report::plan_line;
-use crate::run::findings::{Entered, Findings};
-use crate::style::Style;
+use crate::run::findings::{Entered, Findings, shows_summary};
+use crate::style::{DIM, RESET, Style};
 use crate::terminal::questions;
+
+/// The rows for the summary. With the lines before and after it, it fits on a screen of 24 rows.
+const ROWS: usize = 17;
 
 /// Makes and prints the plan. If the playbook is not trusted, the plan must not run its commands.
 pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: bool) -> Result<Exit> {
@@ -24,11 +27,19 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
     }
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
-        let mut planned = prepare(&cli.context, &request, &given).await?;
+        let mut connection =
+            Connection::open(&cli.context, &request.environment, &request.args, true).await?;
+        let mut planned = connection.prepare(&request, &given).await?;
+        let cli = &Cli { context: connection.context, console };
         forecast(&cli.context, args, &mut planned).await;
+
+        let has_summary = shows_summary(console) && !form.markdown && !form.steps;
         let findings = Findings::new(cli, args, &request, &planned).await;
         let entered = Entered { name: "plan", ..Entered::default() };
-        if form.markdown {
+        if has_summary {
+            // The findings are the whole result of a plan that only checks.
+            findings.print_summary(&entered, if planned.plan.has_work() { ROWS } else { usize::MAX });
+        } else if form.markdown {
             findings.print(&entered);
             console.result(&findings.view().change_request(&form.people()));
         } else if console.style == Style::Json {
@@ -38,13 +49,19 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
             console.result(&planned.cluster_line());
             findings.print_with_plan(&entered, form.steps);
         }
+
         if findings.verdict.is_blocked() {
             return Ok(Exit::Blocked);
         }
-        if planned.plan.has_work() {
-            console.next(&findings.view().run_command());
+        if !planned.plan.has_work() {
+            console.say(&console.layout().line(nothing(&planned)));
+        } else if has_summary {
+            let more = format!("{DIM}`--verbose` shows the details, and `--steps` each step{RESET}");
+            console.say(&console.layout().line(&more));
+            // This command shows the plan again, and asks.
+            console.next(&args.command("run", &cli.context.global));
         } else {
-            console.say(nothing(&planned));
+            console.next(&findings.view().run_command());
         }
         std::mem::forget(planned.plan);
         Ok(Exit::Done)

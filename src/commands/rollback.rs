@@ -15,6 +15,8 @@ use operations::{Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::commands::control::hand_over;
+use crate::report::plan::rollback::undos;
+use crate::run::findings::shows_summary;
 use crate::run::next_steps::{print_next_commands, report_changed_files};
 
 /// Rolls back a run. It starts even if kup cannot reach the `unreachable` nodes.
@@ -39,6 +41,9 @@ pub(crate) fn rollback(
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(None))?;
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
+    if shows_summary(console) {
+        console.result(&format!("{}\n", undos(console.layout(), &saved)));
+    }
     let question = format!("Roll back {}? Its steps are undone in reverse order.", saved.in_question());
     console.confirm(yes, &question)?;
     if yes {
@@ -76,7 +81,7 @@ pub(crate) fn rollback_node(
 
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
-    console.say(&one_line(&what_goes_back(&saved, node)));
+    console.say(&console.layout().line(&one_line(&what_goes_back(&saved, node))));
     console.confirm(yes, &format!("Roll back {node} in {}?", saved.in_question()))?;
 
     if saved.has_other_process() {

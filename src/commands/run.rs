@@ -10,9 +10,11 @@ use operations::options::RunOptions;
 use operations::options::stored::save_run_options;
 use operations::plan::accept;
 use operations::plan::forecast::forecast;
+use operations::plan::params::Given;
+use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
-use operations::prepare::prepare;
+use operations::prepare::Connection;
 use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::key::RunKey;
@@ -23,11 +25,15 @@ use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::diagnostics::draw;
 use crate::report::plan::nothing;
-use crate::run::findings::{Entered, Findings};
+use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
+use crate::run::offers::Offers;
 use crate::run::signal;
 use crate::style::{CYAN, RESET, Style};
 use crate::terminal::{Console, questions};
+
+/// The rows for the summary of a plan. With the command, a note and the question, it fits on a screen of 24 rows.
+const ROWS_BEFORE_QUESTION: usize = 20;
 
 /// A [`RunCommand`] with its options in the form that the operations take. `kup upgrade` adds its playbook to them.
 pub(super) struct NewRun {
@@ -113,12 +119,13 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
 /// Makes a plan, and executes it.
 fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit> {
     let console = cli.console;
-    let args = &command.args;
     request.environment.block_on(async {
         let given = questions::parameters(console, request)?;
-        let mut planned = prepare(&cli.context, request, &given).await?;
-        console.say(&planned.cluster_line());
-        forecast(&cli.context, args, &mut planned).await;
+        let mut connection =
+            Connection::open(&cli.context, &request.environment, &request.args, !command.yes).await?;
+        let (mut planned, args) = decided_plan(console, command, request, &mut connection, given).await?;
+        let cli = &Cli { context: connection.context, console };
+
         // The run has not begun, so the proposed commands can use its key.
         let entered = Entered {
             name: "run",
@@ -126,9 +133,12 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
             yes: command.yes,
             is_reviewed: command.plan.is_some(),
         };
-        let findings = Findings::new(cli, args, request, &planned).await;
+        let findings = Findings::new(cli, &args, request, &planned).await;
         if findings.verdict.is_blocked() {
-            findings.print(&entered);
+            match shows_summary(console) {
+                true => findings.print_summary(&entered, ROWS_BEFORE_QUESTION),
+                false => findings.print(&entered),
+            }
             console.say("nothing was changed");
             return Ok(Exit::Blocked);
         }
@@ -138,29 +148,92 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
         if let Some(reviewed) = &command.forecast {
             reviewed.must_cover(&planned, &args.words("plan"))?;
         }
-        match planned.plan.has_work() && !command.yes && console.style != Style::Json {
-            true => findings.print_with_plan(&entered, false),
-            false => findings.print(&entered),
-        }
+
+        show_and_confirm(console, &findings, &entered)?;
+
         // kup asks for no confirmation if a plan has no work, so such a run must not make unplanned changes either.
         if command.plan.is_some() || !(command.yes || planned.plan.has_work()) {
             Arc::make_mut(&mut planned.plan).files.are_fixed = true;
         }
-        // `--yes` does not give the approvals that the playbook asks for.
-        let approvals = planned.plan.approval_count().filter(|_| command.yes);
-        if let Some(warning) = approvals.and_then(|count| dsl::unattended(&request.program, &count)) {
-            console.say(&format!("{}\n", draw(&request.sources, &[warning])));
-        }
-        if !planned.plan.has_work() {
-            console.say(&format!("{}; the checks still run", nothing(&planned)));
-        } else if !command.yes {
-            console.confirm(false, &format!("Run this plan on {}?", planned.cluster.short()))?;
-        }
-        if command.yes {
-            print_parameters(console, &planned.plan);
-        }
-        launch::start(&cli.context, cli, request, args, planned, key).await
+        launch::start(&cli.context, cli, request, &args, planned, key).await
     })
+}
+
+/// Makes the plan with its forecast. At a terminal, kup asks for the decisions that it lacks, and plans again. Also returns
+/// the options with the answers.
+async fn decided_plan(
+    console: Console,
+    command: &NewRun,
+    request: &RunRequest,
+    connection: &mut Connection,
+    mut given: Given,
+) -> Result<(Planned, RunOptions)> {
+    let mut args = command.args.clone();
+    let mut planned = connection.prepare(request, &given).await?;
+    if !shows_summary(console) {
+        console.say(&planned.cluster_line());
+    }
+
+    // A reviewed plan must stay as it is, and a key stands for one command.
+    let is_fixed = command.plan.is_some() || command.forecast.is_some() || command.key.is_some();
+    let may_ask = !command.yes && !is_fixed && console.style != Style::Json;
+    let mut offers = Offers::default();
+    loop {
+        forecast(&connection.context, &args, &mut planned).await;
+        if !may_ask || !offers.ask(console, &planned, &mut args, &mut given) {
+            return Ok((planned, args));
+        }
+        planned = connection.prepare(request, &given).await?;
+    }
+}
+
+/// Shows a plan that can run. Without `--yes`, fails unless the user agrees to its changes.
+fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Result<()> {
+    let view = findings.view();
+    let planned = view.planned;
+    let asks = planned.plan.has_work() && !entered.yes;
+    let has_summary = shows_summary(console);
+    if has_summary {
+        findings.print_summary(entered, if asks { ROWS_BEFORE_QUESTION } else { usize::MAX });
+    } else if asks && console.style != Style::Json {
+        findings.print_with_plan(entered, false);
+    } else {
+        findings.print(entered);
+    }
+
+    // `--yes` does not give the approvals that the playbook asks for.
+    let approvals = planned.plan.approval_count().filter(|_| entered.yes);
+    if let Some(warning) = approvals.and_then(|count| dsl::unattended(&view.request.program, &count)) {
+        console.say(&format!("{}\n", draw(&view.request.sources, &[warning])));
+    }
+    if !planned.plan.has_work() {
+        console.say(&console.layout().line(&format!("{}; the checks still run", nothing(planned))));
+    }
+    if entered.yes && !has_summary {
+        print_parameters(console, &planned.plan);
+    }
+    if !asks {
+        return Ok(());
+    }
+
+    let cluster = planned.cluster.short();
+    let question = match view.upgrade() {
+        Some((_, target)) => format!("Upgrade {cluster} to {target} now?"),
+        None => format!("Run this plan on {cluster}?"),
+    };
+    if !has_summary {
+        return console.confirm(false, &question);
+    }
+
+    let details = || {
+        console.result("");
+        findings.print_with_plan(entered, false);
+    };
+    if !questions::ask_or_show(console, &question, "details", details) {
+        console.say("nothing was changed");
+        return Err(Error::reported(Exit::Usage));
+    }
+    Ok(())
 }
 
 /// Prints the value and the source of each given parameter on one line.

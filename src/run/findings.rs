@@ -8,6 +8,7 @@ use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
 use indexmap::IndexMap;
+use operations::library::shipped;
 use operations::options::RunOptions;
 use operations::options::hint::Hint;
 use operations::plan::names::step_name;
@@ -15,7 +16,7 @@ use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{self, Verdict, only_checks};
-use operations::plan::{accept, commands, laws, logins, snapshots, windows};
+use operations::plan::{accept, commands, drain_problems, laws, logins, snapshots, windows};
 use operations::playbook::position::{Place, place};
 use operations::record::next_command::with_suggested_values;
 use operations::wording::count;
@@ -27,7 +28,7 @@ use crate::cli::Cli;
 use crate::report::plan::PlanView;
 use crate::report::plan::verdict::verdict_line;
 use crate::run::next_steps::print_how_to_accept;
-use crate::style::{CYAN, RED, RESET, YELLOW};
+use crate::style::{CYAN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// The command that the user has entered, with its options that [`RunOptions`] does not have.
@@ -40,6 +41,11 @@ pub(crate) struct Entered {
     pub(crate) yes: bool,
     /// Whether it runs only a reviewed plan.
     pub(crate) is_reviewed: bool,
+}
+
+/// Returns whether a plan is shown as its summary. Pipes and `--verbose` get its details, and `--quiet` needs none.
+pub(crate) fn shows_summary(console: Console) -> bool {
+    console.style == Style::Human && !console.verbose && !console.quiet
 }
 
 /// A plan with the verdict of its checks.
@@ -69,7 +75,14 @@ impl<'a> Findings<'a> {
     /// Returns the plan for its texts.
     pub(crate) fn view(&self) -> PlanView<'_> {
         let Findings { cli, args, request, planned, verdict, .. } = self;
-        PlanView { global: &cli.context.global, args, request, planned, verdict }
+        PlanView {
+            global: &cli.context.global,
+            args,
+            request,
+            planned,
+            verdict,
+            layout: cli.console.layout(),
+        }
     }
 
     /// Prints the findings for a user who does not see the plan.
@@ -81,12 +94,40 @@ impl<'a> Findings<'a> {
         self.print_verdict(command);
     }
 
+    /// Prints the summary of the plan in about `room` rows. The findings that block the run follow it, and are never shortened.
+    pub(crate) fn print_summary(&self, command: &Entered, room: usize) {
+        let Findings { cli, args, request, planned, verdict, .. } = self;
+        let console = cli.console;
+        let room = if verdict.is_blocked() { 0 } else { room };
+        console.result(&self.view().screen(&self.summary_notes(), room));
+        // A run begins with its own empty row.
+        if verdict.is_blocked() || !command.yes {
+            console.result("");
+        }
+
+        if verdict.is_blocked() {
+            print_broken_laws(console, request, planned);
+            print_budget_changes(console, planned);
+            print_blockers(cli, planned, command, args);
+        }
+    }
+
+    /// Returns the notes that concern the user of a playbook, the most important one first.
+    fn summary_notes(&self) -> Vec<String> {
+        let Findings { request, planned, .. } = self;
+        let mut all = windows::notes(planned, request.environment.is_real());
+        all.extend(notes(request, planned, true));
+        all.extend(planned.drains.order.as_ref().map(drain_problems::order_line));
+        all.extend(laws::notes(&planned.plan, &request.sources));
+        all
+    }
+
     /// Prints the plan, with the findings below its verdict. With `is_whole`, it has each step.
     pub(crate) fn print_with_plan(&self, command: &Entered, is_whole: bool) {
         let console = self.cli.console;
-        console.result(&self.view().verdict_and_warnings(is_whole));
+        console.result(&wrapped(console, self.view().verdict_and_warnings(is_whole)));
         self.print_details(command);
-        console.result(&self.view().review(is_whole));
+        console.result(&wrapped(console, self.view().review(is_whole)));
         // The end of a long text stays visible.
         self.print_verdict(command);
     }
@@ -94,10 +135,11 @@ impl<'a> Findings<'a> {
     fn print_details(&self, command: &Entered) {
         let Findings { cli, args, request, planned, unsendable, verdict } = self;
         let console = cli.console;
-        print_notes(console, request, planned);
+        for note in notes(request, planned, false) {
+            console.note(&note);
+        }
         print_risks(console, planned, unsendable);
-        let broken = planned.violations.iter().map(|violation| laws::diagnostic(&planned.plan, violation));
-        console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
+        print_broken_laws(console, request, planned);
         print_budget_changes(console, planned);
         print_blockers(cli, planned, command, args);
         if !verdict.is_blocked() {
@@ -111,17 +153,28 @@ impl<'a> Findings<'a> {
         let has_checks = plan.steps.iter().any(|step| step.preflight);
         let comes_later = command.name != "plan" && only_checks(plan);
         if self.verdict.is_blocked() || (has_checks && !comes_later) {
-            self.cli.console.say(&verdict_line(&self.verdict));
+            self.cli.console.say(&wrapped(self.cli.console, verdict_line(&self.verdict)));
         }
     }
+}
+
+/// Wraps each line of a text, if the output is a terminal.
+fn wrapped(console: Console, text: String) -> String {
+    if console.style == Style::Human { console.layout().line(&text) } else { text }
+}
+
+fn print_broken_laws(console: Console, request: &RunRequest, planned: &Planned) {
+    let broken = planned.violations.iter().map(|violation| laws::diagnostic(&planned.plan, violation));
+    console.diagnostics(&request.sources, &broken.collect::<Vec<Diagnostic>>());
 }
 
 /// Prints one command for all budgets that block drains, if there are several.
 fn print_budget_changes(console: Console, planned: &Planned) {
     let commands = Vec::from_iter(planned.drains.budget_commands());
     if commands.len() > 1 {
-        console.note(&format!(
-            "this command changes all budgets that block drains: {}",
+        // A note would wrap the command.
+        console.say(&format!(
+            "{YELLOW}note{RESET}: this command changes all budgets that block drains: {}",
             one_line(&commands.join(" && "))
         ));
     }
@@ -138,10 +191,12 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
                 why => format!("{}, which cannot be accepted: {why}", finding.name()),
             };
             let sentence = sentence(planned, *id, &finding.message());
-            console.alarm(&format!("{RED}blocked{RESET}: {sentence} [{}]", one_line(&name)));
+            console
+                .alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence} [{}]", one_line(&name))));
         }
         if failure.findings.is_empty() {
-            console.alarm(&format!("{RED}blocked{RESET}: {}", sentence(planned, *id, &failure.message)));
+            let sentence = sentence(planned, *id, &failure.message);
+            console.alarm(&wrapped(console, format!("{RED}blocked{RESET}: {sentence}")));
         }
         details(console, failure, last);
         last = &failure.hint;
@@ -169,21 +224,29 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
     }
 }
 
-/// Prints the accepted findings that no check reports, and the sets and texts that do not mean what one may expect.
-fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
+/// Names the accepted findings that no check reports, and the sets and texts that do not mean what one may expect. The summary
+/// has no notes about kup's own rehearsal, nor about the empty sets of shipped playbooks.
+fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<String> {
     let plan = &planned.plan;
+    let mut all = Vec::new();
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
-        console.note(&format!("`{}` is accepted, but no check reports it now", one_line(finding)));
+        all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
-    note_newer_patch(console, plan, &planned.session.inventory);
-    planned.rehearsed.notes.iter().for_each(|text| console.note(&one_line(text)));
+    all.extend(newer_patch(plan, &planned.session.inventory));
+    if !is_for_summary {
+        all.extend(planned.rehearsed.notes.iter().map(|text| one_line(text)));
+    }
+
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
-        console.note(&format!("no node matches `{}`", set(*span)));
+        let is_shipped = shipped::text(request.sources.path(span.file)).is_some();
+        if !(is_for_summary && is_shipped) {
+            all.push(format!("no node matches `{}`", set(*span)));
+        }
     }
     for (span, what) in &plan.notes {
         let set = set(*span);
-        console.note(&match what {
+        all.push(match what {
             Note::OneAtATime => format!(
                 "control plane nodes are among `{set}`, and the steps may interrupt them, so all nodes go one at a time; \
                  write a separate `each` for the workers, or `allow {} \"reason\"` if the steps are harmless",
@@ -206,15 +269,14 @@ fn print_notes(console: Console, request: &RunRequest, planned: &Planned) {
             }
         });
     }
+    all
 }
 
 /// Prints the steps whose check failed although they will run, the lost nodes, and the messages that cannot be sent.
 fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
     print_failures(console, planned, "risk", &planned.risks);
     for lost in &planned.lost {
-        let node = one_line(&lost.node);
-        let why = one_line(&verdict::lost_node(lost));
-        console.say(&format!("{YELLOW}warning{RESET}: {node}: {why}"));
+        console.warn(&format!("{}: {}", lost.node, verdict::lost_node(lost)));
     }
     let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
     for warning in
@@ -231,7 +293,7 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
     for (message, why) in unsendable {
         let message = one_line(message);
         let why = one_line(why);
-        console.say(&format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}"));
+        console.say(&wrapped(console, format!("{YELLOW}risk{RESET}: {message} will not be sent: {why}")));
     }
 }
 
@@ -251,7 +313,7 @@ fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(
             more => format!(" (and on {})", count(more, "more node")),
         };
         let sentence = sentence(planned, *id, &failure.message);
-        console.say(&format!("{YELLOW}{mark}{RESET}: {sentence}{more}"));
+        console.say(&wrapped(console, format!("{YELLOW}{mark}{RESET}: {sentence}{more}")));
         if !console.quiet {
             details(console, failure, last);
         }
@@ -265,7 +327,10 @@ fn print_windows(console: Console, request: &RunRequest, planned: &Planned, verd
         console.note(&one_line(&note));
     }
     if let Some(windows::Overrun { window, text, .. }) = &verdict.overrun {
-        console.alarm(&format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)));
+        console.alarm(&wrapped(
+            console,
+            format!("{RED}does not fit{RESET}: window {}: {text}", one_line(window)),
+        ));
     }
 }
 
@@ -276,19 +341,18 @@ fn sentence(planned: &Planned, id: StepId, what: &str) -> String {
 /// Prints the output and the hint of a failure. The hint is omitted if it is the same as the previous one.
 fn details(console: Console, failure: &Failure, last: &str) {
     for line in failure.output.lines() {
-        console.alarm(&format!("  {}", printable(line)));
+        console.alarm(&wrapped(console, format!("  {}", printable(line))));
     }
     if !failure.hint.is_empty() && failure.hint != last {
-        console.alarm(&format!("{CYAN}hint{RESET}: {}", printable(&failure.hint)));
+        console.alarm(&wrapped(console, format!("{CYAN}hint{RESET}: {}", printable(&failure.hint))));
     }
 }
 
 /// Names the newest good patch if an upgrade leads to an older one. The versions of vendors follow their own dates.
-fn note_newer_patch(console: Console, plan: &Plan, inventory: &Inventory) {
-    let Some(Value::Version(target)) = plan.params.get("target") else { return };
+fn newer_patch(plan: &Plan, inventory: &Inventory) -> Option<String> {
+    let Some(Value::Version(target)) = plan.params.get("target") else { return None };
     let is_upgrade = inventory.version.as_ref().is_some_and(|now| now < target) && target.vendor.is_empty();
     let newest = Patches::known().newest_good(target.minor(), DEFAULT_AGE, today());
-    if let Some(newest) = newest.ok().filter(|newest| is_upgrade && newest.version > *target) {
-        console.note(&format!("{} has a newer patch than {target}: {}", target.minor(), newest.version));
-    }
+    let newest = newest.ok().filter(|newest| is_upgrade && newest.version > *target)?;
+    Some(format!("{} has a newer patch than {target}: {}", target.minor(), newest.version))
 }

@@ -4,6 +4,7 @@ pub(crate) mod approval;
 mod attendance;
 pub(crate) mod findings;
 pub(crate) mod next_steps;
+pub(crate) mod offers;
 pub(crate) mod output;
 pub(crate) mod signal;
 pub(crate) mod watch;

@@ -2,6 +2,7 @@
 
 use dsl::diagnostic::Diagnostic;
 use dsl::source::Sources;
+use operations::wording::first_of;
 use operations::{Listener, Notice, one_line, printable};
 use stdlib::tables::Tables;
 
@@ -42,6 +43,14 @@ impl Listener for Console {
                 self.say("no kup works on this run now: the next `kup run --key` carries this out")
             }
             Notice::SshWarning { text } => self.warn(text),
+            Notice::PasswordNeeded { nodes } => self.alarm(&self.layout().wrap(
+                "",
+                &format!(
+                    "sudo asks for a password on {}. Next time, add `--ask-sudo-password`, or in a script \
+                     `--sudo-password 'env(NAME)'`.",
+                    one_line(&first_of(nodes))
+                ),
+            )),
             Notice::WrongPassword => self.alarm("sudo refused the password, try again"),
             Notice::UnusedAnswer { line } => {
                 self.warn(&format!("the answer for `{line}` fits no command of the plan"))

@@ -1,4 +1,5 @@
-//! Asks for the values that an operation needs: the sudo password, and the parameters of a playbook.
+//! Asks for the values that an operation needs: the sudo password, the parameters of a playbook, and a yes that
+//! may need more information first.
 
 use std::path::Path;
 
@@ -27,6 +28,24 @@ impl PasswordSource for Console {
             Some(_) | None => Err(Error::usage("no password was given").hint("nothing was changed")),
         }
     }
+}
+
+/// Asks a yes-or-no question with a third answer, such as `details`. That one calls `show`, and repeats the question.
+pub(crate) fn ask_or_show(console: Console, question: &str, more: &str, show: impl FnOnce()) -> bool {
+    let (letter, rest) = more.split_at(1);
+    let mut prompt = format!("{BOLD}{}{RESET} [{letter}]{rest} or [y/N] ", printable(question));
+    loop {
+        let answer = console.ask_text(&prompt).unwrap_or_default().to_lowercase();
+        match answer.as_str() {
+            "y" | "yes" => return true,
+            "" | "n" | "no" => return false,
+            word if more.starts_with(word) => break,
+            _ => prompt = format!("please answer `y` for yes, `n` for no, or `{letter}` for {more}: "),
+        }
+    }
+
+    show();
+    console.ask(question) == Some(true)
 }
 
 /// Returns the values of the parameters. Asks for missing ones if there is a terminal.

@@ -58,7 +58,7 @@ async fn questions_name_the_cluster() {
     let (kup, url) = real_cluster().await;
     let commands = "kup run p.kup; kup resume; kup rollback; kup abort --why enough";
     let Some(terminal) = Terminal::open(&kup, (200, 50), commands) else { return };
-    terminal.shows("Run this plan on prod-eu1? [y/N]");
+    terminal.shows("Run this plan on prod-eu1? [d]etails or [y/N]");
     terminal.types("y");
     terminal.shows("Continue run");
     for verb in ["Continue", "Roll back", "End"] {

@@ -88,6 +88,29 @@ fn a_sudo_password_is_typed_once_and_not_shown() {
 }
 
 #[test]
+fn at_a_terminal_kup_asks_for_a_missing_sudo_password_unless_it_has_a_yes() {
+    let kup = kup();
+    let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", FREE)]) else { return };
+    let Some(terminal) = Terminal::open(&kup, (100, 30), &format!("kup run who.kup --yes {OPTIONS}")) else {
+        return;
+    };
+    let screen = terminal.shows("exit 8");
+    assert!(!screen.contains("password for sudo"), "{screen}");
+
+    let Some(terminal) = Terminal::open(&kup, (100, 30), &format!("kup run who.kup {OPTIONS}")) else {
+        return;
+    };
+    let screen = terminal.shows("password for sudo on the nodes:");
+    assert!(screen.contains("a password on w1. Next time, add `--ask-sudo-password`"), "{screen}");
+    terminal.types(PASSWORD);
+    terminal.shows("[y/N]");
+    terminal.types("y");
+    terminal.shows("exit 0");
+    assert_eq!(fs::read_to_string(kup.path("who-w1")).unwrap(), "0\n");
+    assert!(!holds_password(&kup.path("")));
+}
+
+#[test]
 fn a_wrong_sudo_password_is_reported_with_its_node() {
     let kup = kup().env("SUDO", "wrong").env("RIGHT", PASSWORD);
     let Some(_hosts) = Hosts::start_with_sudo(&kup, &[("w1", ASKS), ("w2", ASKS)]) else { return };

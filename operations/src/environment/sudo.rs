@@ -61,6 +61,20 @@ pub(crate) fn asks_again(cx: &Context) -> bool {
     again
 }
 
+/// Turns `--ask-sudo-password` on, if only a password is missing and a person can type it. Returns whether it has done so, and
+/// reports this.
+pub(crate) fn begins_to_ask(cx: &mut Context, closed: &[NodeWithoutRoot]) -> bool {
+    let has_option = cx.global.ask_sudo_password || cx.global.sudo_password.is_some();
+    if has_option || !cx.passwords.is_available() || !closed.iter().all(|closed| closed.asks) {
+        return false;
+    }
+
+    let nodes: Vec<String> = closed.iter().map(|closed| closed.node.clone()).collect();
+    cx.report(Notice::PasswordNeeded { nodes: &nodes });
+    cx.global.ask_sudo_password = true;
+    true
+}
+
 /// Returns the error for nodes on which kup cannot become root, with a solution. Reports the other reasons than a
 /// missing password.
 pub(crate) fn error(cx: &Context, closed: Vec<NodeWithoutRoot>) -> Error {

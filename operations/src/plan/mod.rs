@@ -13,6 +13,7 @@ pub mod logins;
 mod losses;
 pub mod names;
 mod needs;
+pub mod offers;
 pub(crate) mod outages;
 pub(crate) mod own_commands;
 pub mod params;

@@ -6,25 +6,31 @@ use jiff::civil::Date;
 use operations::environment::Environment;
 use operations::options::RunOptions;
 use operations::plan::forecast::forecast;
-use operations::plan::params::today;
+use operations::plan::offers::{self, OpenOffer};
+use operations::plan::params::{Given, today};
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{Reason, Verdict};
+use operations::prepare::Connection;
 use operations::upgrade::cluster_kind::{ClusterKind, KnownCluster, read_cluster};
 use operations::upgrade::target::Target;
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
-use runtime::port::Ports;
 use serde::Serialize;
 use stdlib::release::{missing_release, support_ended};
 
 use super::{Options, with_target};
 use crate::cli::Cli;
+use crate::report::plan::summary::{clipped, cluster_heading};
 use crate::report::typed_line;
-use crate::style::{BOLD, RESET, Style, YELLOW};
+use crate::run::findings::shows_summary;
+use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
 /// The verdict of a version for which kup has no plan.
 const NOT_CHECKED: &str = "not_checked";
+
+/// How many rows of a terminal one reason gets. The plan has its whole text.
+const ROWS_OF_A_REASON: usize = 2;
 
 /// A version that the cluster can reach. `docs/json.md` documents its fields.
 #[derive(Serialize)]
@@ -41,6 +47,12 @@ struct Row {
     support_ended: Option<Date>,
     #[serde(skip)]
     args: Option<RunOptions>,
+    /// The options that settle all that blocks the upgrade. At a terminal, `kup upgrade` asks for them.
+    #[serde(skip)]
+    decisions: Vec<OpenOffer>,
+    /// The duration of the upgrade.
+    #[serde(skip)]
+    takes: Option<String>,
 }
 
 /// Prints the versions that a cluster can reach. If kup cannot make plans, for example without ssh, it still prints them all.
@@ -49,9 +61,16 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
     let console = cli.console;
     let environment = Environment::new(&cli.context, args)?;
     let mut rows: Vec<Row> = minors(cluster).map(|minor| Row::new(cluster, minor, args, options)).collect();
-    console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
+
     let support = support_text(support_ended(cluster.version.minor(), today()));
-    console.result_for_people(&format!("version: {} ({}){support}", cluster.version, cluster.kind.name()));
+    let version = format!("{} ({}){support}", cluster.version, cluster.kind.name());
+    let has_summary = shows_summary(console);
+    if has_summary {
+        console.result(&cluster_heading(console.layout(), &cluster.name, &cluster.inventory, &version));
+    } else {
+        console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
+        console.result_for_people(&format!("version: {version}"));
+    }
     if let Some(why) = missing_release(today()) {
         console.warn(&format!("{why}; update kup, or its tables with `kup tables`"));
     }
@@ -59,27 +78,42 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
         return Ok(Exit::Done);
     }
+    if has_summary {
+        console.result("");
+    }
+
     let mut printed = 0;
     let checked = environment.block_on(async {
-        let ports = environment.connect(&cli.context).await?;
+        let mut connection = Connection::open(&cli.context, &environment, args, true).await?;
         for row in &mut rows {
-            row.check(cli, &environment, &ports).await?;
+            row.check(&environment, &mut connection).await?;
             row.print(console);
             printed += 1;
         }
-        Ok(())
+        Ok(connection.context.global)
     });
     rows[printed..].iter().for_each(|row| row.print(console));
+    if has_summary {
+        console.result("");
+    }
+
     if !support.is_empty() && [ClusterKind::Eks, ClusterKind::Gke, ClusterKind::Aks].contains(&cluster.kind) {
         console.note(
             "the dates are those of the Kubernetes project; your provider can support a version for longer",
         );
     }
-    checked?;
+    let global = checked?;
     for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
-        if let Some(args) = row.args {
-            console.next(&args.command("plan", &cli.context.global));
+        let Some(mut args) = row.args else { continue };
+        if has_summary {
+            // This command shows its plan, and asks.
+            console.next(&args.command("run", &global));
+            continue;
         }
+        for decision in &row.decisions {
+            decision.accept(&mut args, &mut Given::new());
+        }
+        console.next(&args.command("plan", &global));
     }
     Ok(Exit::Done)
 }
@@ -114,6 +148,8 @@ impl Row {
             reasons: Vec::new(),
             support_ended: support_ended(minor, today()),
             args: None,
+            decisions: Vec::new(),
+            takes: None,
         };
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
@@ -128,11 +164,11 @@ impl Row {
     }
 
     /// Makes the plan, and keeps its verdict.
-    async fn check(&mut self, cli: &Cli, environment: &Environment, ports: &Ports) -> Result<()> {
+    async fn check(&mut self, environment: &Environment, connection: &mut Connection) -> Result<()> {
         let Some(args) = &self.args else { return Ok(()) };
         // All plans share one connection, and the hosts file can be a pipe.
         let mut request =
-            RunRequest::read(&cli.context, &RunOptions { hosts: None, sim: None, ..args.clone() })?;
+            RunRequest::read(&connection.context, &RunOptions { hosts: None, sim: None, ..args.clone() })?;
         request.environment = environment.clone();
         let given = request.given()?;
         let open = engine::params::open(&request.program, &given);
@@ -140,9 +176,13 @@ impl Row {
         if !self.reasons.is_empty() {
             return Ok(());
         }
-        let planned = request.plan_with(ports, &given).await;
-        let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
-        forecast(&cli.context, args, &mut planned).await;
+
+        let mut planned = connection.plan(&request, &given).await?;
+        forecast(&connection.context, args, &mut planned).await;
+        self.decisions = offers::open(&planned, &given);
+        self.decisions.retain(|open| open.is_needed);
+        self.takes = planned.times.as_ref().map(|times| times.whole.text());
+
         let verdict = Verdict::of_plan(&planned, &[]).with_windows(&request.program, &planned);
         let reasons = if verdict.is_blocked() { &verdict.blockers } else { &verdict.warnings };
         self.reasons = reasons.iter().map(Reason::line).collect();
@@ -164,11 +204,37 @@ impl Row {
             word => word.replace('_', " "),
         };
         let support = support_text(self.support_ended);
-        console.result(&format!("  {BOLD}{:<9}{RESET}  {distance:<8}  {verdict}{support}", self.version));
+        let head = format!("  {BOLD}{:<9}{RESET}  {distance:<8}  ", self.version);
+        let layout = console.layout();
+        let has_summary = shows_summary(console);
+        let verdict = if has_summary { self.summary(&verdict) } else { verdict };
+        console.result(&layout.wrap(&head, &format!("{verdict}{support}")));
+
         // Warnings are long, and most of them are the same for all versions.
-        let is_ready = matches!(self.verdict, "ready" | "ready_with_warnings");
-        for reason in self.reasons.iter().take(SHOWN).filter(|_| !is_ready) {
-            console.result(&format!("      {}", one_line(reason)));
+        if self.is_ready() || (has_summary && !self.decisions.is_empty()) {
+            return;
+        }
+        let most = if has_summary { ROWS_OF_A_REASON } else { usize::MAX };
+        for reason in self.reasons.iter().take(SHOWN) {
+            console.result(&clipped(layout, "      ", &one_line(reason), most).join("\n"));
+        }
+    }
+
+    fn is_ready(&self) -> bool {
+        matches!(self.verdict, "ready" | "ready_with_warnings")
+    }
+
+    /// Returns the verdict for a terminal, where a missing decision is only a question.
+    fn summary(&self, verdict: &str) -> String {
+        let takes = self.takes.as_ref().map(|takes| format!(", {takes}")).unwrap_or_default();
+        match self.verdict {
+            _ if !self.decisions.is_empty() => {
+                format!("{YELLOW}ready after {}{RESET}{takes}", count(self.decisions.len(), "question"))
+            }
+            "ready" => format!("{GREEN}{verdict}{RESET}{takes}"),
+            "ready_with_warnings" => format!("{YELLOW}{verdict}{RESET}{takes}"),
+            NOT_CHECKED => verdict.to_string(),
+            _ => format!("{RED}{verdict}{RESET}"),
         }
     }
 }

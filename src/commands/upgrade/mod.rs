@@ -18,6 +18,7 @@ use super::plan;
 use super::run::{self, NewRun};
 use crate::cli::Cli;
 use crate::cli::args::UpgradeArgs;
+use crate::run::findings::shows_summary;
 use crate::style::{CYAN, RESET, Style};
 
 /// The parameters that have their own option, each with its value.
@@ -54,7 +55,11 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
         format!("{minor} gets no more patches from the Kubernetes project: its support ended on {day}")
     });
     ended.or(target.warning).iter().for_each(|warning| cli.console.warn(warning));
-    let same_as = |line: &str| cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
+    let same_as = |line: &str| {
+        if !shows_summary(cli.console) {
+            cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
+        }
+    };
     let plan_line = command.args.as_playbook().command("plan", &cli.context.global);
     if dry_run || form.markdown || form.steps {
         same_as(&format!("{plan_line}{}", form.words()));

@@ -1,7 +1,7 @@
 //! A plan as a change request in Markdown: what a board needs for its decision, what the person on call needs in the night, and an
 //! appendix with each step.
 
-use dsl::value::{Value, Version};
+use dsl::value::Value;
 use dsl::window::Window;
 use engine::plan;
 use indexmap::{IndexMap, IndexSet};
@@ -57,14 +57,6 @@ impl PlanView<'_> {
         }
         self.details(&mut appendix);
         format!("{}# Appendix\n\n{}", page.text, appendix.text.trim_end())
-    }
-
-    /// Returns the version of the cluster and the target, if the plan upgrades it.
-    fn upgrade(&self) -> Option<(&Version, &Version)> {
-        let Some(Value::Version(target)) = self.planned.plan.params.get("target") else { return None };
-        let now = self.planned.session.inventory.version.as_ref()?;
-        (now < target && self.planned.plan.steps.iter().any(|step| step.touches_cluster()))
-            .then_some((now, target))
     }
 
     fn summary(&self, page: &mut Page, people: &People) {

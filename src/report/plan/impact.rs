@@ -1,6 +1,6 @@
 //! What the users of a cluster may notice during a run.
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 use dsl::value::Value;
 use engine::claim::Name;
 use engine::inventory::Inventory;
@@ -13,7 +13,7 @@ use operations::plan::forecast::nodes_without_pods;
 use operations::plan::planning::Planned;
 use operations::plan::reasons::{Reason, Topic};
 use operations::wording::{count, first_of};
-use stdlib::drain_forecast::Impact;
+use stdlib::drain_forecast::{Decision, Impact, LossKind};
 
 use crate::report::table::table;
 
@@ -54,6 +54,111 @@ pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
         ));
     }
     lines
+}
+
+/// One sentence about the impact of a run, for the summary.
+pub(super) struct Headline {
+    pub(super) text: String,
+    /// The applications that it is about, the most affected one first.
+    pub(super) names: Vec<String>,
+    /// Whether something stops or is lost.
+    pub(super) is_harm: bool,
+}
+
+impl Headline {
+    fn harm(text: String, names: Vec<String>) -> Headline {
+        Headline { text, names, is_harm: true }
+    }
+
+    fn remark(text: String) -> Headline {
+        Headline { text, names: Vec::new(), is_harm: false }
+    }
+}
+
+/// Returns a sentence for each kind of impact, the worst first. Their number does not grow with the cluster.
+pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
+    let Planned { plan, session, drains, .. } = planned;
+    let mut all = Vec::new();
+    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
+        all.push(Headline::harm("all writes to etcd since the snapshot are lost".into(), Vec::new()));
+    }
+    if drains.cluster.is_none() {
+        all.extend(interruptions(planned).into_iter().map(Headline::remark));
+    } else {
+        all.extend(of_applications(&drains.applications));
+        all.extend(of_emptydirs(planned));
+        if stops_the_api(planned) {
+            all.push(Headline::harm("the API does not answer while its server restarts".into(), Vec::new()));
+        }
+        if !drains.surged.is_empty() {
+            let text = format!("{} a second pod for a moment", applications(drains.surged.len(), "get"));
+            all.push(Headline { names: drains.surged.clone(), ..Headline::remark(text) });
+        }
+        let others = unsafe_moves(plan, &session.inventory).into_iter().chain(changed_settings(plan));
+        all.extend(others.map(Headline::remark));
+    }
+
+    if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Command) {
+        all.push(Headline::remark("kup cannot foresee what your own commands do".into()));
+    }
+    if all.is_empty() {
+        all.push(Headline::remark("kup knows of no interruption".into()));
+    }
+    all
+}
+
+/// Sums up the applications that stop, and counts the others.
+fn of_applications(all: &[Impact]) -> Vec<Headline> {
+    let names = |apps: &[&Impact]| apps.iter().map(|app| app.application.clone()).collect::<Vec<String>>();
+    let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|app| app.stays);
+    let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
+        passing.into_iter().partition(|app| app.at_worst == 0);
+    let (stopped, unlucky): (Vec<&Impact>, Vec<&Impact>) =
+        at_risk.into_iter().partition(|app| app.lowest == 0);
+
+    let mut lines = Vec::new();
+    if !lasting.is_empty() {
+        let text = format!("{} pods even after the run", applications(lasting.len(), "lack"));
+        lines.push(Headline::harm(text, names(&lasting)));
+    }
+    if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
+        let text = format!("{} for up to {}", applications(stopped.len(), "stop"), rounded(longest.max(1)));
+        lines.push(Headline::harm(text, names(&stopped)));
+    }
+    if !unlucky.is_empty() {
+        let text = format!("{} can stop with bad luck", count(unlucky.len(), "application"));
+        lines.push(Headline::harm(text, names(&unlucky)));
+    }
+
+    let text = match (lines.is_empty(), weakened.len()) {
+        (true, 0) => "no application stops".to_string(),
+        (true, 1) => "no application stops; 1 runs with fewer pods for a while".to_string(),
+        (true, some) => format!("no application stops; {some} run with fewer pods for a while"),
+        (false, 0) => return lines,
+        (false, 1) => "1 other runs with fewer pods for a while".to_string(),
+        (false, some) => format!("{some} others run with fewer pods for a while"),
+    };
+    lines.push(Headline::remark(text));
+    lines
+}
+
+/// Sums up the emptyDirs that the drains delete.
+fn of_emptydirs(planned: &Planned) -> Option<Headline> {
+    let losses = &planned.drains.losses;
+    let mut deleted = [losses.with(Decision::Allowed), losses.with(Decision::Accepted)].concat();
+    deleted.retain(|loss| loss.kind == LossKind::EmptyDirs);
+    if deleted.is_empty() {
+        return None;
+    }
+
+    deleted.sort_by_key(|loss| !loss.stands_out());
+    let text = format!("{} emptyDir data", applications(deleted.len(), "lose"));
+    Some(Headline::harm(text, deleted.iter().map(|loss| loss.application.clone()).collect()))
+}
+
+/// Begins a sentence: `1 application stops`, `2 applications stop`.
+fn applications(number: usize, verb: &str) -> String {
+    format!("{} {verb}{}", count(number, "application"), if number == 1 { "s" } else { "" })
 }
 
 /// Returns the open point for applications that stop because they have only one pod.
@@ -100,7 +205,6 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         !empty.contains(node) && step.ensures.iter().any(|claim| claim.is(Name::Drained, node))
     });
     let servers = restarted_servers(planned);
-    let undrained = nodes_with_step(plan, |step, _| step.changes() && step.allows(Law::DrainFirst));
     let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
     let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();
     let mut found = Vec::new();
@@ -123,15 +227,7 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         let again = where_pods_start(inventory);
         found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));
     }
-    if all_workers_leave(plan, inventory) {
-        found.push(
-            "all workers that can take pods are deleted; before the last one, kup waits for a new worker"
-                .to_string(),
-        );
-    }
-    if !undrained.is_empty() {
-        found.push(format!("pods on {} may be interrupted without a drain", name_or_count(&undrained)));
-    }
+    found.extend(unsafe_moves(plan, inventory));
     if !servers.is_empty() {
         let alone = outage_of_api(inventory);
         found.push(format!("the API server on {} may stop and start again{alone}", name_or_count(&servers)));
@@ -141,6 +237,23 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         found.push(format!("steps for the whole cluster: {}", verbs.join(", ")));
     }
     found.extend(changed_settings(plan));
+    found
+}
+
+/// Describes what can stop pods besides an ordinary drain.
+fn unsafe_moves(plan: &Plan, inventory: &Inventory) -> Vec<String> {
+    let mut found = Vec::new();
+    if all_workers_leave(plan, inventory) {
+        found.push(
+            "all workers that can take pods are deleted; before the last one, kup waits for a new worker"
+                .to_string(),
+        );
+    }
+
+    let undrained = nodes_with_step(plan, |step, _| step.changes() && step.allows(Law::DrainFirst));
+    if !undrained.is_empty() {
+        found.push(format!("pods on {} may be interrupted without a drain", name_or_count(&undrained)));
+    }
     found
 }
 

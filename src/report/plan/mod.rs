@@ -1,4 +1,4 @@
-//! A plan for people: as one screen to review, as a change request, and with each of its steps.
+//! A plan for people: as a summary for one screen, with its details, as a change request, and with each of its steps.
 
 mod change_request;
 pub(crate) mod impact;
@@ -6,9 +6,13 @@ mod markdown;
 mod node_kinds;
 mod review;
 mod risk;
+pub(crate) mod rollback;
 mod safeguards;
+mod stages;
+pub(crate) mod summary;
 pub(crate) mod verdict;
 
+use dsl::value::{Value, Version};
 use engine::plan;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};
@@ -21,6 +25,7 @@ use operations::plan::way_back::Afterwards;
 use operations::printable;
 
 pub(crate) use self::change_request::People;
+use crate::layout::Layout;
 
 /// A plan with all that its texts need.
 pub(crate) struct PlanView<'a> {
@@ -29,6 +34,7 @@ pub(crate) struct PlanView<'a> {
     pub(crate) request: &'a RunRequest,
     pub(crate) planned: &'a Planned,
     pub(crate) verdict: &'a Verdict,
+    pub(crate) layout: Layout,
 }
 
 impl PlanView<'_> {
@@ -49,6 +55,14 @@ impl PlanView<'_> {
             text.push_str(&format!("\nslow drains:\n  {}", slow.join("\n  ")));
         }
         printable(&text).trim_end().to_string()
+    }
+
+    /// Returns the version of the cluster and the target, if the plan upgrades it.
+    pub(crate) fn upgrade(&self) -> Option<(&Version, &Version)> {
+        let Some(Value::Version(target)) = self.planned.plan.params.get("target") else { return None };
+        let now = self.planned.session.inventory.version.as_ref()?;
+        (now < target && self.planned.plan.steps.iter().any(|step| step.touches_cluster()))
+            .then_some((now, target))
     }
 
     /// Returns the status of a shipped playbook, such as `experimental. ...`.

@@ -86,7 +86,8 @@ fn kind_of(node: &Node) -> &'static str {
     }
 }
 
-fn text_of(step: &Step, node: &str) -> String {
+/// Returns a step without its named arguments and its node.
+pub(super) fn text_of(step: &Step, node: &str) -> String {
     if step.kind == Kind::Wait && !step.later.is_empty() {
         return step.action.clone();
     }

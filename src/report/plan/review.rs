@@ -1,4 +1,4 @@
-//! A plan on one screen: the verdict and what to do about it; the impact, the duration and the way back; and then one block for each
+//! The details of a plan: the verdict and what to do about it; the impact, the duration and the way back; and then one block for each
 //! kind of node.
 
 use dsl::value::Value;
@@ -15,15 +15,16 @@ use super::impact::{application_lines, interruptions};
 use super::node_kinds::NodeKind;
 use super::verdict::color;
 use super::{PlanView, node_kinds};
+use crate::layout::Layout;
 use crate::style::{BOLD, CYAN, RESET};
 
-/// How many warnings and applications the screen has, unless the user asks for all steps.
+/// How many warnings and applications the details have, unless the user asks for all steps.
 const SHOWN: usize = 6;
 
 /// The same for the entries of a warning.
 const ENTRIES_SHOWN: usize = 8;
 
-/// The width at which a list continues on the next line.
+/// The width at which a list continues on the next line, unless the terminal is narrower.
 const WIDTH: usize = 110;
 
 impl PlanView<'_> {
@@ -32,6 +33,8 @@ impl PlanView<'_> {
         let plan = &self.planned.plan;
         let mut lines = vec![format!("plan: {}", one_line(&plan.title))];
         lines.extend(self.status().map(printable).map(|status| status.to_string()));
+        let params = plan::params(plan);
+        lines.extend((!params.is_empty()).then(|| format!("  {}", one_line(&params))));
         lines.extend(self.choices().iter().map(|line| format!("  {}", one_line(line))));
         lines.push(format!("\n{BOLD}verdict{RESET}: {}{}{RESET}", color(self.verdict), self.verdict.text()));
         let blockers: IndexSet<String> =
@@ -64,7 +67,7 @@ impl PlanView<'_> {
         lines.join("\n")
     }
 
-    /// Returns the rest of the screen. With `is_whole`, each step replaces the kinds of nodes.
+    /// Returns the rest of the details. With `is_whole`, each step replaces the kinds of nodes.
     pub(crate) fn review(&self, is_whole: bool) -> String {
         let planned = self.planned;
         let mut impact =
@@ -77,7 +80,8 @@ impl PlanView<'_> {
         if is_whole {
             blocks.push(self.steps());
         } else {
-            let kinds: Vec<String> = node_kinds::all(planned).iter().map(node_block).collect();
+            let kinds: Vec<String> =
+                node_kinds::all(planned).iter().map(|kind| node_block(kind, self.list_width())).collect();
             blocks.extend((!kinds.is_empty()).then(|| kinds.join("\n")));
         }
         let mut last = stdlib::tables::Tables::in_use().notes();
@@ -86,11 +90,16 @@ impl PlanView<'_> {
         format!("\n{}", blocks.join("\n\n"))
     }
 
-    /// Returns what the user has chosen for this run.
-    fn choices(&self) -> Vec<String> {
+    /// Returns the width of a list, without the indent of its block.
+    fn list_width(&self) -> usize {
+        WIDTH.min(self.layout.width().saturating_sub(2))
+    }
+
+    /// Returns what the user has chosen for this run, besides the parameters.
+    pub(super) fn choices(&self) -> Vec<String> {
         let plan = &self.planned.plan;
         let inventory = &self.planned.session.inventory;
-        let mut lines = Vec::from_iter(Some(plan::params(plan)).filter(|params| !params.is_empty()));
+        let mut lines = Vec::new();
         lines.extend(plan::own_values(plan));
         lines.extend(plan.accepted.iter().map(accepted));
         lines.extend(
@@ -109,7 +118,7 @@ impl PlanView<'_> {
         let stages: Vec<String> =
             stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
         if stages.len() > 1 {
-            lines.extend(wrapped("stages: ", &stages));
+            lines.extend(wrapped("stages: ", &stages, self.list_width()));
         }
         lines.extend(times.not_included());
         lines.extend(times.wait_for_windows());
@@ -128,7 +137,9 @@ impl PlanView<'_> {
         let mut lines = Vec::new();
         for phase in &phases {
             let when = &phase.when;
-            lines.push(match &phase.command {
+            // A terminal wraps lines, but never between backticks.
+            let quote = if self.layout == Layout::UNLIMITED { "" } else { "`" };
+            lines.push(match phase.command.as_ref().map(|command| format!("{quote}{command}{quote}")) {
                 Some(command) if phase.is_new_run || phase.loses.is_empty() => format!("{when}: {command}"),
                 Some(command) => format!("{when}: {command}; {}", phase.loses),
                 None => format!("{when}: no way back: {}", phase.loses),
@@ -145,6 +156,12 @@ impl PlanView<'_> {
         )
     }
 
+    /// Counts the checks that have passed.
+    pub(super) fn passed_checks(&self) -> usize {
+        let steps = self.planned.plan.steps.iter();
+        steps.filter(|step| !step.can_change() && matches!(step.work, Work::Done(_))).count()
+    }
+
     /// Counts the steps.
     pub(super) fn counts(&self) -> String {
         let plan = &self.planned.plan;
@@ -156,7 +173,7 @@ impl PlanView<'_> {
             (certain, most) => format!("{certain} to {most} changes"),
         }];
         let done = number(plan::Step::was_done);
-        let passed = number(|step| !step.can_change() && matches!(step.work, Work::Done(_)));
+        let passed = self.passed_checks();
         parts.extend((done > 0).then(|| format!("{done} done already")));
         parts.extend((passed > 0).then(|| format!("{} passed", count(passed, "check"))));
         parts.join(", ")
@@ -184,8 +201,8 @@ pub(super) fn accepted(Accepted { finding, by, why, found }: &Accepted) -> Strin
     format!("accepted: {finding} by {by}: {why}{}", if *found { "" } else { "; no check reports it now" })
 }
 
-fn node_block(kind: &NodeKind) -> String {
-    let steps = wrapped("steps: ", &kind.steps);
+fn node_block(kind: &NodeKind, width: usize) -> String {
+    let steps = wrapped("steps: ", &kind.steps, width);
     match kind.nodes.is_empty() && kind.order.is_empty() && steps.len() == 1 {
         true => block(kind.name, &kind.steps.join("; "), &[]),
         false => block(kind.name, &kind.nodes, &[kind.order.clone(), steps].concat()),
@@ -200,12 +217,12 @@ fn block(name: &str, head: &str, lines: &[String]) -> String {
 }
 
 /// Lists items after a label, and continues below the first one.
-fn wrapped(label: &str, items: &[String]) -> Vec<String> {
+fn wrapped(label: &str, items: &[String], width: usize) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for item in items.iter().map(|item| one_line(item)) {
         match lines.last_mut() {
             None => lines.push(format!("{label}{item}")),
-            Some(line) if line.chars().count() + item.chars().count() + 5 <= WIDTH => {
+            Some(line) if line.chars().count() + item.chars().count() + 5 <= width => {
                 *line += &format!("; {item}")
             }
             Some(line) => {

@@ -1,0 +1,209 @@
+//! The stages of a plan for its summary: one row for each, with its nodes, their order and its duration.
+
+use dsl::value::{Value, Version};
+use engine::claim::Name;
+use engine::inventory::Node;
+use engine::plan::{Gate, Lanes, Plan, ScopeId, ScopeKind, Step, StepId};
+use indexmap::{IndexMap, IndexSet};
+use operations::one_line;
+use operations::plan::names;
+use operations::wording::count;
+
+use super::PlanView;
+use super::node_kinds::text_of;
+use super::summary::with_names;
+use crate::layout::width_of;
+use crate::style::{BOLD, DIM, RESET};
+
+/// How many stages the summary has.
+const MOST_STAGES: usize = 6;
+
+/// Nodes are counted if their names need more columns than this.
+const WIDEST_NAMES: usize = 30;
+
+/// The columns of a row that are not for its name or its text: the indent, two gaps and the duration.
+const OTHER_COLUMNS: usize = 15;
+
+/// The changes of a stage, or of one version in a stage that has several.
+#[derive(Default)]
+struct Changes<'p> {
+    /// The nodes with a lane, by their role.
+    roles: IndexMap<&'static str, NodesInLanes<'p>>,
+    /// The steps that the row names.
+    steps: IndexSet<String>,
+}
+
+/// Nodes of one role that go through some `each` blocks.
+#[derive(Default)]
+struct NodesInLanes<'p> {
+    nodes: IndexSet<&'p str>,
+    eaches: IndexSet<ScopeId>,
+}
+
+impl PlanView<'_> {
+    /// Returns the table of the stages that change something. It is empty if there are none.
+    pub(super) fn stage_table(&self) -> String {
+        let mut all = self.changes(is_major);
+        if all.is_empty() {
+            all = self.changes(Step::changes);
+        }
+        if all.is_empty() {
+            return String::new();
+        }
+
+        let plan = &self.planned.plan;
+        let name_of = |scope: ScopeId| match version_of(plan, scope) {
+            Some(version) => one_line(version),
+            None => one_line(&names::stage(plan, scope).unwrap_or_default().replace('_', " ")),
+        };
+        let shown = if all.len() > MOST_STAGES { MOST_STAGES - 1 } else { all.len() };
+        let widest = all.keys().take(shown).map(|scope| width_of(&name_of(*scope))).max().unwrap_or(0);
+
+        let mut rows = Vec::new();
+        for (scope, changes) in all.iter().take(shown) {
+            let name = format!("{BOLD}{}{RESET}", name_of(*scope));
+            rows.push([name, self.describe(changes, widest + OTHER_COLUMNS), self.time_of(*scope)]);
+        }
+        let mut table = self.layout.table("  ", &rows, 1);
+
+        let others: Vec<String> = all.keys().skip(shown).map(|scope| name_of(*scope)).collect();
+        if !others.is_empty() {
+            table += &format!("\n  {}", with_names(self.layout, 2, "then ", &others, 1));
+        }
+        table
+    }
+
+    /// Collects some changes, by the stage or the lane of a version that has them.
+    fn changes(&self, is_meant: fn(&Step) -> bool) -> IndexMap<ScopeId, Changes<'_>> {
+        let plan = &*self.planned.plan;
+        let nodes = &self.planned.session.inventory.nodes;
+        let is_upgrade = self.upgrade().is_some();
+
+        let mut all: IndexMap<ScopeId, Changes<'_>> = IndexMap::new();
+        for id in plan.ids().filter(|id| is_meant(plan.step(*id))) {
+            let step = plan.step(id);
+            let version = plan.around(step.scope).find(|scope| version_of(plan, *scope).is_some());
+            let Some(scope) = version.or_else(|| plan.stage_of(step.scope)) else { continue };
+            let changes = all.entry(scope).or_default();
+
+            let lane = plan.around(step.scope).find(|scope| plan.node_of(*scope).is_some());
+            let node = plan.lane_node(step.scope).and_then(|name| nodes.get(name));
+            if let Some(node) = node {
+                let role = changes.roles.entry(role_of(node)).or_default();
+                role.nodes.insert(node.name.as_str());
+                role.eaches.extend(lane.and_then(|lane| plan.each_of(lane)));
+            }
+
+            // The heading says what an upgrade does with each node.
+            if node.is_none() || !is_upgrade || step.is_custom() || plan.is_attached(id) {
+                changes.steps.insert(step_text(plan, id));
+            }
+        }
+        all
+    }
+
+    /// Returns the nodes with their order, and below them the steps. The rest of the row needs `taken` columns.
+    fn describe(&self, changes: &Changes<'_>, taken: usize) -> String {
+        let plan = &self.planned.plan;
+        let roles: Vec<String> =
+            changes.roles.iter().map(|(role, nodes)| nodes.describe(plan, role)).collect();
+        let roles = one_line(&roles.join("; "));
+        let steps = with_names(self.layout, taken, "", &Vec::from_iter(changes.steps.iter().cloned()), 1);
+
+        match (roles.is_empty(), steps.is_empty()) {
+            (true, _) => steps,
+            (false, true) => roles,
+            (false, false) => format!("{roles}\n{DIM}{steps}{RESET}"),
+        }
+    }
+
+    /// Returns the duration of a stage, if it takes a minute or more.
+    fn time_of(&self, scope: ScopeId) -> String {
+        let name = names::stage(&self.planned.plan, scope);
+        let mut stages = self.planned.times.iter().flat_map(|times| &times.stages);
+        match stages.find(|stage| Some(stage.name.as_str()) == name) {
+            Some(stage) if stage.takes.time >= 60_000 => format!("{DIM}{}{RESET}", stage.takes.text()),
+            Some(_) | None => String::new(),
+        }
+    }
+}
+
+impl NodesInLanes<'_> {
+    /// Returns for example `5 workers: w1 first, then one at a time`.
+    fn describe(&self, plan: &Plan, role: &str) -> String {
+        let names = Vec::from_iter(self.nodes.iter().copied()).join(", ");
+        if self.nodes.len() == 1 {
+            return names;
+        }
+        let is_short = self.nodes.len() <= 3 && names.len() <= WIDEST_NAMES;
+        let nodes = if is_short { names } else { count(self.nodes.len(), role) };
+
+        let mut order = Vec::new();
+        let mut most = 1;
+        for id in &self.eaches {
+            let Some(each) = plan.lanes(*id) else { continue };
+            let batch = each.batches.iter().copied().max().unwrap_or(1);
+            most = most.max(batch.min(each.lanes.len()).min(self.nodes.len()));
+            if order.is_empty() {
+                order = self.beginning(plan, *id, each);
+            }
+        }
+
+        let then = if order.is_empty() { "" } else { "then " };
+        let pace = if most == 1 { "one".to_string() } else { format!("up to {most}") };
+        order.push(format!("{then}{pace} at a time"));
+        format!("{nodes}: {}", order.join(", "))
+    }
+
+    /// Returns the canaries of an `each`, and what the other nodes wait for.
+    fn beginning(&self, plan: &Plan, id: ScopeId, each: &Lanes) -> Vec<String> {
+        let mut canaries: Vec<&str> =
+            each.lanes.iter().take(each.canary).filter_map(|lane| plan.node_of(*lane)).collect();
+        canaries.retain(|node| self.nodes.contains(*node));
+
+        let mut parts = vec![match canaries.as_slice() {
+            [] => return Vec::new(),
+            // With questions, only the run knows the order.
+            [node] if each.questions.is_empty() => format!("{node} first"),
+            several => format!("{} first", several.len()),
+        }];
+        if each.soak > 0 {
+            parts.push(format!("a soak of {}", Value::Duration(each.soak)));
+        }
+        if plan.approvals.contains_key(&Gate::Scope(id)) {
+            parts.push("an approval".to_string());
+        }
+        parts
+    }
+}
+
+/// Returns whether a step is a change that deserves a row. Downloads and kup's own files do not.
+fn is_major(step: &Step) -> bool {
+    let changes_cluster = step.touches_cluster() && !step.only_downloads();
+    step.changes() && (changes_cluster || step.is_custom() || Name::Snapshot.is_in(&step.ensures))
+}
+
+/// Returns the version of a scope, if it is a lane for one version of several.
+fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
+    let ScopeKind::Lane { of, is_node: false } = &plan.scope(scope).kind else { return None };
+    of.parse::<Version>().is_ok().then_some(of.as_str())
+}
+
+/// Returns the noun with which the summary counts a node.
+pub(super) fn role_of(node: &Node) -> &'static str {
+    match node {
+        Node { control_plane: true, .. } => "control plane node",
+        Node { outside_cluster: true, .. } => "host",
+        Node { .. } => "worker",
+    }
+}
+
+/// Returns the short text of a step. A snapshot also has its folder.
+fn step_text(plan: &Plan, id: StepId) -> String {
+    let step = plan.step(id);
+    let text = text_of(step, plan.lane_node(step.scope).unwrap_or_default());
+    match step.args.get("into").and_then(Value::as_text) {
+        Some(folder) if Name::Snapshot.is_in(&step.ensures) => format!("{text} into {folder}"),
+        Some(_) | None => text,
+    }
+}

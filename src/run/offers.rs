@@ -1,0 +1,118 @@
+//! Asks at a terminal for the decisions that a plan lacks, instead of refusing the run.
+
+use operations::one_line;
+use operations::options::RunOptions;
+use operations::plan::offers::{self, OpenOffer};
+use operations::plan::params::Given;
+use operations::plan::planning::Planned;
+use operations::plan::reasons::Entry;
+use operations::wording::count;
+
+use crate::layout::Layout;
+use crate::style::{CYAN, DIM, RESET};
+use crate::terminal::{Console, questions};
+
+/// How many applications a question lists, unless the user asks for all.
+const MOST_ENTRIES: usize = 8;
+
+/// How many findings a question quotes.
+const MOST_REASONS: usize = 3;
+
+/// The questions of one command.
+#[derive(Default)]
+pub(crate) struct Offers {
+    /// The parameters for which the answer was no.
+    declined: Vec<String>,
+}
+
+impl Offers {
+    /// Asks for each open offer of a plan, and sets the accepted values. Returns whether a new plan is needed.
+    pub(crate) fn ask(
+        &mut self,
+        console: Console,
+        planned: &Planned,
+        args: &mut RunOptions,
+        given: &mut Given,
+    ) -> bool {
+        let mut is_changed = false;
+        for open in offers::open(planned, given) {
+            let was_asked = self.declined.contains(&open.offer.param);
+            if !was_asked && is_accepted(console, &open) {
+                open.accept(args, given);
+                is_changed = true;
+                continue;
+            }
+
+            self.declined.push(open.offer.param);
+            // The run is refused, so further answers would not help.
+            if open.is_needed {
+                break;
+            }
+        }
+        is_changed
+    }
+}
+
+/// Explains an offer, and asks its question.
+fn is_accepted(console: Console, open: &OpenOffer) -> bool {
+    let layout = console.layout();
+    for reason in open.reasons.iter().take(MOST_REASONS) {
+        console.alarm(&layout.wrap("", &one_line(reason)));
+    }
+    if open.reasons.len() > MOST_REASONS {
+        console.alarm(&format!("and {}", count(open.reasons.len() - MOST_REASONS, "similar finding")));
+    }
+
+    let shown = first_entries(&open.entries);
+    if !open.entries.is_empty() {
+        console.alarm(&entry_rows(layout, shown, &open.entries[shown.len()..]));
+    }
+    let question = &open.offer.question;
+    let is_yes = if shown.len() < open.entries.len() {
+        let list = || console.alarm(&entry_rows(layout, &open.entries, &[]));
+        questions::ask_or_show(console, question, "list all", list)
+    } else {
+        console.ask(question) == Some(true)
+    };
+
+    if is_yes {
+        let text =
+            format!("{DIM}Next time,{RESET} {CYAN}`{}`{RESET} {DIM}gives this answer.{RESET}", open.option());
+        console.alarm(&layout.wrap("", &text));
+    }
+    console.alarm("");
+    is_yes
+}
+
+/// Returns all entries if they are few, or else the first ones that stand out.
+fn first_entries(entries: &[Entry]) -> &[Entry] {
+    if entries.len() <= MOST_ENTRIES {
+        return entries;
+    }
+    let standing_out = entries.iter().take_while(|entry| entry.stands_out).count();
+    &entries[..standing_out.min(MOST_ENTRIES)]
+}
+
+/// Returns a table of some entries, and a sentence about the others.
+fn entry_rows(layout: Layout, shown: &[Entry], others: &[Entry]) -> String {
+    let mut lines = vec![String::new()];
+    if !shown.is_empty() {
+        let rows: Vec<[String; 2]> =
+            shown.iter().map(|entry| [one_line(&entry.application), one_line(&entry.text)]).collect();
+        lines.push(layout.table("  ", &rows, 1));
+    }
+
+    let with_data = others.iter().filter(|entry| entry.stands_out).count();
+    let temporary = others.len() - with_data;
+    if with_data > 0 {
+        lines.push(
+            layout.wrap("  ", &format!("{} may have data there", count(with_data, "more application"))),
+        );
+    }
+    if temporary > 0 {
+        let text = format!("probably only temporary files in {}", count(temporary, "application"));
+        lines.push(layout.wrap("  ", &text));
+    }
+    lines.push(String::new());
+    lines.join("\n")
+}

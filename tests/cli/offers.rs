@@ -1,0 +1,99 @@
+//! At a terminal, kup asks for a missing decision instead of refusing the run.
+
+use crate::support::Kup;
+use crate::support::terminal::Terminal;
+
+const CLUSTER: &str =
+    "version = \"v1.36.8\"\ncontrol_plane = 1\netcd_patch = \"3.6.11\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
+
+const UPGRADE: &str = "kup upgrade v1.37.3 --sim c.toml";
+
+const DELETE: &str = "Delete the data in these emptyDirs?";
+
+const CONFIRM: &str = "[d]etails or [y/N]";
+
+/// Returns a cluster whose applications have an emptyDir. The first one also has a budget that never releases its only pod.
+fn kup(kind: &str, applications: usize) -> Kup {
+    let mut shape = CLUSTER.to_string();
+    for number in 1..=applications {
+        shape += &format!("[[workload]]\nname = \"app{number:02}\"\nkind = \"{kind}\"\nemptydir = true\n");
+    }
+    shape += "[[budget]]\nname = \"app01\"\nmin_available = 1\n";
+    Kup::new().with("c.toml", shape)
+}
+
+#[test]
+fn each_yes_sets_its_value_and_shows_the_option_for_the_next_time() {
+    let kup = kup("Deployment", 2);
+    let Some(terminal) = Terminal::open(&kup, (80, 24), UPGRADE) else { return };
+    terminal.shows("Start a second pod first?");
+    terminal.types("y");
+    let screen = terminal.shows(DELETE);
+    assert!(screen.contains("Next time, `--set surge=true` gives this answer."), "{screen}");
+    assert!(screen.contains("\n  default/app02  "), "{screen}");
+
+    terminal.types("y");
+    let screen = terminal.shows(CONFIRM);
+    assert!(
+        screen.contains("`--set emptydir=delete`") && screen.contains("2 applications lose emptyDir data"),
+        "{screen}"
+    );
+    assert!(!kup.state().join("runs").exists(), "an answer must not start the run");
+
+    terminal.types("y");
+    terminal.shows("exit 0");
+    let plan = kup
+        .run("upgrade v1.37.3 --sim c.toml --set surge=true --set emptydir=delete --dry-run --json")
+        .exits(0);
+    let hash = plan.json()[0]["hash"].as_str().unwrap().to_string();
+    kup.run("show --json").prints(&hash);
+}
+
+#[test]
+fn a_long_list_comes_on_request_and_a_no_refuses_the_run() {
+    let kup = kup("Deployment", 12);
+    let Some(terminal) = Terminal::open(&kup, (80, 50), &format!("{UPGRADE} --set surge=true")) else {
+        return;
+    };
+    let screen = terminal.shows(&format!("{DELETE} [l]ist all or [y/N]"));
+    assert!(screen.contains("12 applications") && !screen.contains("app12"), "{screen}");
+
+    terminal.types("l");
+    assert!(terminal.shows(&format!("{DELETE} [y/N]")).contains("default/app12"));
+    terminal.types("n");
+    terminal.shows("nothing was changed\nexit 4");
+    let next = "next: kup upgrade v1.37.3 --set surge=true --set emptydir=delete";
+    assert!(terminal.scrolled().contains(next), "{}", terminal.scrolled());
+}
+
+#[test]
+fn kup_neither_asks_nor_assumes_if_the_user_has_decided_or_an_answer_cannot_help() {
+    let cases = [
+        ("Deployment", "--yes"),
+        ("Deployment", "--dry-run"),
+        ("Deployment", "--set emptydir=refuse"),
+        ("StatefulSet", ""),
+    ];
+    for (kind, options) in cases {
+        let kup = kup(kind, 1);
+        let Some(terminal) = Terminal::open(&kup, (80, 24), &format!("{UPGRADE} {options}")) else { return };
+        terminal.shows("exit 4");
+        let all = terminal.scrolled();
+        assert!(all.contains("blocked: ") && !all.contains("[y/N]"), "{kind} {options}:\n{all}");
+    }
+}
+
+#[test]
+fn the_list_of_versions_knows_that_only_decisions_are_missing() {
+    let kup = kup("Deployment", 1);
+    kup.run("upgrade --sim c.toml")
+        .exits(0)
+        .says("--set surge=true --set emptydir=delete --sim c.toml --dry-run\n");
+
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade --sim c.toml") else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(
+        screen.contains("1 minor   ready after 2 questions") && screen.contains(" --sim c.toml\nexit 0"),
+        "{screen}"
+    );
+}

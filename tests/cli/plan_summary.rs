@@ -1,0 +1,123 @@
+//! The plan at a terminal: one screen with its question, whatever the size of the cluster.
+
+use crate::support::Kup;
+use crate::support::terminal::Terminal;
+
+const QUESTION: &str = "[y/N]";
+
+/// Returns a shape with some applications. Each third one has one replica, and each has an emptyDir.
+fn shape(control_plane: usize, workers: usize, applications: usize) -> String {
+    let mut text =
+        format!("version = \"v1.36.8\"\ncontrol_plane = {control_plane}\netcd_patch = \"3.6.11\"\n");
+    if workers > 0 {
+        text += &format!("[[pool]]\nname = \"w\"\ncount = {workers}\n");
+    }
+    for number in 0..applications {
+        let replicas = if number % 3 == 0 { 1 } else { 2 };
+        text += &format!("[[workload]]\nname = \"service-{number}\"\nnamespace = \"production\"\n");
+        text += &format!("replicas = {replicas}\nemptydir = true\n");
+    }
+    text
+}
+
+/// Waits for the question, and checks that all rows are on the screen and whole. Returns the screen.
+#[track_caller]
+fn one_screen(terminal: &Terminal<'_>) -> String {
+    let screen = terminal.shows(QUESTION);
+    // One more row has the command.
+    assert!(terminal.rows().len() < 24, "{}", terminal.rows().join("\n"));
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+    screen
+}
+
+#[test]
+fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() {
+    let kup = Kup::new().with(".git/HEAD", "");
+    for sim in ["--sim", "--sim 3+5@v1.36.8"] {
+        let plan = kup.run(&format!("upgrade v1.37 --dry-run {sim}")).exits(0).prints("verdict: ready\n");
+        assert!(!plan.stderr.contains("note: no node"), "{}", plan.stderr);
+    }
+
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
+    let screen = one_screen(&terminal);
+    assert!(terminal.rows().len() <= 15, "{screen}");
+    for piece in [
+        "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
+        "  backup         etcd snapshot into ./snapshots\n",
+        "  control plane  cp1, cp2, cp3: one at a time ",
+        "  workers        5 workers: w1 first, then one at a time ",
+        " passed\nImpact    no application stops; 5 run with fewer pods for a while\nDuration  about ",
+        "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1",
+    ] {
+        assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
+    }
+}
+
+#[test]
+fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
+    let kup = Kup::new().with("1.toml", shape(1, 0, 3)).with("43.toml", shape(3, 40, 90));
+    for (file, columns, stop, lose) in [
+        ("1.toml", 60, "applications stop", "3 applications"),
+        ("43.toml", 80, "30 applications stop", "90 applications"),
+    ] {
+        let line = format!("kup upgrade v1.37 --sim {file} --set emptydir=delete");
+        let Some(terminal) = Terminal::open(&kup, (columns, 24), &line) else { return };
+        let screen = one_screen(&terminal);
+        assert!(screen.contains(stop) && screen.contains(&format!("{lose} lose emptyDir data")), "{screen}");
+    }
+}
+
+#[test]
+fn long_warnings_are_shortened_and_the_details_have_them_whole() {
+    let kup = Kup::new();
+    let line = "LC_ALL=C kup upgrade v1.37 --sim 1+2@v1.35.12";
+    let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
+    let screen = one_screen(&terminal);
+    assert!(screen.is_ascii() && screen.contains("v1.35.12 -> v1.37."), "{screen}");
+    assert!(
+        screen.contains("\n  v1.36.") && screen.contains("\n          ! ") && screen.contains(" ...\n"),
+        "{screen}"
+    );
+
+    terminal.types("d");
+    terminal.shows("now? [y/N]");
+    let all = terminal.scrolled();
+    for piece in
+        ["verdict: ready with warnings", "fewest ready pods", "std/rollback-worker", "restart kubelet"]
+    {
+        assert!(all.contains(piece), "`{piece}` is missing:\n{all}");
+    }
+    assert!(terminal.broken_rows().iter().all(|row| row.contains("`kup ")), "{:#?}", terminal.broken_rows());
+
+    terminal.types("n");
+    terminal.shows("nothing was changed\nexit 2");
+}
+
+#[test]
+fn the_summary_of_any_playbook_has_its_title_and_its_steps() {
+    let text = "playbook \"Clean up\"\nstage disks { each node in workers batch=2 { \
+                run command \"fstrim -a\" unless=\"false\" { allow no-undo \"harmless\" } } }\n";
+    let kup = Kup::new().with("clean.kup", text);
+    let Some(terminal) = Terminal::open(&kup, (200, 24), "kup plan clean.kup --sim") else { return };
+    let screen = terminal.shows("exit 0");
+    for piece in [
+        "Clean up\n3+5@v1.36.8 (simulated): 3 control plane nodes and 5 workers\n",
+        "  disks  5 workers: up to 2 at a time\n         run command \"fstrim -a\"\n",
+        "kup cannot foresee what your own commands do",
+        "next: kup run clean.kup --sim 3+5@v1.36.8\n",
+    ] {
+        assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
+    }
+}
+
+#[test]
+fn a_rollback_shows_what_it_undoes_before_it_asks() {
+    let text = "use std/node\nplaybook \"Cordon\"\nstage s {\n  each node in workers { cordon }\n  approve \"go on?\"\n  \
+                each node in workers { uncordon }\n}\n";
+    let kup = Kup::new().with("cordon.kup", text);
+    kup.run("run cordon.kup --sim 1+2@v1.36.8 --yes").exits(3);
+
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup rollback") else { return };
+    let screen = one_screen(&terminal);
+    assert!(screen.contains("The rollback undoes 2 steps:\n\n  w2, w1  cordon\n"), "{screen}");
+}
