@@ -13,6 +13,9 @@ pub const EXAMPLE_VERSION: &str = "v1.36.8";
 /// The version to which the examples upgrade. It is the newest patch, so that their plans propose no other one.
 pub const EXAMPLE_TARGET: &str = "v1.37.4";
 
+/// The patch of etcd in the cluster of the examples. It is well kept, so its plan for [`EXAMPLE_TARGET`] has no warning.
+pub(crate) const EXAMPLE_ETCD: &str = "3.6.11";
+
 /// The numbers of control plane nodes and workers in the default simulated cluster.
 pub(crate) const DEFAULT_NODES: &str = "3+5";
 

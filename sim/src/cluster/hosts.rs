@@ -1,12 +1,13 @@
 //! Adds the hosts of a shape to the world, each with its role and its programs.
 
 use crate::node::install::Role;
-use crate::node::static_pods::first_static_pods;
+use crate::node::static_pods::{first_static_pods, hash};
 use crate::node::{kubespray, self_built, windows};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
 use crate::world::etcd::Data;
 use crate::world::layout::Layout;
+use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
 use crate::world::{Node, Packages, World};
 
@@ -120,7 +121,27 @@ fn start_control_plane(world: &mut World, node: &mut Node, version: &str) {
         world.etcd.join(&node.name, release.etcd().trim_end_matches("-0"), node.address.clone());
     }
     world.static_pods.extend(first_static_pods(node, release));
+    patch_etcd(world, node);
     if let Some(program) = world.shape.virtual_address {
         program.set_up(node);
     }
+}
+
+/// Gives the static pod of etcd the patch that the shape names.
+fn patch_etcd(world: &mut World, node: &mut Node) {
+    let Some(version) = world.shape.etcd_patch.clone() else { return };
+    let path = manifest_path("etcd");
+    if !node.files.exists(&path) {
+        return;
+    }
+
+    let image = format!("registry.k8s.io/etcd:{version}-0");
+    let text = manifest(node, "etcd", &image, "");
+    if let Some(pod) = world.static_pods.get_mut(&(node.name.clone(), "etcd".to_string())) {
+        pod.image.clone_from(&image);
+        pod.hash = hash(&text);
+    }
+    node.files.write(&path, text, 0o600);
+    node.images.extend([image]);
+    world.etcd.set_version(&node.name, &version);
 }

@@ -67,6 +67,9 @@ pub struct Shape {
     pub certificates_dir: Option<String>,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
+    /// The version of etcd in the static pods of kubeadm, if they have a newer patch than kubeadm installs.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub etcd_patch: Option<String>,
     /// The way in which the control plane and the kubelets run. Not used for k3s and RKE2.
     #[serde(skip_serializing_if = "Components::is_kubeadm")]
     pub components: Components,
@@ -123,6 +126,7 @@ impl Default for Shape {
             api_port: None,
             certificates_dir: None,
             etcd: EtcdPlace::default(),
+            etcd_patch: None,
             components: Components::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),
             packages: PackageManager::default(),

@@ -88,6 +88,9 @@ impl Shape {
                 return invalid(format!("`{version}` is not a version of etcd: write it like `3.5.24`"));
             }
         }
+        if let Some(version) = self.etcd_patch.as_ref().filter(|v| !is_etcd_version(v)) {
+            return invalid(format!("`{version}` is not a version of etcd: write it like `3.6.11`"));
+        }
         names.sort_unstable();
         if let Some(pair) = names.windows(2).find(|pair| pair[0] == pair[1]) {
             return invalid(format!("the pool name `{}` is already in use", pair[0]));

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::files::loader;
-use crate::options::sim::{DEFAULT_NODES, EXAMPLE_VERSION, is_shape_file};
+use crate::options::sim::{DEFAULT_NODES, EXAMPLE_ETCD, EXAMPLE_VERSION, is_shape_file};
 use crate::{Error, Result};
 
 /// The maximum cluster size that Kubernetes supports. <https://kubernetes.io/docs/setup/best-practices/cluster-large/>
@@ -20,7 +20,7 @@ const MAX_MEMBERS: usize = 100;
 const MAX_PENDING: usize = 5000;
 
 pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
-    let shape = match is_shape_file(text) {
+    let mut shape = match is_shape_file(text) {
         true => sim::Shape::from_toml(&loader::read(Path::new(text), "shape file")?)
             .map_err(|e| Error::usage(format!("`{text}`: {}", loader::in_plain_words(&e.to_string()))))?,
         false => sim::Shape::parse(text).map_err(|e| {
@@ -29,6 +29,10 @@ pub(super) fn parse_shape(text: &str) -> Result<sim::Shape> {
                 .hint("for the simulated cluster of an earlier run, write `--sim run:ID`")
         })?,
     };
+    if text.split_once('@') == Some((DEFAULT_NODES, EXAMPLE_VERSION)) {
+        shape.etcd_patch = Some(EXAMPLE_ETCD.to_string());
+    }
+
     let Some((count, what, hint)) = exceeded_limit(&shape) else { return Ok(shape) };
     Err(Error::usage(format!("`--sim {text}`: {count} {what} are too many")).hint(hint))
 }
