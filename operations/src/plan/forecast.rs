@@ -33,10 +33,15 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
 
     join_refusals(&mut planned.blockers, &planned.drains.losses);
     join_refusals(&mut planned.risks, &planned.drains.losses);
+
+    // Mark the accepted findings that the forecast has used.
     let losses = planned.drains.losses.all().flat_map(|loss| loss.accepted_as.iter().cloned());
     for name in losses.chain(planned.drains.given_up.iter().cloned()) {
-        let all = Arc::make_mut(&mut planned.plan).accepted.iter_mut();
-        all.filter(|accepted| accepted.finding == name).for_each(|accepted| accepted.found = true);
+        for accepted in Arc::make_mut(&mut planned.plan).accepted.iter_mut() {
+            if accepted.finding == name {
+                accepted.found = true;
+            }
+        }
     }
 }
 
@@ -56,6 +61,7 @@ async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
     if !plan.steps.iter().any(|step| step.changes() && step.drains()) {
         return PlanForecast::default();
     }
+
     let inventory = &session.inventory;
     let Some(estimate) = Durations::default().estimate(plan, inventory, None, Pace::Usual, None) else {
         let unknown = vec!["the order of the steps is unknown".into()];
@@ -70,20 +76,25 @@ fn play_through(planned: &mut Planned, durations: Durations) {
     if !planned.plan.has_work() {
         return;
     }
+
     let has_pods = planned.drains.cluster.is_some();
     let Some(usual) = planned.estimate(&planned.plan, Pace::Usual, None) else {
-        planned
-            .drains
-            .unknown
-            .extend(has_pods.then(|| "kup cannot play this run through to its end".to_string()));
+        if has_pods {
+            planned.drains.unknown.push("kup cannot play this run through to its end".to_string());
+        }
         return;
     };
-    let paces =
-        [Pace::Fast, Pace::Slow].into_iter().filter(|_| has_pods || usual.has_upper_limit(&planned.plan));
-    let others: Vec<Estimate> =
-        paces.filter_map(|pace| planned.estimate(&planned.plan, pace, None)).collect();
+    // The other paces give the range.
+    let mut others: Vec<Estimate> = Vec::new();
+    if has_pods || usual.has_upper_limit(&planned.plan) {
+        for pace in [Pace::Fast, Pace::Slow] {
+            others.extend(planned.estimate(&planned.plan, pace, None));
+        }
+    }
+
     let seen: Vec<&Seen> = [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
     planned.drains.conclude(&planned.plan, &planned.session.inventory, &seen);
+
     let key = |id| planned.plan.step(id).key.as_str();
     planned.durations.delays = usual.delays.iter().map(|(id, time)| (key(*id).to_string(), *time)).collect();
     planned.times = Some(Timetable::new(planned, &usual, &others));

@@ -109,15 +109,17 @@ impl Planned {
     pub fn must_have_hash(&self, wanted: &str) -> Result<()> {
         // It is often copied from a ticket.
         let wanted = &wanted.trim().trim_end_matches('.').to_ascii_lowercase();
-        let message = match self.hash().starts_with(wanted.as_str()) {
-            false if !wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) => {
-                format!(
-                    "`--plan {wanted}` is not the hash of a plan, which has only digits and the letters a to f"
-                )
+        let message = if self.hash().starts_with(wanted.as_str()) {
+            if wanted.len() >= 8 {
+                return Ok(());
             }
-            true if wanted.len() >= 8 => return Ok(()),
-            true => format!("`--plan {wanted}` is too short to mean one plan; give 8 digits or more"),
-            false => format!("the plan has changed: it is {} and not `{wanted}`", self.hash()),
+            format!("`--plan {wanted}` is too short to mean one plan; give 8 digits or more")
+        } else if wanted.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            format!("the plan has changed: it is {} and not `{wanted}`", self.hash())
+        } else {
+            format!(
+                "`--plan {wanted}` is not the hash of a plan, which has only digits and the letters a to f"
+            )
         };
         Err(Error::new(Exit::Blocked, message).hint("look at it again with `kup plan`"))
     }
@@ -146,18 +148,22 @@ pub enum Refusal {
 /// Makes a plan. The ports need write access only for the run.
 pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Refusal> {
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
+
+    // Read the nodes, and expand the playbook for them.
     let (mut inventory, lost) = stdlib::inventory::read_with_lost(&read_only(ports.clone()), hosts, without)
         .await
         .map_err(Refusal::Inventory)?;
     stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
         .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
+
     let values = params::resolve(program, given, &inventory).map_err(Refusal::Params)?;
     let mut plan = plan::build(program, &inventory, &values).map_err(Refusal::Playbook)?;
     let unmatched = plan::unmatched_attachments(program, &inventory, &values, &plan);
     if !unmatched.is_empty() {
         return Err(Refusal::Playbook(unmatched));
     }
+
     // A lost node must not keep the others from getting back what kup has taken. Its own step fails if it has work.
     let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
     let only_releases =
@@ -166,18 +172,23 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
     stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
         .map_err(Refusal::Inventory)?;
+
+    // Add what a later process needs to continue the run.
     let origins = params::origins(program, given).into_iter();
     plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
     plan.accepted = accepted;
     applications::complete(&mut plan, program, &playbook_dir)
         .map_err(|error| Refusal::Params(vec![error]))?;
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
+
     if needs_sudo {
         let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
         if !closed.is_empty() {
             return Err(Refusal::Sudo(closed));
         }
     }
+
+    // Ask each step whether it has work, and judge the result.
     let session = Session {
         run_id: String::new(),
         secrets: secrets(&playbook_dir),
@@ -190,6 +201,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let (mut blockers, fails_now, mut risks) = failed(&plan, &probes);
     needs::check(&mut plan, &session, &mut blockers, &mut risks).await;
     let violations = law::violations(&plan, &session.inventory);
+
     Ok(Planned {
         plan: Arc::new(plan),
         blockers,
@@ -226,6 +238,7 @@ fn leave_out_budget_check(plan: &mut Plan, probes: &mut HashMap<StepId, ProbeRes
     if drains.peek().is_none() || drains.any(|drain| drain.work.is_wanted()) {
         return;
     }
+
     for (id, step) in plan.ids().zip(&mut plan.steps) {
         if step.kind == Kind::DrainCheck && probes.get(&id).is_some_and(Result::is_err) {
             step.work = Work::NotNeeded("no node is drained".to_string());
@@ -243,6 +256,7 @@ fn failed(plan: &Plan, probes: &HashMap<StepId, ProbeResult>) -> (Failed, Failed
     let asked = plan.ids().filter(|id| counts(plan.step(*id)));
     let failed = asked.filter_map(|id| Some((id, probes.get(&id)?.as_ref().err()?.clone())));
     let (fails_now, failed): (Failed, Failed) = failed.partition(|(id, _)| plan.fails_now.contains(id));
+
     // A check that can be skipped does not block the run. If a check failed because a mirror or an API is
     // down, the run waits for it when the step starts.
     let (blockers, risks) = failed.into_iter().partition(|(id, failure)| {

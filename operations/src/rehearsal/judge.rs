@@ -38,6 +38,7 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     if !plan.steps.iter().any(changes_cluster) || obstacle(planned).is_some() {
         return;
     }
+
     let start = Instant::now();
     let has_cluster = !session.inventory.cluster.is_empty();
     planned.rehearsed.warnings = shortened(outages::warnings(plan, &session.playbook_dir), SHOWN);
@@ -45,9 +46,11 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     if !has_cluster {
         return;
     }
+
     // The simulation needs its own runtime, and a bug in it must not end the plan.
     let judged = thread::scope(|scope| scope.spawn(|| rehearse(planned, program, given)).join());
     tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
+
     match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
         Ok((violations, Rehearsed { notes, warnings, unjudged })) => {
             planned.is_rehearsed = true;
@@ -80,6 +83,7 @@ fn own_lines(plan: &Plan, actions: &Actions) -> IndexMap<Span, StepId> {
         let is_claiming = |scope| plan.task_claims.contains_key(&plan.scope(scope).key);
         !plan.task_claims.is_empty() && plan.around(step.scope).any(is_claiming)
     };
+
     let mut lines = IndexMap::new();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
         if matches!(step.kind, Kind::Command | Kind::File) || has_own_undo(step, actions) || has_claims(step)
@@ -123,6 +127,7 @@ fn rehearse(
             "it has more than {MAX_STEPS} different steps; `kup rehearse` has no such limit"
         ));
     }
+
     let actions = crate::library::actions();
     let own_lines = own_lines(real, &actions);
     let mut judge = Judge {
@@ -140,7 +145,10 @@ fn rehearse(
         leftovers: IndexSet::new(),
         unjudged: IndexMap::new(),
     };
+
     let plan = judge.rehearse_all_ways()?;
+
+    // The model has only some of the nodes, so it can lack a line of the user.
     for (line, id) in own_lines {
         if !plan.steps.iter().any(|step| step.span == line && judge.model.has(step)) {
             judge.unjudged.insert(line, (id, "the rehearsal has no room for its node".to_string()));
@@ -163,15 +171,12 @@ impl Judge<'_> {
             }
             return Ok(first.plan);
         }
+
         let choices = branches::choices(&first.plan);
         if choices.all.is_empty() {
             self.note_unreached(&first);
         }
-        let is_first = |choice: &&Choice| {
-            first.is_finished
-                && first.decided.iter().all(|(scope, runs)| choice.get(scope).is_none_or(|is| is == runs))
-        };
-        for choice in choices.all.iter().filter(|choice| !is_first(choice)) {
+        for choice in choices.all.iter().filter(|choice| !has_taken(&first, choice)) {
             if !self.violations.is_empty() {
                 break;
             }
@@ -180,9 +185,11 @@ impl Judge<'_> {
                 self.note_branches(&first.plan, &taken.collect::<Vec<_>>());
                 continue;
             }
+
             let pass = self.rehearse_way(Some(choice))?;
             self.note_unreached(&pass);
         }
+
         self.note_branches(&first.plan, &choices.missed);
         Ok(first.plan)
     }
@@ -190,12 +197,14 @@ impl Judge<'_> {
     /// Rehearses a run, and then its rollback. Returns the run.
     fn rehearse_way(&mut self, choice: Option<&Choice>) -> Result<Pass, String> {
         let pass = self.run_to_end(Way { choice, rolls_back: false })?;
+
         self.unknown_programs.extend(pass.unknown_programs.iter().cloned());
         self.leftovers.extend(pass.leftovers.iter().cloned());
         let why = "a command fails in the rehearsal, so the commands after it did not run";
         self.note_unjudged(&pass.plan, &pass.cut_short, why);
         let why = "it can stop its node without a drain, in a loop, a function or a condition that the rehearsal does not know";
         self.note_unjudged(&pass.plan, &pass.hidden_shutdowns, why);
+
         if self.has_own_undos && pass.unreached.is_empty() && self.violations.is_empty() {
             let rollback = self.run_to_end(Way { choice, rolls_back: true })?;
             let why = "the rehearsal of a rollback stopped before the end of its `undo` block";
@@ -209,10 +218,12 @@ impl Judge<'_> {
         loop {
             let pass = Pass::run(&self.model, self.program, &self.assumptions, way)?;
             self.passes += 1;
+
             for violation in &pass.violations {
                 let step = self.in_real_plan(pass.plan.step(violation.step));
                 self.violations.push(Violation { step, ..violation.clone() });
             }
+
             // The laws judge kup's own verbs better than a model that lacks the effect of one of them.
             let lacks_effect = matches!(pass.stop, Some(Stop::Step(id, ..)) if pass.plan.step(id).changes());
             let is_useful = self.has_own_lines || !(lacks_effect || pass.unreached.is_empty());
@@ -292,8 +303,10 @@ impl Judge<'_> {
             let names = shortened(self.unknown_programs, SHOWN).join(", ");
             rehearsed.notes.push(format!("the rehearsal does not know what these commands change: {names}"));
         }
+
         let assumed = self.failures.into_values().map(|text| format!("the rehearsal assumes that {text}"));
         rehearsed.notes.extend(shortened(assumed, SHOWN));
+
         if self.violations.is_empty() {
             let leftovers =
                 self.leftovers.into_iter().map(|text| format!("at the end of the rehearsal: {text}"));
@@ -302,6 +315,11 @@ impl Judge<'_> {
         }
         (self.violations, rehearsed)
     }
+}
+
+/// Returns whether a run has reached its end, and has taken the same branches as a choice.
+fn has_taken(pass: &Pass, choice: &Choice) -> bool {
+    pass.is_finished && pass.decided.iter().all(|(scope, runs)| choice.get(scope).is_none_or(|is| is == runs))
 }
 
 /// Returns the end of a sentence with the place and the cause of a stop.

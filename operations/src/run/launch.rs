@@ -49,6 +49,7 @@ pub async fn start(
     let Planned { plan, session, cluster: name, durations, .. } = planned;
     must_have_secrets(&session.secrets, &plan, environment).await?;
     let notify = read_notify(&cx.global, environment, &session.secrets).await?;
+
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let id = run_id(now, random(now));
     let store = cx.store()?;
@@ -63,6 +64,7 @@ pub async fn start(
         // A folder without a plan would look like a damaged run.
         (lock(folder.path()).await.inspect_err(|_| drop(store.remove(&folder)))?, folder)
     };
+
     durations.save(&folder);
     let stored = StoredPlan {
         digest,
@@ -73,6 +75,7 @@ pub async fn start(
         inventory: Inventory::clone(&session.inventory),
     };
     let header = header(cx, environment, &session, &id, &stored, name, now);
+
     let (saved, journal) = match begin(cx, environment, args, &folder, &header, stored, key) {
         Ok(begun) => begun,
         Err(error) => {
@@ -82,13 +85,16 @@ pub async fn start(
             return Err(error);
         }
     };
+
     let session = Session { run_id: environment.enter(&saved)?, ..session };
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
     let claim = key.map_or(Claim::Own, RunKey::claim);
     let ended = Execution { cx, operator, environment, saved, session, journal, claim }
         .run(lock, inputs, notify)
         .await;
-    environment.simulation().inspect(|simulation| simulation.warn_of_missed_faults(cx));
+    if let Some(simulation) = environment.simulation() {
+        simulation.warn_of_missed_faults(cx);
+    }
     ended
 }
 
@@ -103,7 +109,12 @@ fn header(
     now: Duration,
 ) -> Header {
     let who = who();
-    let options = cx.global.access_options().into_iter().filter(|_| environment.is_real());
+    let options = if environment.is_real() {
+        cx.global.access_options().into_iter().map(|(name, _)| name.to_string()).collect()
+    } else {
+        Vec::new()
+    };
+
     Header {
         run: id.to_string(),
         cluster: session.inventory.cluster.clone(),
@@ -115,7 +126,7 @@ fn header(
         cluster_name: name.name,
         server: name.server,
         clock: Some(millis(session.ports.clock.wall())),
-        options: options.map(|(name, _)| name.to_string()).collect(),
+        options,
     }
 }
 
@@ -125,7 +136,9 @@ async fn must_have_secrets(secrets: &Secrets, plan: &Plan, environment: &Environ
         return Err(Error::environment(failure.message).hint("nothing was changed"));
     }
     // A simulated run does not need the real secrets.
-    if let Some(why) = secrets.too_short().filter(|_| environment.is_real()) {
+    if environment.is_real()
+        && let Some(why) = secrets.too_short()
+    {
         return Err(Error::environment(why).hint("use a longer secret; nothing was changed"));
     }
     Ok(())
@@ -147,11 +160,15 @@ fn begin(
     if args.approval_codes {
         Codes::create(cx, folder, &stored.plan)?;
     }
-    key.map_or(Ok(()), |key| key.assign(folder))?;
+    if let Some(key) = key {
+        key.assign(folder)?;
+    }
+
     let mut journal = folder.begin(header, &stored.plan, environment.is_real())?;
     if environment.is_real() {
         journal.set_time_source(|_| system_time());
     }
+
     let recorded = folder.read(&stored)?;
     let saved = RunRecord::new(cx, folder.clone(), stored, recorded);
     let Some(key) = key else { return Ok((saved, journal)) };
@@ -247,15 +264,18 @@ pub fn resume_if_reachable(
     crate::package::tables::use_those_of_run(cx, &saved.stored);
     let local = LaterRuns::of(cx, &saved);
     local.must_allow(direction(&local, &inputs))?;
+
     let environment = Environment::of(&saved)?;
     cx.report(Notice::Reconnecting { cluster: &saved.cluster().with_size(&saved.stored.inventory) });
     let access = RunAccess::of(cx, &saved);
     saved.options = access.options.clone();
+
     environment.block_on(async {
         let secrets = secrets(&saved.stored.playbook_dir);
         let notify = read_notify(&saved.options, &environment, &secrets).await?;
         let ports = environment.reconnect(&access.cx, &saved, &inputs, required).await;
         let ports = ports.map_err(|error| access.explain(error))?;
+
         let on_conflict = claim.on_conflict(&saved.place);
         let store = cx.store()?;
         let inventory = Arc::new(saved.stored.inventory.clone());
@@ -266,6 +286,7 @@ pub fn resume_if_reachable(
             lock.release().await;
             return Err(error);
         }
+
         if let Some(from) = lock.taken_from() {
             let why = claim.reason_for_takeover().to_string();
             inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why });
@@ -274,6 +295,7 @@ pub fn resume_if_reachable(
         if environment.is_real() {
             access.to_store.save(&saved.folder);
         }
+
         // Errors are ignored here, because steps that need a missing secret report it. All readable secrets
         // must be known, so that they can be hidden in the output of other steps.
         let _ = secrets.reveal_all(saved.plan()).await;
@@ -306,7 +328,10 @@ async fn must_not_be_overtaken(
 
     let later = LaterRuns::of(cx, saved);
     later.must_allow(direction(&later, inputs))?;
-    later.all.iter().for_each(|run| cx.report(Notice::LaterRun { text: &run.text() }));
+    for run in later.all.iter() {
+        cx.report(Notice::LaterRun { text: &run.text() });
+    }
+
     Ok(())
 }
 
