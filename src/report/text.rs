@@ -12,7 +12,7 @@ use operations::plan::names::stage;
 use operations::record::summary::{RunSummary, change};
 use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
-use stdlib::host::cause::decisive_line;
+use stdlib::host::cause::{continuation, decisive_line};
 
 use super::{Report, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
@@ -344,7 +344,7 @@ fn reason(failure: &Failure) -> String {
     let lines: Vec<&str> = failure.output.lines().filter(|l| !l.trim().is_empty()).collect();
     let said = match decisive_line(&failure.output) {
         Some(line) if failure.message.contains(line) => String::new(),
-        Some(line) => line.to_string(),
+        Some(line) => joined(line, " ", continuation(&failure.output).unwrap_or_default()),
         None => lines[lines.len().saturating_sub(2)..].join("\n"),
     };
     let parts = [failure.message.as_str(), said.as_str(), failure.hint.as_str()];

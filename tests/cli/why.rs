@@ -196,3 +196,14 @@ fn the_process_with_the_package_lock_is_reported() {
         .exits(0)
         .prints("another process holds the package lock: unattended-upgr, process 4242");
 }
+
+#[test]
+fn an_error_that_ends_with_a_colon_keeps_its_next_line() {
+    let kup = Kup::new();
+    let plugin = "[Plugin \"kubernetai\" is unsupported";
+    kup.run("upgrade v1.36.8 --sim 1+1@v1.35.12 --fault F09@cp1 --yes").exits(3).says(plugin);
+
+    let why = kup.run("why").exits(0).stdout;
+    let last = why.lines().rfind(|line| line.contains("<-")).unwrap();
+    assert!(last.contains(plugin), "{why}");
+}

@@ -14,7 +14,7 @@ use operations::record::summary::{Attempt, FailedAttempt};
 use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
-use stdlib::host::cause::{chain, decisive_line};
+use stdlib::host::cause::{chain, continuation, decisive_line};
 
 use crate::report::{Snapshot, state_text};
 
@@ -319,9 +319,10 @@ fn output(failure: &Failure) -> Vec<Cause> {
     let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let decisive = decisive_line(&failure.output);
     let place = decisive.and_then(|decisive| lines.iter().rposition(|line| line.contains(decisive)));
+    let length = 1 + usize::from(continuation(&failure.output).is_some());
     let has_cause = chain(failure) == failure.reason();
     let cause = |(index, line): (usize, &&str)| Cause {
-        is_context: has_cause || place.is_some_and(|place| place != index),
+        is_context: has_cause || place.is_some_and(|place| !(place..place + length).contains(&index)),
         ..Cause::new(Kind::Reason, *line, Vec::new())
     };
     let first = place.unwrap_or(usize::MAX).min(lines.len().saturating_sub(LINES));

@@ -46,6 +46,16 @@ pub fn decisive_line(log: &str) -> Option<&str> {
         .or_else(|| last(log, is_error))
 }
 
+/// Returns the line that continues the decisive one, if that ends with a colon and so only announces the cause.
+pub fn continuation(log: &str) -> Option<&str> {
+    let decisive = decisive_line(log).filter(|line| line.ends_with(':'))?;
+    let lines: Vec<&str> = log.lines().map(|line| without_runtime(line).trim()).collect();
+    let place = lines.iter().rposition(|line| line.contains(decisive))?;
+
+    // Each entry in the log of a component begins with its own time.
+    lines.get(place + 1).copied().filter(|next| !next.is_empty() && klog(next).is_none())
+}
+
 /// Returns only an error that has ended a program. Use it if the log can also be that of a program that works.
 pub(crate) fn fatal_line(log: &str) -> Option<&str> {
     last(log, |line| {
@@ -75,10 +85,9 @@ pub fn chain(failure: &Failure) -> Reason {
         return reason;
     }
     let line = decisive_line(&failure.output).or_else(|| last(&failure.output, |line| !line.is_empty()));
-    match line.filter(|line| !failure.message.contains(line)) {
-        Some(line) => reason.because(format!("its output: {line}")),
-        None => reason,
-    }
+    let mut lines: Vec<&str> = line.into_iter().chain(continuation(&failure.output)).collect();
+    lines.retain(|line| !failure.message.contains(line));
+    if lines.is_empty() { reason } else { reason.because(format!("its output: {}", lines.join(" "))) }
 }
 
 fn last(log: &str, is_wanted: impl Fn(&str) -> bool) -> Option<&str> {
@@ -154,5 +163,9 @@ mod tests {
         assert_eq!(of("exit code 1", "one\ntwo\n\n"), "exit code 1 <- its output: two");
         assert_eq!(of("`lb`: no pool", "Error: no pool\nUsage:"), "`lb`: no pool");
         assert_eq!(of("exit code 1", ""), "exit code 1");
+        assert_eq!(
+            of("exit code 1", "Error: no pool:\n  web\nbye"),
+            "exit code 1 <- its output: no pool: web"
+        );
     }
 }
