@@ -109,12 +109,15 @@ pub fn durations(program: &Program) -> BTreeMap<String, Takes> {
     program.tasks.iter().filter_map(of).collect()
 }
 
+/// The message of a pause after a failure, if a parameter allows no failures.
+pub const USUAL_ADVICE: &str = "Look at the failed step, fix its cause, then: kup resume";
+
 /// Returns the reaction to a failure, with the number of failures that a parameter allows.
 fn on_failure(program: &Program, params: &[Value]) -> OnFailure {
     let budget = program.params.iter().find(|param| param.role == Some(ParamRole::Failures));
     match budget.map(|param| &params[param.id as usize]) {
         Some(Value::Number(n @ 1..)) => OnFailure::Continue(u32::try_from(*n).unwrap_or(u32::MAX)),
-        Some(_) => OnFailure::Pause("Look at the failed step, fix its cause, then: kup resume".to_string()),
+        Some(_) => OnFailure::Pause(USUAL_ADVICE.to_string()),
         None => program.on_failure.clone(),
     }
 }

@@ -56,7 +56,7 @@ pub use self::attachments::{
     AttachedBlock, Attachment, IdleLine, OwnValue, own_values, unmatched_attachments,
 };
 pub use self::branch::Branch;
-pub use self::build::{build, durations};
+pub use self::build::{USUAL_ADVICE, build, durations};
 pub use self::digest::{LocalFiles, digest};
 pub(crate) use self::expected_work::unplanned_steps;
 pub use self::expected_work::{ProbeResult, expect_work};

@@ -141,7 +141,7 @@ impl GlobalOptions {
     }
 
     /// Completes a command of a hint. A new run also gets the options that choose its cluster.
-    pub(crate) fn complete_in_hint(&self, Proposal { kind, line }: &Proposal) -> String {
+    pub(crate) fn complete_in_hint(&self, Proposal { kind, line, .. }: &Proposal) -> String {
         if !matches!(kind, Some(Kind::Upgrade | Kind::Plan | Kind::Run)) {
             return self.complete(line);
         }

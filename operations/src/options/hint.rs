@@ -47,18 +47,30 @@ pub struct Proposal {
     pub kind: Option<Kind>,
     /// The command line, such as `kup resume RUN`.
     pub line: String,
+    /// What the command is for, such as `continue without w2`. Empty in a hint, whose text says it.
+    pub purpose: String,
 }
 
 impl Proposal {
+    /// Creates a command from its line.
+    pub fn of_line(kind: Option<Kind>, line: String) -> Proposal {
+        Proposal { kind, line, purpose: String::new() }
+    }
+
+    /// Says what the command is for.
+    pub fn to(self, purpose: impl Into<String>) -> Proposal {
+        Proposal { purpose: purpose.into(), ..self }
+    }
+
     /// Creates a command. `arguments` are the words after its name, quoted for a shell.
     pub(crate) fn new(kind: Kind, arguments: &str) -> Proposal {
         let name = format!("{kind:?}").to_lowercase();
-        Proposal { kind: Some(kind), line: format!("kup {name} {arguments}") }
+        Proposal::of_line(Some(kind), format!("kup {name} {arguments}"))
     }
 
     /// Creates the command that starts a new run.
     pub(crate) fn new_run(args: &RunOptions) -> Proposal {
-        Proposal { kind: Some(Kind::Run), line: args.words("run") }
+        Proposal::of_line(Some(Kind::Run), args.words("run"))
     }
 }
 
@@ -93,7 +105,7 @@ impl Hint<'_> {
                 continue;
             };
             let kind = words.split_whitespace().next().and_then(Kind::named);
-            parts.extend([Part::Command(Proposal { kind, line: format!("kup {words}") }), Part::Text(rest)]);
+            parts.extend([Part::Command(Proposal::of_line(kind, format!("kup {words}"))), Part::Text(rest)]);
         }
         let words = text.split(|c: char| c.is_whitespace() || "`,;()".contains(c));
         let pairs = words.filter_map(|word| word.trim_end_matches(['.', ':']).split_once('='));
@@ -126,7 +138,7 @@ mod tests {
         let hint = Hint::parse("see `ls` and `kup doc`, then `kup retry a r1`; or `kup skip");
         let expected = [
             Part::Text("see `ls` and "),
-            Part::Command(Proposal { kind: None, line: "kup doc".to_string() }),
+            Part::Command(Proposal::of_line(None, "kup doc".to_string())),
             Part::Text(", then "),
             Part::Command(Proposal::new(Kind::Retry, "a r1")),
             Part::Text("; or "),

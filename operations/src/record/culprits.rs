@@ -173,7 +173,8 @@ pub(super) fn replacement(saved: &RunRecord) -> Option<Proposal> {
         line += &format!(" --set {}", shell_word(&format!("patches={folder}")));
     }
 
-    let proposal = Proposal { kind: Some(hint::Kind::Run), line };
+    let proposal =
+        Proposal::of_line(Some(hint::Kind::Run), line).to(format!("replace {node}, if it is lost"));
     Some(Proposal { line: saved.options.complete_in_hint(&proposal), ..proposal })
 }
 

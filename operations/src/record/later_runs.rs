@@ -248,15 +248,18 @@ impl<'r> LaterRuns<'r> {
         if !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
             return None;
         }
-        Some(Proposal::new(
-            Kind::Resume,
-            &format!("{} --without {}", saved.id(), shell_word(&without.join(","))),
-        ))
+        Some(
+            Proposal::new(
+                Kind::Resume,
+                &format!("{} --without {}", saved.id(), shell_word(&without.join(","))),
+            )
+            .to("continue with the other nodes"),
+        )
     }
 
     fn abort(&self, later: &ChangingRun) -> Proposal {
         let why = shell_word(&format!("overtaken by run {}", one_line(&later.run)));
-        Proposal { kind: None, line: format!("kup abort {} --why {why}", self.saved.id()) }
+        Proposal::of_line(None, format!("kup abort {} --why {why}", self.saved.id())).to("end this run")
     }
 
     /// Returns a line for each later run.

@@ -2,6 +2,7 @@
 //! module. Each run stores the command that started it, so that kup can propose the same command with other
 //! values.
 
+use engine::culprit;
 use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::Mode;
@@ -13,7 +14,8 @@ use crate::record::later_runs::LaterRuns;
 use crate::record::remaining::{deleted_nodes, for_left_out_nodes, only_for};
 use crate::record::run_record::RunRecord;
 use crate::record::{culprits, new_settings, release, stored_playbook};
-use crate::{Context, shell_word};
+use crate::wording::first_of;
+use crate::{Context, one_line, shell_word};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
@@ -23,6 +25,21 @@ const AFTER_ABORT: &str = "a new run checks each step again and does the work th
 /// Returns the [`proposals`] for a run, with the options by which they reach it.
 pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
     proposals(cx, saved, alive).iter().map(|command| saved.options.complete(&command.line)).collect()
+}
+
+/// Returns the purpose and the line of each command, for a person who enters it now. It names the run only if it has to.
+pub fn for_person(cx: &Context, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
+    let is_last = !commands.is_empty() && saved.is_last(cx);
+
+    let mut rows = Vec::new();
+    for command in commands {
+        let mut words: Vec<&str> = command.line.split(' ').collect();
+        if is_last && command.kind != Some(Kind::Run) {
+            words.retain(|word| *word != saved.id());
+        }
+        rows.push((one_line(&command.purpose), saved.options.complete(&words.join(" "))));
+    }
+    rows
 }
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
@@ -44,7 +61,10 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
         let is_possible = saved.scheduler().point_of_no_return().is_none();
-        return vec![Proposal::new(if is_possible { Kind::Rollback } else { Kind::Resume }, saved.id())];
+        return vec![match is_possible {
+            true => Proposal::new(Kind::Rollback, saved.id()).to("start the rollback"),
+            false => Proposal::new(Kind::Resume, saved.id()).to("finish the running steps"),
+        }];
     }
     if let Some(node) = saved.scheduler().node_in_rollback() {
         return vec![node_rollback(saved, node)];
@@ -54,9 +74,10 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let decisions = decisions(saved);
     let needs_decision = !decisions.is_empty();
     let mut commands: Vec<Proposal> = joined.into_iter().chain(decisions).collect();
-    let resume = Proposal::new(Kind::Resume, saved.id());
+    let resume = resume(saved);
     let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
-    let rollback = can_roll_back.then(|| Proposal::new(Kind::Rollback, saved.id()));
+    let purpose = if state.rollback_started { "try the rollback again" } else { "undo the whole run" };
+    let rollback = can_roll_back.then(|| Proposal::new(Kind::Rollback, saved.id()).to(purpose));
     match state.mode {
         Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cx, saved)),
         Mode::Finished(Outcome::Compensated) => {}
@@ -74,7 +95,11 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
                     .filter(|command| state.rollback_started && command.kind == Some(Kind::Resume)),
             );
             commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
-            commands.extend(saved.is_aborted().then(|| release::proposal(saved)).flatten());
+            if saved.is_aborted()
+                && let Some(command) = release::proposal(saved)
+            {
+                commands.push(command.to("only return the nodes to service"));
+            }
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
             commands.extend(ways_forward(saved).into_iter().chain(node_rollbacks(saved)).chain(rollback));
@@ -82,6 +107,24 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     }
     commands.extend(culprits::replacement(saved));
     commands
+}
+
+/// Returns the command that continues a run as it is.
+fn resume(saved: &RunRecord) -> Proposal {
+    let all = culprits::of_run(saved);
+    let named = all.iter().filter(|culprit| culprit.kind != culprit::Kind::Cluster);
+    let broken: Vec<String> = named.map(|culprit| culprit.name.clone()).collect();
+
+    let purpose = if saved.state().goes_back() {
+        "continue the rollback".to_string()
+    } else if !broken.is_empty() {
+        format!("after you have repaired {}", first_of(&broken))
+    } else if all.is_empty() {
+        "continue the run".to_string()
+    } else {
+        "after you have fixed the cause".to_string()
+    };
+    Proposal::new(Kind::Resume, saved.id()).to(purpose)
 }
 
 /// Returns the commands that roll back the nodes with a failure, one node each.
@@ -96,24 +139,26 @@ pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
 
 fn node_rollback(saved: &RunRecord, node: &str) -> Proposal {
     Proposal::new(Kind::Rollback, &format!("{} --node {}", saved.id(), shell_word(node)))
+        .to(format!("undo the changes of {node}"))
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
 fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
     let run = saved.id();
     let state = saved.state();
-    let kind = if state.open_approvals.is_empty() { Kind::Resume } else { Kind::Approve };
-    let mut commands = vec![Proposal::new(kind, run)];
+    let mut commands = match state.open_approvals.is_empty() {
+        true => vec![resume(saved)],
+        false => vec![Proposal::new(Kind::Approve, run).to("say yes, and continue")],
+    };
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }
-    let without: String = culprits::workers_to_leave_out(saved)
-        .iter()
-        .map(|node| format!(" --without {}", shell_word(node)))
-        .collect();
+    let workers = culprits::workers_to_leave_out(saved);
+    let without: String = workers.iter().map(|node| format!(" --without {}", shell_word(node))).collect();
     // Only a run that goes forward can leave a node out.
     if !without.is_empty() && state.can_go_forward() {
-        commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")));
+        let purpose = format!("continue without {}", first_of(&workers));
+        commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")).to(purpose));
     }
     commands.extend(skip_of_last_wait(saved).filter(|_| without.is_empty()));
     commands
@@ -132,7 +177,8 @@ fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
         shell_word(&plan.step(wait).key),
         saved.id()
     );
-    (!saved.state().excluded_nodes.is_empty()).then(|| Proposal::new(Kind::Skip, &arguments))
+    (!saved.state().excluded_nodes.is_empty())
+        .then(|| Proposal::new(Kind::Skip, &arguments).to("end without this wait"))
 }
 
 /// Returns the command with the values that the hints of the failures suggest. It continues the run if these values fit its plan,
@@ -157,11 +203,15 @@ fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
         Some(Ok(Some(_))) => {
             let pairs = values.iter().map(|(name, value)| shell_word(&format!("{name}={value}")));
             let options: String = pairs.map(|pair| format!(" --set {pair}")).collect();
-            Some(Proposal::new(Kind::Resume, &format!("{}{options}", saved.id())))
+            Some(
+                Proposal::new(Kind::Resume, &format!("{}{options}", saved.id()))
+                    .to("continue with other settings"),
+            )
         }
         Some(Err(_)) | None => {
             let values = values.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            with_suggested_values(saved.run_options()?, plan, values).as_ref().map(Proposal::new_run)
+            let args = with_suggested_values(saved.run_options()?, plan, values)?;
+            Some(Proposal::new_run(&args).to("start again with other settings"))
         }
     }
 }
@@ -185,7 +235,7 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
     let at_once = [("way_back", "0s")].into_iter().filter(|_| is_last);
     let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);
-    Some(Proposal::new_run(&args))
+    Some(Proposal::new_run(&args).to("finish the work in a new run"))
 }
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
@@ -201,11 +251,15 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
         let is_undo = scheduler.awaits_decision_on_undo(id);
         if failed.proposes(Kind::Retry) && (is_undo || can_start(id)) {
             let skip = Proposal::new(Kind::Skip, &format!("{key} {run} --why 'done by hand'"));
-            return vec![Proposal::new(Kind::Retry, &format!("{key} {run}")), skip];
+            let retry = Proposal::new(Kind::Retry, &format!("{key} {run}"));
+            return vec![retry.to("try the step again"), skip.to("if its work is done")];
         }
         // While the run goes forward, a missing control plane node must stop it.
         if failed.proposes(Kind::Skip) && is_undo {
-            return vec![Proposal::new(Kind::Skip, &format!("{key} {run} --why 'the node is gone'"))];
+            return vec![
+                Proposal::new(Kind::Skip, &format!("{key} {run} --why 'the node is gone'"))
+                    .to("if the node is gone"),
+            ];
         }
     }
     Vec::new()
@@ -216,7 +270,10 @@ fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
     let key = shell_word(&saved.plan().step(id).key);
-    Some(Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id())))
+    Some(
+        Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id()))
+            .to("after you have undone it by hand"),
+    )
 }
 
 /// Returns the options with the parameter values that hints suggest, such as `emptydir=delete`. Returns `None` if

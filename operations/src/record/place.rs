@@ -84,6 +84,15 @@ impl RunRecord {
         }
     }
 
+    /// Returns whether a command without an ID would change this run.
+    pub(crate) fn is_last(&self, cx: &Context) -> bool {
+        let Ok(store) = cx.store() else { return false };
+        if cx.global.journal.is_some() || !store.open(None).is_ok_and(|last| last.run() == self.id()) {
+            return false;
+        }
+        self.real_run_before(cx, &store).is_ok_and(|real| real.is_none_or(|real| real.has_ended()))
+    }
+
     /// Returns the last real run, if this one is simulated.
     fn real_run_before(&self, cx: &Context, store: &Store) -> Result<Option<RunRecord>> {
         if !self.is_simulated() {

@@ -11,6 +11,7 @@ use crate::options::hint::Proposal;
 use crate::options::sim::first_run;
 use crate::options::stored::{has_playbook_of, load_run_options};
 use crate::record::run_record::RunRecord;
+use crate::wording::first_of;
 use crate::{Context, one_line, shell_word};
 
 /// Returns the command for the nodes that a finished run has left out.
@@ -26,7 +27,8 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
     }
     let mut args = saved.run_options()?;
     args.without.retain(|node| !nodes.contains(node));
-    Some(Proposal::new_run(&RunOptions { only, ..args }))
+    let purpose = format!("do the same on {}", first_of(&only));
+    Some(Proposal::new_run(&RunOptions { only, ..args }).to(purpose))
 }
 
 /// Returns the lines that say what remains to do for the exceptions of a run.
