@@ -18,7 +18,7 @@ use operations::run::released_pods;
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
-use crate::run::next_steps::{print_with_nodes, report_changed_playbook};
+use crate::run::next_steps::{print_with_nodes, propose, report_changed_playbook};
 use crate::terminal::Console;
 
 /// Pauses a run: no new steps start, as after the first Ctrl-C. A run with a key needs no process for this, because its Job or
@@ -34,7 +34,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
             return Err(saved.refusal("is not running, so there is nothing to pause"));
         }
         cli.console.say(&format!("run {} starts no new steps until a person continues it", saved.id()));
-        cli.console.next(&saved.command("resume"));
+        propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
     }
     // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
@@ -106,7 +106,10 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     } else {
         saved
             .append(Input::Skip { step: id, by, why }, "the step has already ended, or was skipped before")?;
-        console.next(&saved.command(if is_undo { "rollback" } else { "resume" }));
+        match is_undo {
+            true => propose(cli, &saved, "rollback", "continue the rollback"),
+            false => propose(cli, &saved, "resume", "continue the run"),
+        }
     }
     let how = if is_undo { "counts as undone" } else { "is skipped when its turn comes" };
     console.say(&format!("`{}` {how}", one_line(&key)));
@@ -133,7 +136,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     if is_new && !saved.has_other_process() {
         saved.append(Input::Retry { step: id, by, why }, "the step has already ended")?;
         cli.console.say(&text);
-        cli.console.next(&saved.command("resume"));
+        propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
     }
     report_changed_playbook(cli, &saved);

@@ -18,11 +18,15 @@ use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
 use crate::report::{
-    Pools, Snapshot, all_failures, harm_lines, mode_word, node_lines, state_text, status_line,
+    Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
     warn_of_exceptions, warning_lines,
 };
-use crate::style::{BOLD, RESET, Style, YELLOW};
+use crate::run::next_steps::last_screen;
+use crate::style::{BOLD, DIM, RESET, Style, YELLOW};
 use crate::terminal::Console;
+
+/// How many active steps and how many warnings a terminal shows.
+const MOST_LINES: usize = 8;
 
 /// Prints the status of a run.
 pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
@@ -37,17 +41,25 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         console.result(&status_line(&run, left, later.as_ref(), next));
         return Ok(Exit::Done);
     }
+    if console.style == Style::Human && !console.verbose {
+        print_for_person(cli, &run, left, later.as_ref());
+        return Ok(Exit::Done);
+    }
     print_state(console, &run);
     left.iter().for_each(|left| console.result(&format!("time left: {}", about(*left))));
     Pools::of(&saved).lines().iter().for_each(|line| console.result(line));
     let harm = harm_lines(saved.plan(), saved.summary());
     if !harm.is_empty() {
-        console.result(&(harm.join("\n") + "\n"));
+        console.wrapped(&(harm.join("\n") + "\n"));
     }
-    print_nodes(console, &run);
+    print_joined(console, &saved);
+    node_lines(&saved, run.alive).iter().for_each(|line| console.wrapped(line));
+    if let Some(why) = saved.pause() {
+        console.wrapped(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
+    }
     print_decisions(console, &saved);
     print_waits(console, &run);
-    print_active_steps(console, &run);
+    active_steps(&run).iter().for_each(|line| console.wrapped(line));
     print_problems(console, &saved);
     console.result(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
     remaining::lines(&cli.context, &saved)
@@ -68,11 +80,55 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     Ok(Exit::Done)
 }
 
+/// Prints the status for a terminal. It ends like the run itself, with the result and the next commands.
+fn print_for_person(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, later: Option<&LaterRuns<'_>>) {
+    let console = cli.console;
+    let layout = console.layout();
+    let saved = run.saved;
+    let header = &saved.recorded.header;
+    console.wrapped(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
+    console.wrapped(&saved.cluster_line());
+    let begun = one_line(&format!("run {}, begun {} by {}", header.run, header.started, header.user));
+    console.wrapped(&format!("{DIM}{begun}{RESET}\n"));
+    Pools::of(saved).short_lines(layout).iter().for_each(|line| console.result(line));
+
+    print_joined(console, saved);
+    print_decisions(console, saved);
+    print_waits(console, run);
+
+    let mut rows = Vec::new();
+    let warnings = warning_lines(saved).into_iter().map(|warning| format!("  {YELLOW}!{RESET} {warning}"));
+    for lines in [active_steps(run), warnings.collect()] {
+        rows.extend(lines.iter().take(MOST_LINES).map(|line| layout.line(line)));
+        if lines.len() > MOST_LINES {
+            rows.push(format!("  and {} more; `kup status --verbose` has them", lines.len() - MOST_LINES));
+        }
+    }
+    rows.extend(failure_rows(saved, layout, true));
+    if !rows.is_empty() {
+        console.result(&format!("{}\n", rows.join("\n")));
+    }
+
+    let mut notes = Vec::from_iter(note_about_copy(run));
+    notes.extend(later.into_iter().flat_map(LaterRuns::lines));
+    console.result(&last_screen(cli, run, left, &notes));
+}
+
+/// Warns that this machine may not know the newest state of a run.
+fn note_about_copy(run: &Snapshot<'_>) -> Option<String> {
+    match &run.saved.place {
+        Place::Copy { namespace, .. } if !run.alive => Some(format!(
+            "this machine has only a copy of the run; add `--journal {namespace}` for its state"
+        )),
+        _ => None,
+    }
+}
+
 /// Prints which run this is, its state, and how many steps are in each state.
 fn print_state(console: Console, run: &Snapshot<'_>) {
     let saved = run.saved;
     let header = &run.saved.recorded.header;
-    let say = |text: &str| console.result(text);
+    let say = |text: &str| console.wrapped(text);
     say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     say(&saved.cluster_line());
     say(&format!("run {}", printable(&header.run)));
@@ -81,11 +137,7 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
         let simulated = if saved.is_simulated() { ", in simulated time" } else { "" };
         say(&format!("last event {}{simulated}", utc_time(*time, 0)));
     }
-    if let Place::Copy { namespace, .. } = &saved.place
-        && !run.alive
-    {
-        say(&format!("this machine has only a copy of the run; add `--journal {namespace}` for its state"));
-    }
+    note_about_copy(run).iter().for_each(|note| say(note));
     let word = mode_word(saved.state().mode);
     let took = took(saved.summary().end);
     say(&match saved.outcome() {
@@ -100,38 +152,34 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     say(&format!("time: {}", run.time_spent().text()));
 }
 
-/// Prints the nodes that have joined, and those that the run has not returned to a normal state.
-fn print_nodes(console: Console, run: &Snapshot<'_>) {
-    let joined = &run.saved.summary().joined;
+/// Prints the nodes that have joined during the run.
+fn print_joined(console: Console, saved: &RunRecord) {
+    let joined = &saved.summary().joined;
     if !joined.is_empty() {
         let names = one_line(&joined.join(", "));
-        console.result(&format!("joined during the run: {names}; the plan has no steps for new nodes"));
+        console.wrapped(&format!("joined during the run: {names}; the plan has no steps for new nodes"));
     }
-    node_lines(run.saved, run.alive).iter().for_each(|line| console.result(line));
 }
 
-/// Prints why the run is paused, the accepted findings, and the steps that a user wants to skip.
+/// Prints the accepted findings, and the steps that a user wants to skip.
 fn print_decisions(console: Console, saved: &RunRecord) {
     let plan = saved.plan();
     let state = saved.state();
-    if let Some(why) = saved.pause() {
-        console.result(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
-    }
     if let Some(state) = saved.awaited_rollback() {
-        console.result(&format!("the run {state}"));
+        console.wrapped(&format!("the run {state}"));
     }
     for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
-        console.result(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
+        console.wrapped(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
     }
     for (_, event) in &saved.recorded.events {
         if let Event::SettingsChanged(new) = event {
-            console.result(&one_line(&format!("set: {} by {}", new.text(), said_by(&new.by, &new.why))));
+            console.wrapped(&one_line(&format!("set: {} by {}", new.text(), said_by(&new.by, &new.why))));
         }
     }
     let is_open = |id: StepId| !matches!(state.step(id).state, StepState::Done | StepState::Skipped);
     for (id, said) in saved.summary().waived.iter().filter(|(id, _)| is_open(**id) && !state.rollback_started)
     {
-        console.result(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
+        console.wrapped(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
     }
 }
 
@@ -139,7 +187,7 @@ fn print_decisions(console: Console, saved: &RunRecord) {
 fn print_waits(console: Console, run: &Snapshot<'_>) {
     let plan = run.saved.plan();
     let state = run.saved.state();
-    let say = |text: &str| console.result(text);
+    let say = |text: &str| console.wrapped(text);
     for (gate, opens) in state.awaited_windows.iter().filter(|_| run.alive) {
         let key = one_line(plan.gate_key(*gate));
         say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
@@ -158,8 +206,9 @@ fn print_waits(console: Console, run: &Snapshot<'_>) {
     }
 }
 
-fn print_active_steps(console: Console, run: &Snapshot<'_>) {
+fn active_steps(run: &Snapshot<'_>) -> Vec<String> {
     let plan = run.saved.plan();
+    let mut lines = Vec::new();
     for id in plan.ids() {
         let state = run.step_state(id);
         // The lines about nodes name an abandoned step if it may have changed something.
@@ -172,14 +221,15 @@ fn print_active_steps(console: Console, run: &Snapshot<'_>) {
             (_, "") => "was running; its node will be asked for the result".to_string(),
             (_, reason) => format!("waits: {}", one_line(reason)),
         };
-        console.result(&format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(plan, id))));
+        lines.push(format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(plan, id))));
     }
+    lines
 }
 
 /// Prints the warnings and the failures of steps.
 fn print_problems(console: Console, saved: &RunRecord) {
-    warning_lines(saved).iter().for_each(|warning| console.result(&format!("  {YELLOW}!{RESET} {warning}")));
-    all_failures(saved).iter().for_each(|line| console.result(line));
+    warning_lines(saved).iter().for_each(|warning| console.wrapped(&format!("  {YELLOW}!{RESET} {warning}")));
+    all_failures(saved).iter().for_each(|line| console.wrapped(line));
 }
 
 /// Counts the steps by state.

@@ -10,6 +10,7 @@ use operations::{Error, Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::report::why::{Cause, Kind};
 use crate::report::{Snapshot, node_lines, warn_of_exceptions, why_line};
+use crate::run::next_steps::proposal_rows;
 use crate::style::{BOLD, CYAN, RESET, Style};
 use crate::terminal::Console;
 
@@ -54,21 +55,24 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         }
     }
     if node.is_none() {
-        node_lines(&saved, run.alive).iter().for_each(|line| console.result(line));
+        node_lines(&saved, run.alive).iter().for_each(|line| console.wrapped(line));
     }
     for hint in hints {
-        console.result(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
+        console.wrapped(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
     }
-    remaining::lines(&cli.context, &saved).iter().for_each(|line| console.result(line));
-    for command in commands {
-        console.result(&format!("next: {command}"));
+    remaining::lines(&cli.context, &saved).iter().for_each(|line| console.wrapped(line));
+    if console.style == Style::Human {
+        proposal_rows(cli, &saved, run.alive).iter().for_each(|rows| console.result(rows));
+    } else {
+        commands.iter().for_each(|command| console.result(&format!("next: {command}")));
     }
     Ok(Exit::Done)
 }
 
 fn print_cause(console: Console, cause: &Cause, depth: usize, side_by_side: bool) {
     let mark = if side_by_side { "" } else { "<- " };
-    console.result(&format!("{:indent$}{mark}{}", "", one_line(&cause.text), indent = 2 * depth));
+    let head = format!("{}{mark}", "  ".repeat(depth));
+    console.result(&console.layout().wrap(&head, &one_line(&cause.text)));
     for inner in cause.shown() {
         print_cause(console, inner, depth + 1, cause.kind == Kind::Run);
     }

@@ -1,18 +1,136 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
+use dsl::program::Kind;
 use engine::event::Failure;
 use engine::plan::StepId;
-use engine::scheduler::StepState;
+use engine::scheduler::{Scheduler, State, StepState};
+use indexmap::IndexMap;
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Attempt, FailedAttempt};
+use operations::record::summary::{Attempt, FailedAttempt, RunSummary};
+use operations::wording::{first_of, took, without_node};
 use operations::{one_line, printable};
 use stdlib::host::cause;
 
+use super::parts::Parts;
+use super::rows::Rows;
+use crate::layout::Layout;
 use crate::style::{CYAN, DIM, RED, RESET};
 
 /// The maximum number of failures on the last screen.
 const SHOWN: usize = 3;
+
+/// The maximum number of rows for one cause on a terminal. A check can list hundreds of pods.
+const MOST_ROWS_OF_CAUSE: usize = 5;
+
+/// How many of the last lines of a user's command a terminal shows with its failure.
+const LINES_OF_COMMAND: usize = 4;
+
+/// Formats failures in the columns of a terminal.
+pub(super) struct FailureRows<'r> {
+    pub(super) rows: Rows,
+    pub(super) parts: &'r Parts,
+    pub(super) scheduler: &'r Scheduler,
+    pub(super) summary: &'r RunSummary,
+    /// Whether each failure has the whole output of its command.
+    pub(super) has_output: bool,
+}
+
+impl FailureRows<'_> {
+    /// Returns what is equal for the same failure on different nodes.
+    pub(super) fn pattern(&self, step: StepId, failed: &FailedAttempt) -> String {
+        let plan = self.scheduler.plan();
+        let how = how(self.scheduler.state(), self.summary, step, failed);
+        let text = format!("{} {how}: {}", plan.step(step).short_text(), root_cause(&failed.failure));
+        without_node(&text, plan.subject(step).unwrap_or_default())
+    }
+
+    /// Returns the first row of a failure, with `more` after its text.
+    pub(super) fn title(&self, step: StepId, failed: &FailedAttempt, more: &str) -> String {
+        let plan = self.scheduler.plan();
+        let how = how(self.scheduler.state(), self.summary, step, failed);
+        let room = self.rows.text_width().saturating_sub(how.len() + 1);
+        let name = self.rows.layout.shorten(&one_line(&plan.step(step).short_text()), room);
+
+        let periods = self.summary.steps.get(&step).map_or(&[][..], |step| step.periods.as_slice());
+        let attempt = periods.iter().rfind(|period| period.reason.is_empty() && period.from <= failed.at);
+        let time = attempt.map(|period| took(failed.at - period.from)).unwrap_or_default();
+        self.rows.short((RED, "✗"), &self.parts.name_for(plan, step), &format!("{name} {how}{more}"), &time)
+    }
+
+    /// Returns the rows of a failure: its step, each of its causes, and its hint.
+    pub(super) fn one(&self, step: StepId, failed: &FailedAttempt) -> Vec<String> {
+        let mut lines = vec![self.title(step, failed, "")];
+
+        let chain = cause::chain(&failed.failure);
+        let causes = chain.parts();
+        let room = if self.has_output { usize::MAX } else { MOST_ROWS_OF_CAUSE * self.rows.text_width() };
+        for (index, cause) in causes.iter().enumerate() {
+            let text = self.rows.layout.shorten(&one_line(cause), room);
+            let color = if index + 1 == causes.len() { RED } else { "" };
+            lines
+                .push(self.rows.below(if index == 0 { "" } else { "<- " }, &format!("{color}{text}{RESET}")));
+        }
+
+        // kup knows the decisive line of its own tools, but not that of a user's command.
+        let output: Vec<&str> =
+            failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
+        let is_custom = matches!(self.scheduler.plan().step(step).kind, Kind::Command | Kind::Query);
+        let shown = match (self.has_output, is_custom && output.len() > 1) {
+            (true, _) => output.len(),
+            (false, true) => output.len().min(LINES_OF_COMMAND),
+            (false, false) => 0,
+        };
+        for line in &output[output.len() - shown..] {
+            let line = self.rows.layout.shorten(printable(line).trim(), room);
+            lines.push(self.rows.below("| ", &format!("{DIM}{line}{RESET}")));
+        }
+
+        let hint = failed.hint(self.scheduler.state());
+        if !hint.is_empty() {
+            lines.push(self.rows.below(&format!("{CYAN}hint{RESET}: "), &one_line(hint)));
+        }
+        lines
+    }
+}
+
+/// Returns the failures that still matter, for a terminal. The same failure on several nodes is one entry. With `is_complete`,
+/// none is left out, and each has the output of its command.
+pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool) -> Vec<String> {
+    let failures = saved.unsolved_failures();
+    if failures.is_empty() {
+        return Vec::new();
+    }
+
+    let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+    let writer = FailureRows {
+        rows: Rows::new(layout, parts.longest_name()),
+        parts: &parts,
+        scheduler: saved.scheduler(),
+        summary: saved.summary(),
+        has_output: is_complete,
+    };
+    let mut kinds: IndexMap<String, Vec<(StepId, &FailedAttempt)>> = IndexMap::new();
+    for (step, failed) in failures {
+        kinds.entry(writer.pattern(step, failed)).or_default().push((step, failed));
+    }
+
+    let shown = if is_complete { kinds.len() } else { kinds.len().min(SHOWN) };
+    let mut lines = Vec::new();
+    for alike in kinds.values().take(shown) {
+        let (step, failed) = alike[0];
+        lines.extend(writer.one(step, failed));
+        let others: Vec<String> =
+            alike[1..].iter().map(|(id, _)| parts.name_for(saved.plan(), *id)).collect();
+        if !others.is_empty() {
+            lines.push(writer.rows.below("", &format!("the same on {}", first_of(&others))));
+        }
+    }
+    if shown < kinds.len() {
+        lines.push(format!("  and {} more; `kup status` shows all", kinds.len() - shown));
+    }
+    lines
+}
 
 /// Returns the lines with which a run ends: its first failures, without the output of their commands.
 pub(crate) fn last_failures(saved: &RunRecord) -> Vec<String> {
@@ -37,15 +155,20 @@ pub(crate) fn root_cause(failure: &Failure) -> String {
     cause::chain(failure).parts().last().copied().unwrap_or_default().to_string()
 }
 
-fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &str) -> Vec<String> {
-    let how = match (failed.attempt, saved.state().step(step).state) {
+/// Says what has become of a failed step.
+fn how(state: &State, summary: &RunSummary, step: StepId, failed: &FailedAttempt) -> &'static str {
+    match (failed.attempt, state.step(step).state) {
         (Attempt::LastUndo, _) => "cannot be undone",
         (_, StepState::Undone) => "failed, undone",
         (_, StepState::UndoFailed) => "failed, not undone",
-        (_, StepState::Skipped) if saved.summary().waived.contains_key(&step) => "failed, skipped",
+        (_, StepState::Skipped) if summary.waived.contains_key(&step) => "failed, skipped",
         (_, StepState::Skipped) => "failed, left out",
         _ => "failed",
-    };
+    }
+}
+
+fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &str) -> Vec<String> {
+    let how = how(saved.state(), saved.summary(), step, failed);
     let name = one_line(&step_name(saved.plan(), step));
     let chain = cause::chain(&failed.failure);
     let last = format!("<- {}", root_cause(&failed.failure));

@@ -7,6 +7,8 @@ use operations::record::summary::{Activity, RunSummary};
 use operations::wording::{count, first_of, took};
 use serde::{Deserialize, Serialize};
 
+use crate::style::{DIM, RED, RESET, YELLOW};
+
 /// The maximum number of workloads in the lines for people. The JSON and the report have all.
 const MOST_WORKLOADS: usize = 12;
 
@@ -215,4 +217,113 @@ pub(crate) fn harm_lines(plan: &Plan, run: &RunSummary) -> Vec<String> {
     let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
     let lines = rows.iter().map(|(name, text)| format!("  {:<width$}  {}", one_line(name), one_line(text)));
     ["harm:".to_string()].into_iter().chain(lines).collect()
+}
+
+/// Returns `NAMESPACE/NAME` for `NAMESPACE/KIND/NAME`, as people call a workload.
+pub(super) fn without_kind(workload: &str) -> String {
+    match workload.splitn(3, '/').collect::<Vec<&str>>()[..] {
+        [namespace, _, name] => one_line(&format!("{namespace}/{name}")),
+        _ => one_line(workload),
+    }
+}
+
+/// Sums up the harm in a few sentences, however many workloads there are. What is missing now comes first. Of a run that is over,
+/// a reader wants to know how it went, and of any other one how things are.
+pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
+    let lowest = harm.lowest();
+    let sight = harm.outages_of(WORKLOADS);
+    let sees_now =
+        harm.periods.get(WORKLOADS).and_then(|all| all.last()).is_some_and(|last| last.state == Reading::Ok);
+    let mut sentences = Vec::new();
+
+    let mut lacking = Vec::new();
+    for (name, _) in &lowest {
+        if let Some(Missing { ready, before, .. }) = harm.missing(name) {
+            lacking.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
+        }
+    }
+    if !lacking.is_empty() {
+        let verb = if lacking.len() == 1 { "lacks" } else { "lack" };
+        let text = format!("{} {verb} pods: {}.", count(lacking.len(), "application"), first_of(&lacking));
+        sentences.push(format!("{YELLOW}{text}{RESET}"));
+    } else if sees_now && !is_over {
+        sentences.push("No application lacks pods.".to_string());
+    }
+
+    sentences.extend(address_sentences(harm, is_over));
+
+    let stopped: Vec<_> = lowest.iter().filter(|(_, low)| low.ready == 0).collect();
+    if let Some((name, longest)) = stopped.iter().max_by_key(|(_, low)| low.lasted) {
+        let which = if stopped.len() == 1 { "" } else { ", the longest" };
+        let all = count(stopped.len(), "application");
+        sentences.push(format!(
+            "{all} stopped{which} for {} ({}).",
+            took(longest.lasted),
+            without_kind(name)
+        ));
+    } else if is_over && sight.measured > 0 {
+        sentences.push("No application stopped.".to_string());
+    }
+    if is_over && harm.periods.contains_key(WORKLOADS) && sight.not_measured >= SHORTEST_GAP {
+        sentences.push(format!("kup could not see the applications for {}.", took(sight.not_measured)));
+    }
+    sentences
+}
+
+/// Returns a sentence for the API and for each address that has failed, and one for all others.
+fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
+    let mut sentences = Vec::new();
+    let mut good = Vec::new();
+    let mut has_gaps = harm.gaps > 0;
+    for (name, outages) in harm.outages().filter(|(_, outages)| outages.measured > 0) {
+        let name = if name == API { "The API".to_string() } else { one_line(name) };
+        match outages.longest {
+            Some((_, longest)) if longest < outages.failed => sentences.push(format!(
+                "{name} did not answer for {}, at most {} at a time.",
+                took(outages.failed),
+                took(longest)
+            )),
+            Some(_) => sentences.push(format!("{name} did not answer for {}.", took(outages.failed))),
+            None => {
+                has_gaps |= outages.not_measured >= SHORTEST_GAP;
+                good.push(name);
+            }
+        }
+    }
+
+    if is_over && !good.is_empty() {
+        let when = if has_gaps { "answered whenever kup asked" } else { "always answered" };
+        sentences.insert(0, format!("{} {when}.", first_of(&good)));
+    }
+    sentences
+}
+
+/// Says in a few words whether something is down now. Returns `None` if the run measures nothing.
+pub(crate) fn harm_now(harm: &Harm) -> Option<String> {
+    let mut down = Vec::new();
+    let mut has_been_down = false;
+    let mut is_measured = false;
+    for (name, periods) in &harm.periods {
+        let is_down = |state: Reading| match state {
+            Reading::Failed => name != WORKLOADS,
+            Reading::Low { ready, .. } | Reading::Short { ready, .. } => ready == 0,
+            Reading::Ok | Reading::NotMeasured => false,
+        };
+        has_been_down |= periods.iter().any(|period| is_down(period.state));
+
+        let Some(now) = periods.last().filter(|last| last.to.is_none()) else { continue };
+        is_measured |= now.state != Reading::NotMeasured;
+        if is_down(now.state) {
+            down.push(name.as_str());
+        }
+    }
+
+    Some(match down[..] {
+        [] if !is_measured => return None,
+        [] if has_been_down => format!("{DIM}nothing is down{RESET}"),
+        [] => format!("{DIM}no outage{RESET}"),
+        [one] if one.contains("://") => format!("{RED}{} is down{RESET}", one_line(one)),
+        [one] => format!("{RED}{} is down{RESET}", without_kind(one)),
+        _ => format!("{RED}{} outages{RESET}", down.len()),
+    })
 }

@@ -2,6 +2,7 @@
 
 mod annotation;
 pub(crate) mod diagnostics;
+pub(crate) mod ending;
 mod failures;
 mod finding;
 pub(crate) mod fleet_metrics;
@@ -11,9 +12,12 @@ mod json_events;
 mod node_lines;
 pub(crate) mod package_plans;
 mod page;
+pub(crate) mod parts;
 pub(crate) mod plan;
 mod pools;
 pub(crate) mod rehearsal;
+mod results;
+pub(crate) mod rows;
 mod snapshot;
 mod status;
 pub(crate) mod table;
@@ -27,16 +31,19 @@ use operations::one_line;
 use operations::record::run_record::RunRecord;
 
 pub(crate) use self::annotation::annotations;
-pub(crate) use self::failures::{all_failures, last_failures, root_cause};
-pub(crate) use self::harm::harm_lines;
+pub(crate) use self::failures::{all_failures, failure_rows, last_failures, root_cause};
+pub(crate) use self::harm::{harm_lines, harm_now};
 pub(crate) use self::json::{
     EstimateLine, Miss, VERSION, diagnostics_line, formatted_line, line, plan_line, tested_line, typed_line,
 };
 pub(crate) use self::node_lines::{node_lines, warning_lines};
 pub(crate) use self::page::{Live, page};
 pub(crate) use self::pools::Pools;
+pub(crate) use self::results::name_of_gate;
 pub(crate) use self::snapshot::Snapshot;
 pub(crate) use self::status::{status_line, why_line};
+pub(crate) use self::text::stamp;
+use crate::layout::Layout;
 use crate::style::{RESET, Style, YELLOW};
 
 /// Converts events to lines of text for stdout.
@@ -44,6 +51,14 @@ pub(crate) trait Report {
     /// Returns the lines to print for an event. `at` is the time since the start of the run in milliseconds, and
     /// `time` is the clock time, if the run has one. An empty string means that nothing is printed.
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String;
+
+    /// Sets the room for the next lines, if the reporter fits them to a terminal itself.
+    fn fit(&mut self, _layout: Layout) {}
+}
+
+/// Returns the reporter that shows only the results of a run.
+pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn Report + Send> {
+    Box::new(results::Results::new(saved))
 }
 
 /// Returns the reporter for the output format. `is_replay` is true if the events are read from the journal.

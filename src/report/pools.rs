@@ -7,6 +7,7 @@ use operations::record::run_record::RunRecord;
 use operations::wording::first_of;
 
 use super::table::table;
+use crate::layout::Layout;
 use crate::style::{RESET, YELLOW};
 
 /// The maximum number of nodes that need attention in the terminal. The JSON and the report have all.
@@ -58,7 +59,40 @@ impl Pools {
         self.0.iter().filter(|node| !node.problem.is_empty()).map(row).collect()
     }
 
-    /// Returns the lines for the terminal.
+    /// Returns the same in few columns, for a terminal of any width.
+    pub(crate) fn short_lines(&self, layout: Layout) -> Vec<String> {
+        let mut pools = Vec::new();
+        for [pool, done, in_progress, _, kubelets, rare] in self.rows() {
+            let mut texts = vec![kubelets, rare];
+            if in_progress != "0" {
+                texts.push(format!("in progress: {in_progress}"));
+            }
+            texts.retain(|text| !text.is_empty() && text != "-");
+            pools.push([pool, format!("{done} done"), texts.join("; ")]);
+        }
+
+        let mut problems = Vec::new();
+        for [node, _, _, kubelet, problem] in self.problems() {
+            let kubelet = if kubelet == "-" { String::new() } else { format!("; kubelet {kubelet}") };
+            problems.push([format!("{YELLOW}{node}{RESET}"), format!("{problem}{kubelet}")]);
+        }
+        let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
+
+        let mut lines = Vec::new();
+        if !pools.is_empty() {
+            lines.extend([layout.table("  ", &pools, 2), String::new()]);
+        }
+        if !shown.is_empty() {
+            lines.push(layout.table("  ", shown, 1));
+            if !rest.is_empty() {
+                lines.push(format!("  and {} more; `kup report` has them", rest.len()));
+            }
+            lines.push(String::new());
+        }
+        lines
+    }
+
+    /// Returns the lines with all columns.
     pub(crate) fn lines(&self) -> Vec<String> {
         if self.0.is_empty() {
             return Vec::new();

@@ -26,6 +26,11 @@ impl Snapshot<'_> {
         Snapshot { saved, alive, now: saved.now(alive) }
     }
 
+    /// Looks at a run that no process executes any more.
+    pub(crate) fn stopped(saved: &RunRecord) -> Snapshot<'_> {
+        Snapshot { saved, alive: false, now: saved.now(false) }
+    }
+
     /// Returns the state of a step for people.
     pub(crate) fn step_state(&self, id: StepId) -> StepState {
         step_state(self.saved.scheduler(), id, self.alive)

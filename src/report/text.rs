@@ -1,5 +1,5 @@
-//! The events of a run as text, in two styles. A person at a terminal gets a heading for each stage and a row for
-//! each step that ended, waits or failed. Pipes and CI get one line for each event.
+//! All events of a run as text, in two styles. With `--verbose` and in `kup show`, a person at a terminal gets a heading for each
+//! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
 use dsl::program::{Effect, Kind};
 use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
@@ -14,13 +14,14 @@ use operations::wording::{clock, local_time, said_by, took, utc_time};
 use operations::{one_line, printable};
 use stdlib::host::cause::{continuation, decisive_line};
 
+use super::rows::{Mark, Rows};
 use super::{Report, for_people, mode_word};
 use crate::style::{BOLD, CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
 /// A shorter wait without a cause needs no attention.
 const ROUTINE_WAIT_MS: u64 = 30_000;
 
-/// The reporter for people, which is the default, and for logs.
+/// The reporter for each step, and for logs.
 #[derive(Debug, Default)]
 pub(super) struct Text {
     is_log: bool,
@@ -30,12 +31,13 @@ pub(super) struct Text {
     day: String,
     summary: RunSummary,
     except: Exceptions,
+    /// The columns of the rows around its own. Without them, its rows are indented below their stage.
+    rows: Option<Rows>,
 }
 
 impl Report for Text {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
-        let stamp = time.map_or_else(|| clock(at), |time| utc_time(time, 0));
-        let lines = self.lines(plan, at, &stamp, event);
+        let lines = self.lines(plan, at, &stamp(at, time), event);
         let Some(time) = time.filter(|_| self.is_replay && !lines.is_empty()) else { return lines };
         let (gap, rows) = lines.split_at(usize::from(lines.starts_with('\n')));
         let before = std::mem::replace(&mut self.day, local_time(time, "%a %F %Z"));
@@ -51,6 +53,11 @@ impl Text {
         Text { is_replay, ..Text::default() }
     }
 
+    /// Creates the reporter for single events among the results of a run.
+    pub(super) fn in_rows(rows: Rows) -> Text {
+        Text { rows: Some(rows), ..Text::default() }
+    }
+
     /// Creates the reporter for pipes and CI. `except` has the exceptions of the run so far.
     pub(super) fn log(except: Exceptions) -> Text {
         Text { is_log: true, except, ..Text::default() }
@@ -61,13 +68,15 @@ impl Text {
         self.summary.add(plan, at, event);
         self.except.add(plan, event);
         let is_log = self.is_log;
+        let rows = self.rows;
         // Each of these functions gets the text for a person first, and then the word and the text for a log.
         let line = |node: &str, word: &str, text: &str| {
             format!("{stamp} {} {}", printable(node), joined(word, " ", text))
         };
-        let entry = |node: &str, mark: Mark, row: &str, word: &str, text: &str| match is_log {
-            true => line(node, word, text),
-            false => format!("  {} {:<12} {row}", painted(mark.0, mark.1), one_line(node)),
+        let entry = |node: &str, mark: Mark, row: &str, word: &str, text: &str| match rows {
+            _ if is_log => line(node, word, text),
+            Some(rows) => rows.long(mark, &one_line(node), row),
+            None => format!("  {} {:<12} {row}", painted(mark.0, mark.1), one_line(node)),
         };
         let of_step = |id: &StepId, mark: Mark, row: &str, word: &str, text: &str| {
             let step = plan.step(*id);
@@ -314,8 +323,10 @@ impl Text {
     }
 }
 
-/// The color and the character before a row.
-type Mark = (&'static str, &'static str);
+/// Returns the time with which a line of a log begins.
+pub(crate) fn stamp(at: u64, time: Option<u64>) -> String {
+    time.map_or_else(|| clock(at), |time| utc_time(time, 0))
+}
 
 fn painted(color: &str, text: &str) -> String {
     format!("{color}{text}{RESET}")

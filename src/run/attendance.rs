@@ -56,7 +56,7 @@ impl Attendance for AttendedRun {
     }
 
     fn stopped(&mut self, exit: Exit) {
-        self.cli.console.view.close();
+        self.cli.console.end_run();
         self.interrupts.ended(exit);
     }
 

@@ -1,18 +1,25 @@
 //! Prints what a user can do next with a run, and which of its files have changed.
 
 use operations::options::RunOptions;
+use operations::options::hint::{Kind, Proposal};
 use operations::options::stored::load_run_options;
-use operations::plan::accept::commands;
+use operations::plan::accept::{commands, open_in_run};
+use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
-use operations::record::next_command::{explanation, for_run};
+use operations::record::next_command::{explanation, for_person, for_run, proposals};
 use operations::record::run_record::RunRecord;
 use operations::record::{earlier_run, remaining};
+use operations::wording::count;
 use operations::{one_line, printable};
 
 use crate::cli::Cli;
-use crate::report::{last_failures, node_lines, state_text};
-use crate::style::{CYAN, RESET, YELLOW};
+use crate::report::plan::verdict::verdict_line;
+use crate::report::{Snapshot, ending, failure_rows, last_failures, node_lines, state_text, warning_lines};
+use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
+
+/// How many lines about nodes with the same heading the last screen has.
+const MOST_ALIKE: usize = 3;
 
 /// Prints the commands that accept findings.
 pub(crate) fn print_how_to_accept(console: Console, names: &[String], command: &str) {
@@ -23,7 +30,88 @@ pub(crate) fn print_how_to_accept(console: Console, names: &[String], command: &
 
 /// Prints the next commands for a run that no process works on.
 pub(crate) fn print_next_commands(cli: &Cli, saved: &RunRecord) {
-    for_run(&cli.context, saved, false).iter().for_each(|command| cli.console.next(command));
+    if cli.console.style != Style::Human {
+        return for_run(&cli.context, saved, false).iter().for_each(|command| cli.console.next(command));
+    }
+    if let Some(text) = proposal_rows(cli, saved, false) {
+        cli.console.say(&text);
+    }
+}
+
+/// Proposes one command for a run, such as `resume`.
+pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
+    if cli.console.style != Style::Human {
+        return cli.console.next(&saved.command(verb));
+    }
+    let command = Proposal::of_line(None, format!("kup {verb} {}", saved.id())).to(purpose);
+    cli.console.say(&cli.console.layout().proposals(&for_person(&cli.context, saved, &[command])));
+}
+
+/// Returns the next commands with their purposes, for a terminal. They begin with an empty row.
+pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option<String> {
+    let mut all = proposals(&cli.context, saved, alive);
+    if saved.state().can_go_forward() && all.iter().any(|command| command.kind == Some(Kind::Resume)) {
+        let open = open_in_run(saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure));
+        // The last command accepts all findings.
+        if let Some((what, line)) = commands(&open, &format!("kup resume {}", saved.id())).pop() {
+            all.push(Proposal::of_line(Some(Kind::Resume), line).to(format!("accept {what}")));
+        }
+    }
+
+    let rows = for_person(&cli.context, saved, &all);
+    (!rows.is_empty()).then(|| format!("\n{}", cli.console.layout().proposals(&rows)))
+}
+
+/// Returns what a person needs for the next decision: the result, the state of the cluster, and the next commands. It is short
+/// enough for one screen. `left` is the estimated time until the end, and `notes` are further lines before the commands.
+pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, notes: &[String]) -> String {
+    let saved = run.saved;
+    let layout = cli.console.layout();
+    let mut lines = vec![layout.wrap("", &ending::headline(run, left))];
+
+    let mut facts = Vec::from_iter(ending::reason_of_pause(saved));
+    if only_checks(saved.plan()) && saved.is_stopped() {
+        facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
+    }
+    facts.extend(without_repeats(node_lines(saved, run.alive)));
+    for line in remaining::lines(&cli.context, saved).iter().chain(notes) {
+        facts.push(format!("{YELLOW}{line}{RESET}"));
+    }
+    facts.extend(explanation(saved).map(str::to_string));
+    lines.extend(facts.iter().map(|fact| layout.line(fact)));
+
+    let mut sentences = ending::effects(saved);
+    let spent = run.time_spent();
+    if spent.has_waited() && saved.is_over() {
+        sentences.push(format!("The whole run had {}.", spent.text()));
+    }
+    if saved.is_over() {
+        let report = Proposal::of_line(None, format!("kup report {}", saved.id()));
+        for (_, command) in for_person(&cli.context, saved, &[report]) {
+            sentences.push(format!("`{command}` has the details."));
+        }
+    }
+    if !sentences.is_empty() {
+        lines.push(layout.wrap("", &sentences.join(" ")));
+    }
+
+    lines.extend(proposal_rows(cli, saved, run.alive));
+    lines.join("\n")
+}
+
+/// Replaces the lines after the first ones with the same heading by their number.
+fn without_repeats(lines: Vec<String>) -> Vec<String> {
+    let heading = |line: &str| line.split(": ").next().unwrap_or_default().to_string();
+
+    let mut kept = Vec::new();
+    for alike in lines.chunk_by(|one, other| heading(one) == heading(other)) {
+        let shown = if alike.len() > MOST_ALIKE { MOST_ALIKE - 1 } else { alike.len() };
+        kept.extend_from_slice(&alike[..shown]);
+        if shown < alike.len() {
+            kept.push(format!("  and {} more; `kup status --verbose` has them", alike.len() - shown));
+        }
+    }
+    kept
 }
 
 /// Warns that a run is done with exceptions.
@@ -35,6 +123,10 @@ pub(crate) fn print_exceptions(console: Console, saved: &RunRecord) {
 
 /// Prints the failures and the nodes that need attention after a run has stopped, and the next commands.
 pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
+    if cli.console.style == Style::Human {
+        return print_last_screen(cli, saved);
+    }
+
     let failures = last_failures(saved);
     if !failures.is_empty() {
         cli.console.say(&format!("\n{}", failures.join("\n")));
@@ -47,11 +139,24 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     print_next_commands(cli, saved);
 }
 
+fn print_last_screen(cli: &Cli, saved: &RunRecord) {
+    let console = cli.console;
+    failure_rows(saved, console.layout(), console.verbose).iter().for_each(|row| console.say(row));
+
+    // A run can be done although a part of its work is missing, for example because a node was left out.
+    let mut notes = Vec::new();
+    let warnings = warning_lines(saved).len();
+    if warnings > 0 && !console.verbose {
+        notes.push(format!("The run has {}: see `kup status`.", count(warnings, "warning")));
+    }
+    console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes)));
+}
+
 /// Leads back to the run that has waited for a repair.
 pub(crate) fn print_unfinished_run(cli: &Cli, repair: &RunRecord) {
     let Some(saved) = earlier_run::unfinished_before(&cli.context, repair) else { return };
     let text = one_line(&format!("run {} ({}) is not finished", saved.id(), saved.description()));
-    cli.console.say(&format!("{YELLOW}{text}{RESET}"));
+    cli.console.say(&cli.console.layout().line(&format!("{YELLOW}{text}{RESET}")));
     print_next_commands(cli, &saved);
 }
 

@@ -1,6 +1,7 @@
 //! Prints the events of a run, and a summary at its end.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use dsl::value::Value;
 use engine::event::{Event, Outcome};
@@ -15,15 +16,28 @@ use operations::{printable, shell_word};
 
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
-use crate::report::{Report, harm_lines, reporter, state_text, warning_lines};
+use crate::report::{
+    Report, Snapshot, ending, harm_lines, reporter, short_reporter, state_text, warning_lines,
+};
 use crate::run::next_steps::{print_exceptions, print_how_to_accept, print_unfinished_run, print_with_nodes};
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
+
+/// How often a real run looks for waits that have lasted long enough for a line.
+const TICK: Duration = Duration::from_millis(500);
 
 /// Prints events as they happen, and collects the figures for the summary.
 pub(crate) struct RunOutput {
     console: Console,
     reporter: Box<dyn Report + Send>,
+    /// Whether the reporter prints only results, and fits them to the terminal.
+    is_short: bool,
+    /// Whether the lines of waits without a cause are held back.
+    holds_waits: bool,
+    /// The thread that prints them ends when this value is dropped.
+    _running: Arc<()>,
+    /// Whether a row for an event was printed.
+    has_rows: bool,
     /// The time at which this process began, in milliseconds since the start of the run.
     start: u64,
     changes: usize,
@@ -36,18 +50,55 @@ impl RunOutput {
     pub(crate) fn new(cli: &Cli, saved: &RunRecord, inventory: &Arc<Inventory>) -> RunOutput {
         let console = cli.console;
         let start = saved.summary().end;
-        if console.style == Style::Human && !console.quiet {
-            console.view.open(saved, inventory, || Durations::before(&cli.context, &saved.folder));
+        let is_watched = console.style == Style::Human && !console.quiet;
+        if is_watched {
+            let durations = || Durations::before(&cli.context, &saved.folder);
+            console.view.open(saved, inventory, console.layout(), durations);
         }
+
+        // If a playbook only checks, each of its steps is a result.
+        let is_short = is_watched && !console.verbose && !only_checks(saved.plan());
+        let reporter = if is_short { short_reporter(saved) } else { reporter(console.style, saved, false) };
+
+        let holds_waits = console.style == Style::Plain && !console.quiet && !console.verbose;
+        let running = Arc::new(());
+        if holds_waits && !saved.is_simulated() {
+            let running = Arc::downgrade(&running);
+            std::thread::spawn(move || {
+                while running.strong_count() > 0 {
+                    std::thread::sleep(TICK);
+                    console.waits.tick(|line| console.result(line));
+                }
+            });
+        }
+
         let has_changed = saved.plan().ids().any(|id| saved.state().step(id).changed);
-        let reporter = reporter(console.style, saved, false);
-        RunOutput { console, reporter, start, changes: 0, has_changed }
+        RunOutput {
+            console,
+            reporter,
+            is_short,
+            holds_waits,
+            _running: running,
+            has_rows: false,
+            start,
+            changes: 0,
+            has_changed,
+        }
     }
 
     /// Prints an event. With `--quiet`, only problems and questions are printed.
     pub(crate) fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) {
+        let console = self.console;
         self.changes += usize::from(matches!(event, Event::StepDone { changed: true, .. }));
+        console.view.event(at, event);
+
+        let layout = console.layout();
+        self.reporter.fit(layout);
         let lines = self.reporter.event(plan, at, time, event);
+        if self.holds_waits {
+            return console.waits.event(at, time, event, &lines, |line| console.result(line));
+        }
+
         let is_important = matches!(
             event,
             Event::StepFailed { .. }
@@ -59,16 +110,48 @@ impl RunOutput {
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );
-        if !lines.is_empty() && (!self.console.quiet || self.console.style == Style::Json || is_important) {
-            self.console.result(&lines);
+        if lines.is_empty() || (console.quiet && console.style != Style::Json && !is_important) {
+            return;
         }
-        self.console.view.event(at, event);
+
+        match console.style {
+            Style::Human if self.is_short && !self.has_rows => console.result(&format!("\n{lines}")),
+            Style::Human if !self.is_short => console.result(&layout.line(&lines)),
+            Style::Human | Style::Plain | Style::Json => console.result(&lines),
+        }
+        self.has_rows = true;
     }
 
-    /// Prints the outcome, the duration and the path of the journal, the nodes to look at, and the next commands. `is_rollback`
-    /// is true if the user asked for a rollback.
+    /// Prints how the run has ended, the nodes to look at, and the next commands. `is_rollback` is true if the user asked for a
+    /// rollback.
     pub(crate) fn summary(&self, cli: &Cli, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
         let console = self.console;
+        let is_watched = console.style == Style::Human && !console.quiet;
+        if !is_watched || console.verbose {
+            self.print_details(saved, outcome, is_rollback);
+        }
+        print_with_nodes(cli, saved);
+
+        if !is_watched && outcome == Outcome::Paused && saved.state().can_go_forward() {
+            let failures = saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure);
+            print_how_to_accept(console, &accept::open_in_run(failures), &saved.command("resume"));
+        }
+        print_unfinished_run(cli, saved);
+        if !is_watched || console.verbose {
+            explain_backups(console, saved);
+        }
+    }
+
+    /// Prints the ID, the outcome and the figures of the run, and the path of its journal.
+    fn print_details(&self, saved: &RunRecord, outcome: Outcome, is_rollback: bool) {
+        let console = self.console;
+        let say = |text: &str| console.say(&console.layout().line(text));
+        if console.style == Style::Plain {
+            let mut sentences = vec![ending::headline(&Snapshot::stopped(saved), None)];
+            sentences.extend(ending::effects(saved));
+            say(&format!("\n{}", sentences.join(" ")));
+        }
+
         let summary = saved.summary();
         let time = took(summary.end.saturating_sub(self.start));
         let changes = count(self.changes, "change");
@@ -86,37 +169,30 @@ impl RunOutput {
             Outcome::Compensated => format!("{YELLOW}failed, and rolled back{RESET} in {time}"),
             Outcome::Failed => format!("{RED}failed{RESET} after {time}, and some changes remain"),
         };
-        console.say(&format!("\n{BOLD}run {}{RESET} {text}", printable(saved.id())));
+        say(&format!("\n{BOLD}run {}{RESET} {text}", printable(saved.id())));
         if console.quiet {
             print_exceptions(console, saved);
         }
         let spent = saved.time_spent(summary.end);
         if spent.has_waited() || self.start > 0 {
-            console.say(&format!("time of the whole run: {}", spent.text()));
+            say(&format!("time of the whole run: {}", spent.text()));
         }
-        if only_checks(saved.plan()) {
-            console.say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
+        if only_checks(saved.plan()) && console.style != Style::Human {
+            say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }
-        harm_lines(saved.plan(), summary).iter().for_each(|line| console.say(line));
-        console.say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
+        harm_lines(saved.plan(), summary).iter().for_each(|line| say(line));
+        say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
         // A run can be done although a part of its work is missing, for example because a node was left out.
         for warning in warning_lines(saved).iter().filter(|_| outcome == Outcome::Done) {
-            console.say(&format!("{YELLOW}warning{RESET}: {warning}"));
+            say(&format!("{YELLOW}warning{RESET}: {warning}"));
         }
-        print_with_nodes(cli, saved);
-        if outcome == Outcome::Paused && saved.state().can_go_forward() {
-            let failures = summary.failures().into_iter().map(|(_, failed)| &failed.failure);
-            print_how_to_accept(console, &accept::open_in_run(failures), &saved.command("resume"));
-        }
-        print_unfinished_run(cli, saved);
-        explain_backups(console, saved);
     }
 }
 
 impl Drop for RunOutput {
     fn drop(&mut self) {
         // This restores the terminal after a panic too.
-        self.console.view.close();
+        self.console.end_run();
     }
 }
 
@@ -139,5 +215,11 @@ pub(crate) fn print_events(console: Console, reporter: &mut dyn Report, saved: &
     let events = saved.recorded.events.iter().enumerate().skip(first);
     let lines = events
         .map(|(index, (at, event))| reporter.event(saved.plan(), *at, saved.recorded.time(index), event));
-    lines.filter(|lines| !lines.is_empty()).for_each(|lines| console.result(&lines));
+    for lines in lines.filter(|lines| !lines.is_empty()) {
+        if console.style == Style::Human {
+            console.wrapped(&lines);
+        } else {
+            console.result(&lines);
+        }
+    }
 }

@@ -112,7 +112,7 @@ impl Interrupts {
                     exit(i32::from(code.load(Ordering::Relaxed)));
                 });
             }
-            self.console.alarm(match (before, terminated) {
+            let text = match (before, terminated) {
                 (0, false) => {
                     "stopping: no new steps start, and running steps finish. Press Ctrl-C again to cancel running \
                      steps where that is safe"
@@ -121,9 +121,15 @@ impl Interrupts {
                     "stopping: no new steps start. Steps that still run in 10 seconds are cancelled where that is \
                      safe, and kup ends 10 seconds later"
                 }
-                (1, _) => "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once",
+                (1, _) => {
+                    "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once"
+                }
                 _ => "leaving at once; `kup status` shows the next command",
-            });
+            };
+            if before >= 2 {
+                self.console.view.close();
+            }
+            self.console.alarm(&self.console.layout().line(text));
         }
     }
 

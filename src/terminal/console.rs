@@ -13,6 +13,7 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetwinsize, tcse
 
 use crate::layout::Layout;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
+use crate::terminal::held_waits::HeldWaits;
 use crate::terminal::live_view::LiveView;
 
 /// The first error of stdout. After it, kup writes nothing more, so that the output has no gaps.
@@ -44,6 +45,8 @@ pub(crate) struct Console {
     options: &'static GlobalOptions,
     /// The last lines of the terminal. While they show a run, all text is printed above them.
     pub(crate) view: &'static LiveView,
+    /// The lines of a log that are not printed yet.
+    pub(crate) waits: &'static HeldWaits,
 }
 
 impl Console {
@@ -52,7 +55,14 @@ impl Console {
         LazyLock::force(&IS_TERMINAL);
         // A console lives until the process ends.
         let options = Box::leak(Box::new(global.clone()));
-        Console { style, quiet, verbose, options, view: Box::leak(Box::default()) }
+        Console {
+            style,
+            quiet,
+            verbose,
+            options,
+            view: Box::leak(Box::default()),
+            waits: Box::leak(Box::default()),
+        }
     }
 
     /// Returns what the output can show now. A person can resize a terminal at any time.
@@ -80,6 +90,17 @@ impl Console {
             // `AutoStream` would take long to search a large plan for colors.
             false => put(std::io::stdout(), text),
         });
+    }
+
+    /// Prints a result that consists of sentences. On a terminal, they wrap.
+    pub(crate) fn wrapped(&self, text: &str) {
+        self.result(&self.layout().line(text));
+    }
+
+    /// Ends the output of a run: removes its live view, and prints the lines that were held back.
+    pub(crate) fn end_run(&self) {
+        self.view.close();
+        self.waits.end(|line| self.result(line));
     }
 
     /// Prints a result for people. The JSON output does not have it.

@@ -57,6 +57,7 @@ impl Listener for Console {
             }
             Notice::MissedFault { why } => self.warn(why),
             Notice::SimulatedCrash => {
+                self.end_run();
                 self.alarm("the simulated machine with kup has crashed (F42); continue with `kup resume`")
             }
             Notice::RealRunWouldStop(error) => self.warn(&format!(

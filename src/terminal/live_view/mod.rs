@@ -1,53 +1,62 @@
-//! The live view of a run, which stays at the bottom of the terminal while other output scrolls above it. It
-//! is disabled if stdout is not a terminal, if the terminal is too small or has no cursor control, or if kup
-//! runs in the background.
+//! The live view of a run, which is drawn in place below the other output. It is disabled if stdout is not a terminal, if the
+//! terminal is too small or has no cursor control, or if kup runs in the background.
+//!
+//! The cursor rests in an empty row above the view. So kup only erases from there to the end of the screen, and never has to know
+//! how a terminal has broken the rows after a change of its size.
 
 mod progress;
-mod styled_text;
 
-use std::io::{self, IsTerminal, Stdout};
+use std::io::{self, IsTerminal, Write};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use anstream::ColorChoice;
+use anstream::adapter::strip_str;
 use engine::event::Event;
 use engine::inventory::Inventory;
 use operations::plan::estimate::Durations;
 use operations::record::run_record::{RunRecord, millis};
-use ratatui::backend::{Backend, CrosstermBackend};
-use ratatui::layout::{Position, Size};
-use ratatui::text::Line;
-use ratatui::{Terminal, TerminalOptions, Viewport};
+use rustix::termios::tcgetwinsize;
 
 use self::progress::Progress;
+use crate::layout::Layout;
 
 /// The minimum size of the terminal.
-const MIN_SIZE: Size = Size { width: 30, height: 8 };
+const MIN_COLUMNS: u16 = 30;
+const MIN_ROWS: u16 = 8;
 
 /// The maximum height of the view.
 const MAX_HEIGHT: u16 = 16;
 
 /// The minimum time between two frames when events arrive, and the time between frames when there are none.
 const FRAME: Duration = Duration::from_millis(50);
-const TICK: Duration = Duration::from_millis(250);
+const TICK: Duration = Duration::from_millis(120);
 
 /// The minimum time between two estimates of the remaining time, which the view shows in minutes.
 const ESTIMATE_INTERVAL: Duration = Duration::from_secs(10);
-/// How many times longer this time is than an estimate takes. For a large run, an estimate takes a while.
+/// How many times longer the pause is than the estimate or the frame before it. For a large run, they take a while.
 const ESTIMATE_FACTOR: u32 = 100;
+const FRAME_FACTOR: u32 = 20;
 
-/// The maximum number of lines to insert above the view at once.
-const MAX_INSERT: usize = 200;
+/// Erases the screen from the row of the cursor on.
+const ERASE: &str = "\r\x1b[J";
+
+/// Between these two, a terminal cuts a long row instead of breaking it. It may have become narrower since kup has asked.
+const NO_WRAP: &str = "\x1b[?7l";
+const WRAP: &str = "\x1b[?7h";
 
 struct Screen {
-    terminal: Terminal<CrosstermBackend<Stdout>>,
     view: Progress,
+    is_ascii: bool,
     /// The time of the last event in milliseconds of the run, and the time when it was received.
     at: u64,
     heard: Instant,
     /// Whether the time continues between events. In a simulated run it does not.
     is_real: bool,
-    drawn: Option<Instant>,
+    /// When the last frame was drawn, and how long this took.
+    drawn: Option<(Instant, Duration)>,
+    /// The number of frames so far, which turns the spinner.
+    frames: usize,
     /// The estimated end of the run in milliseconds of the run, and when it is estimated again.
     end: Option<u64>,
     next_estimate: Instant,
@@ -55,7 +64,7 @@ struct Screen {
     hidden: bool,
 }
 
-/// The lines at the bottom of a terminal. They are empty unless a run is open.
+/// The rows below the output. They are empty unless a run is open.
 #[derive(Default)]
 pub(crate) struct LiveView(Mutex<Option<Screen>>);
 
@@ -66,34 +75,33 @@ impl LiveView {
         &'static self,
         run: &RunRecord,
         nodes: &Arc<Inventory>,
+        layout: Layout,
         durations: impl FnOnce() -> Durations,
     ) {
         if !io::stdout().is_terminal() || std::env::var_os("TERM").is_none_or(|term| term == "dumb") {
             return;
         }
-        let Some(terminal) = terminal() else { return };
-        let view = Progress::new(run.scheduler().clone(), nodes.clone(), durations());
-        let at = run.summary().end;
-        let heard = Instant::now();
+
         let is_real = !run.is_simulated();
-        let next_estimate = heard;
         *self.screen() = Some(Screen {
-            terminal,
-            view,
-            at,
-            heard,
+            view: Progress::new(run, nodes.clone(), durations()),
+            is_ascii: layout.is_ascii(),
+            at: run.summary().end,
+            heard: Instant::now(),
             is_real,
             drawn: None,
+            frames: 0,
             end: None,
-            next_estimate,
+            next_estimate: Instant::now(),
             hidden: false,
         });
+
         if is_real {
             std::thread::spawn(|| {
                 loop {
                     std::thread::sleep(TICK);
                     let Some(screen) = &mut *self.screen() else { return };
-                    screen.draw(TICK);
+                    screen.refresh();
                 }
             });
         }
@@ -105,15 +113,16 @@ impl LiveView {
             screen.view.add(at, event);
             screen.at = at;
             screen.heard = Instant::now();
-            screen.draw(FRAME);
+            screen.refresh();
         }
     }
 
     /// Prints a text above the view. Returns `false` if there is no view, and the caller must print the text itself.
     pub(crate) fn print_above(&self, text: &str) -> bool {
-        self.screen()
-            .as_mut()
-            .is_some_and(|screen| !screen.hidden && is_in_front() && screen.insert(text).is_ok())
+        match &mut *self.screen() {
+            Some(screen) if screen.can_draw() => screen.draw(&format!("{text}\n")).is_ok(),
+            Some(_) | None => false,
+        }
     }
 
     /// Hides the view while a question is open.
@@ -123,10 +132,9 @@ impl LiveView {
 
     /// Shows the view again after a question.
     pub(crate) fn show(&self) {
-        let mut screen = self.screen();
-        *screen = screen
-            .take()
-            .and_then(|old| Some(Screen { terminal: terminal()?, hidden: false, drawn: None, ..old }));
+        if let Some(screen) = &mut *self.screen() {
+            screen.hidden = false;
+        }
     }
 
     /// Removes the view at the end of a run.
@@ -139,44 +147,44 @@ impl LiveView {
     }
 }
 
-/// Reserves space for the view at the cursor. Returns `None` if that is not possible.
-fn terminal() -> Option<Terminal<CrosstermBackend<Stdout>>> {
-    let backend = CrosstermBackend::new(io::stdout());
-    let size = backend.size().ok()?;
-    // A background process that reads from the terminal would be stopped.
-    if size.width < MIN_SIZE.width || size.height < MIN_SIZE.height || !is_in_front() {
-        return None;
-    }
-    let viewport = Viewport::Inline((size.height / 3).min(MAX_HEIGHT));
-    Terminal::with_options(backend, TerminalOptions { viewport }).ok()
-}
-
 impl Screen {
-    /// Draws the view, unless it was already drawn within the time `pause`.
-    fn draw(&mut self, pause: Duration) {
-        if self.hidden || self.drawn.is_some_and(|at| at.elapsed() < pause) || !is_in_front() {
-            return;
-        }
-        self.drawn = Some(Instant::now());
-        let elapsed = if self.is_real { millis(self.heard.elapsed()) } else { 0 };
-        let now = self.at.saturating_add(elapsed);
-        self.estimate(now);
-        let view = &self.view;
-        let end = self.end;
-        // Errors are ignored, because the next frame follows soon.
-        let _ = self.terminal.draw(|frame| {
-            let area = frame.area();
-            for (row, line) in view.lines(now, end, usize::from(area.height)).iter().enumerate() {
-                let line = if is_colored() { line.clone() } else { Line::raw(line.to_string()) };
-                frame.buffer_mut().set_line(area.x, area.y + row as u16, &line, area.width);
-            }
-            // Keep the cursor visible at the bottom, so that the shell prompt appears below the view if kup
-            // is killed.
-            frame.set_cursor_position((area.x, area.bottom().saturating_sub(1)));
-        });
+    fn can_draw(&self) -> bool {
+        !self.hidden && is_in_front()
     }
 
-    /// Estimates the end of the run again, if it is time for that. This must not slow the run down.
+    /// Draws the view, unless the last frame is recent. This must not slow the run down.
+    fn refresh(&mut self) {
+        let is_recent = |(at, cost): (Instant, Duration)| at.elapsed() < FRAME.max(cost * FRAME_FACTOR);
+        if !self.drawn.is_some_and(is_recent) && self.can_draw() {
+            // Errors are ignored, because the next frame follows soon.
+            let _ = self.draw("");
+        }
+    }
+
+    /// Replaces the view with a text that stays, and draws it again below. One write avoids flicker.
+    fn draw(&mut self, above: &str) -> io::Result<()> {
+        let mut out = String::from(if self.drawn.is_some() { ERASE } else { "" });
+        out.push_str(&colored(above));
+
+        let size = tcgetwinsize(io::stdout())?;
+        self.drawn = None;
+        if size.ws_col >= MIN_COLUMNS && size.ws_row >= MIN_ROWS {
+            let now = self.at.saturating_add(if self.is_real { millis(self.heard.elapsed()) } else { 0 });
+            self.estimate(now);
+
+            let start = Instant::now();
+            let layout = Layout::new(usize::from(size.ws_col), self.is_ascii);
+            let height = usize::from((size.ws_row / 2).min(MAX_HEIGHT));
+            let rows = self.view.rows(layout, height, now, self.end, self.frames);
+            let frame = colored(&rows.join("\n"));
+            out.push_str(&format!("{NO_WRAP}\n{frame}{WRAP}\x1b[{}A\r", rows.len()));
+            self.frames += 1;
+            self.drawn = Some((start, start.elapsed()));
+        }
+        write(&out)
+    }
+
+    /// Estimates the end of the run again, if it is time for that.
     fn estimate(&mut self, now: u64) {
         let start = Instant::now();
         if start < self.next_estimate {
@@ -188,31 +196,33 @@ impl Screen {
         self.next_estimate = Instant::now() + (start.elapsed() * ESTIMATE_FACTOR).max(ESTIMATE_INTERVAL);
     }
 
-    /// Removes the view. The next output starts at its first line.
+    /// Removes the view. The next output starts at the cursor.
     fn hide(&mut self) {
-        if std::mem::replace(&mut self.hidden, true) {
-            return;
+        if self.drawn.take().is_some() && self.can_draw() {
+            // Errors are ignored, because the terminal may be closed.
+            let _ = write(ERASE);
         }
-        let top = Position { x: 0, y: self.terminal.get_frame().area().y };
-        // Errors are ignored, because the terminal may be closed.
-        let _ = self.terminal.clear().and_then(|()| self.terminal.set_cursor_position(top));
-    }
-
-    fn insert(&mut self, text: &str) -> io::Result<()> {
-        let width = self.terminal.size()?.width;
-        for rows in styled_text::rows(text, width, is_colored()).chunks(MAX_INSERT) {
-            self.terminal.insert_before(rows.len() as u16, |buffer| {
-                for (row, line) in rows.iter().enumerate() {
-                    buffer.set_line(0, row as u16, line, width);
-                }
-            })?;
-        }
-        Ok(())
+        self.hidden = true;
     }
 }
 
-fn is_colored() -> bool {
-    anstream::AutoStream::choice(&io::stdout()) != ColorChoice::Never
+fn write(text: &str) -> io::Result<()> {
+    // `Stdout` would write the last row separately.
+    let mut rest = text.as_bytes();
+    let mut stdout = io::stdout().lock();
+    stdout.flush()?;
+    while !rest.is_empty() {
+        rest = &rest[rustix::io::retry_on_intr(|| rustix::io::write(&stdout, rest))?..];
+    }
+    Ok(())
+}
+
+/// Removes the colors of a text if the user wants none.
+fn colored(text: &str) -> String {
+    match anstream::AutoStream::choice(&io::stdout()) {
+        ColorChoice::Never => strip_str(text).to_string(),
+        _ => text.to_string(),
+    }
 }
 
 /// Returns whether kup is in the foreground of its terminal. A shell can change this at any time.

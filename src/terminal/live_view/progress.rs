@@ -1,44 +1,82 @@
-//! The content of the live view: the progress of the run, and its active stages with the steps that are
-//! running or waiting. Steps that differ only in their node share one row. Like the reporters, it depends
-//! only on the events.
+//! The content of the live view: a row for each thing that runs or waits, and a bar for the whole run. Like the reporters, it
+//! depends only on the events.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use engine::event::Event;
 use engine::inventory::Inventory;
-use engine::plan::{Gate, ScopeId, StepId};
+use engine::plan::StepId;
 use engine::scheduler::{Mode, Scheduler, StepState};
-use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::estimate::{Durations, about, time_left};
-use operations::plan::names;
+use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
-use operations::record::summary::RunSummary;
-use operations::wording::{clock, took, without_node};
-use ratatui::style::{Color, Stylize};
-use ratatui::text::{Line, Span};
+use operations::record::summary::{RunSummary, StepSummary};
+use operations::wording::{count, took, without_node};
 
-use crate::report::root_cause;
+use crate::layout::{Layout, width_of};
+use crate::report::parts::{Form, Part, Parts, is_done};
+use crate::report::rows::{Mark, Rows};
+use crate::report::{harm_now, name_of_gate, root_cause};
+use crate::style::{CYAN, DIM, GREEN, RED, RESET, YELLOW};
 
-/// A run that has only been waiting for longer than this is no longer shown as going well.
+/// A step that has waited for longer than this has the color of a warning.
 const LONG_WAIT_MS: u64 = 60_000;
+
+/// The maximum number of failures in the view.
+const MOST_FAILURES: usize = 2;
+
+/// The limits for the width of the bar. If it has less room, only its text is shown.
+const NARROWEST_BAR: usize = 8;
+const WIDEST_BAR: usize = 30;
+
+const SPINNER: [&str; 10] = ["⠋", "⠙", "⠹", "⠸", "⠼", "⠴", "⠦", "⠧", "⠇", "⠏"];
+const ASCII_SPINNER: [&str; 4] = ["|", "/", "-", "\\"];
 
 /// The state of the live view.
 pub(super) struct Progress {
-    /// The scheduler with all events so far.
+    /// The scheduler and the summary, with all events so far.
     scheduler: Scheduler,
-    /// The events since this view started.
     summary: RunSummary,
     inventory: Arc<Inventory>,
+    parts: Parts,
     /// The durations of steps that were known when this view started.
     durations: Durations,
 }
 
+/// A row of the view.
+struct Row {
+    /// `None` for the spinner.
+    mark: Option<Mark>,
+    name: String,
+    text: String,
+    /// The last cause of a wait, which gets a second row if there is room.
+    cause: Option<String>,
+    since: Option<u64>,
+    /// The text without the node. Rows of one part with the same pattern become one.
+    pattern: String,
+    /// The number of steps that it stands for.
+    steps: usize,
+}
+
+impl Row {
+    fn new(mark: Option<Mark>, name: String, text: String, since: Option<u64>) -> Row {
+        Row { mark, name, text, cause: None, since, pattern: String::new(), steps: 1 }
+    }
+}
+
 impl Progress {
-    /// Creates the view of a run.
-    pub(super) fn new(scheduler: Scheduler, inventory: Arc<Inventory>, durations: Durations) -> Progress {
-        Progress { scheduler, summary: RunSummary::default(), inventory, durations }
+    /// Creates the view of a run that starts or continues.
+    pub(super) fn new(run: &RunRecord, inventory: Arc<Inventory>, durations: Durations) -> Progress {
+        let mut summary = RunSummary::default();
+        for (at, event) in &run.recorded.events {
+            summary.add(run.plan(), *at, event);
+        }
+
+        let parts = Parts::of(run.plan(), &run.stored.inventory);
+        Progress { scheduler: run.scheduler().clone(), summary, inventory, parts, durations }
     }
 
     /// Updates the state with an event.
@@ -47,232 +85,250 @@ impl Progress {
         self.summary.add(self.scheduler.plan(), at, event);
     }
 
-    /// Returns what a step waits for, and since when.
-    fn waits_for(&self, step: StepId) -> Option<&(String, u64)> {
-        self.summary.steps.get(&step)?.waits_for.as_ref()
-    }
-
     /// Estimates when the run ends, in milliseconds since its start. Returns `None` if too little is known.
     pub(super) fn estimate(&self, now: u64, time_of_day: Option<Duration>) -> Option<u64> {
-        let Progress { scheduler, summary, inventory, durations } = self;
+        let Progress { scheduler, summary, inventory, durations, .. } = self;
         Some(now + time_left(scheduler, summary, inventory, durations.clone(), now, time_of_day)?)
     }
 
-    /// Returns at most `height` lines for the time `now`. `end` is the estimated end of the run.
-    pub(super) fn lines(&self, now: u64, end: Option<u64>, height: usize) -> Vec<Line<'static>> {
-        let mut lines = vec![self.header(now, end)];
-        let body = self.body(now);
-        let room = height.saturating_sub(1);
-        let cut = if body.len() > room { room.saturating_sub(1) } else { body.len() };
-        let more = body.len() - cut;
-        lines.extend(body.into_iter().take(cut));
-        if more > 0 && room > 0 {
-            lines.push(Line::from(format!("  and {more} more")).dim());
-        }
-        lines
-    }
-
-    /// Returns the first line: the state, the progress, the elapsed time and the estimated remaining time.
-    fn header(&self, now: u64, end: Option<u64>) -> Line<'static> {
-        let state = self.scheduler.state();
-        let plan = self.scheduler.plan();
-        let is_open = |id: &StepId| {
-            let step = state.step(*id).state;
-            step == StepState::Waiting || mark(step).is_some()
+    /// Returns at most `height` rows for the time `now`. `end` is the estimated end of the run, and `frame` turns the spinner.
+    pub(super) fn rows(
+        &self,
+        layout: Layout,
+        height: usize,
+        now: u64,
+        end: Option<u64>,
+        frame: usize,
+    ) -> Vec<String> {
+        let columns = Rows::new(layout, self.parts.longest_name());
+        let spinner = match layout.is_ascii() {
+            true => ASCII_SPINNER[frame % ASCII_SPINNER.len()],
+            false => SPINNER[frame % SPINNER.len()],
         };
-        let settled = plan.steps.len() - plan.ids().filter(is_open).count();
-        let percent = settled * 100 / plan.steps.len().max(1);
-        let (word, color) = self.assessment(now);
-        let mut text = format!("  {percent}%  {}", clock(now));
-        if let Some(end) = end.filter(|_| state.mode == Mode::Going) {
-            text.push_str(&format!("  {} left", about(end.saturating_sub(now))));
-        }
-        Line::from(vec![word.fg(color).bold(), Span::raw(text), format!("  {}", one_line(&plan.title)).dim()])
-    }
 
-    fn assessment(&self, now: u64) -> (&'static str, Color) {
-        let state = self.scheduler.state();
-        match state.mode {
-            Mode::Going => {}
-            Mode::Stopping => return ("stopping", Color::Yellow),
-            Mode::RollingBack => return ("rolls back", Color::Yellow),
-            Mode::Paused => return ("paused", Color::Yellow),
-            Mode::Finished(_) => return ("over", Color::Reset),
+        let mut rows = self.failures();
+        rows.extend(self.gates());
+        for part in &self.parts.all {
+            rows.extend(self.rows_of(part, now));
         }
-        let failed = self.scheduler.plan().ids().any(|id| state.step(id).state == StepState::Failed);
-        let is_running = |id: &StepId| matches!(state.step(*id).state, StepState::Running { .. });
-        let mut running = self.scheduler.plan().ids().filter(is_running);
-        let waits = state.running > 0
-            && running.all(|id| self.waits_for(id).is_some_and(|(_, at)| now > at + LONG_WAIT_MS));
-        match () {
-            () if failed => ("something failed", Color::Red),
-            () if !state.open_approvals.is_empty() => ("asks you", Color::Yellow),
-            () if state.backing_off > 0 => ("tries again", Color::Yellow),
-            () if state.running == 0 && !state.awaited_windows.is_empty() => {
-                ("waits for its window", Color::Yellow)
+        if rows.is_empty() {
+            rows.extend(self.soak());
+        }
+
+        // The bar and the empty row above it need two rows.
+        let room = height - 2;
+        let shown = if rows.len() > room { room - 1 } else { rows.len() };
+        let mut spare = room.saturating_sub(rows.len());
+        let mut lines = Vec::new();
+        for row in &rows[..shown] {
+            let time =
+                row.since.map(|since| took(now.saturating_sub(since) / 1000 * 1000)).unwrap_or_default();
+            lines.push(columns.short(row.mark.unwrap_or((CYAN, spinner)), &row.name, &row.text, &time));
+            if let Some(cause) = row.cause.as_ref().filter(|_| spare > 0) {
+                lines.push(columns.short(("", " "), "", cause, ""));
+                spare -= 1;
             }
-            () if waits => ("waits", Color::Yellow),
-            () => ("goes well", Color::Green),
         }
-    }
+        if shown < rows.len() {
+            lines.push(format!("  {DIM}and {} more{RESET}", rows.len() - shown));
+        }
 
-    /// Returns the active stages. Each one lists the waiting steps first, and then the running ones.
-    fn body(&self, now: u64) -> Vec<Line<'static>> {
-        // `None` has everything outside of stages.
-        let mut stages: IndexMap<Option<ScopeId>, Rows> = IndexMap::new();
-        self.add_waits(&mut stages, now);
-        self.add_steps(&mut stages, now);
-        let mut lines = self.failures();
-        for (stage, rows) in stages {
-            lines.extend(stage.map(|id| self.stage(id)));
-            lines.extend(rows.waiting.iter().chain(&rows.running).map(|row| row.line(now)));
+        if !lines.is_empty() {
+            lines.push(String::new());
         }
+        lines.push(self.bar(columns.layout, now, end));
         lines
     }
 
-    /// Returns a row for the first failed steps, with their causes. The run can continue long after their output has left the screen.
-    fn failures(&self) -> Vec<Line<'static>> {
-        const SHOWN: usize = 2;
-        let plan = self.scheduler.plan();
-        let failures =
-            self.summary.failures().into_iter().filter(|(id, _)| !self.summary.to_skip.contains(id));
-        let rows = failures.take(SHOWN).map(|(id, failed)| {
-            let blamed = failed.failure.culprit.as_ref().and_then(|culprit| culprit.as_node());
-            let node = one_line(blamed.or(plan.subject(id)).unwrap_or("-"));
-            Line::from(format!("  ✗ {node:<12} {}", one_line(&root_cause(&failed.failure))))
-                .light_red()
-                .bold()
-        });
-        rows.collect()
+    /// Returns a row for the first failed steps, with their causes. The run can continue long after their rows have left the screen.
+    fn failures(&self) -> Vec<Row> {
+        let mut rows = Vec::new();
+        for (id, failed) in self.open_failures().into_iter().take(MOST_FAILURES) {
+            let text = format!("{RED}{}{RESET}", one_line(&failed));
+            rows.push(Row::new(Some((RED, "✗")), self.parts.name_for(self.scheduler.plan(), id), text, None));
+        }
+        rows
     }
 
-    /// Adds a row for each window, approval and hook that the run waits for.
-    fn add_waits(&self, stages: &mut IndexMap<Option<ScopeId>, Rows>, now: u64) {
+    /// Returns the steps that have failed and are not to be skipped, each with its last cause.
+    fn open_failures(&self) -> Vec<(StepId, String)> {
+        let mut failures = self.summary.failures();
+        failures.retain(|(id, _)| !self.summary.to_skip.contains(id));
+        failures.into_iter().map(|(id, failed)| (id, root_cause(&failed.failure))).collect()
+    }
+
+    /// Returns a row for each window, approval and hook that the run waits for.
+    fn gates(&self) -> Vec<Row> {
         let plan = self.scheduler.plan();
         let state = self.scheduler.state();
-        let scope_of = |gate: &Gate| match *gate {
-            Gate::Step(step) => plan.step(step).scope,
-            Gate::Scope(scope) => scope,
-        };
-        let mut wait = |scope, mark, text: &str, why, since: Option<&u64>| {
-            let text = text.to_string();
-            let since = *since.unwrap_or(&now);
-            let row = Row { mark, text, why, nodes: Vec::new(), since, pattern: None };
-            stages.entry(plan.stage_of(scope)).or_default().waiting.push(row);
-        };
+
+        let mut rows: Vec<Row> = Vec::new();
         for (gate, opens) in &state.awaited_windows {
-            let why = format!("waits for its window, which opens {opens}");
-            let since = self.summary.windows.get(gate);
-            wait(scope_of(gate), '…', plan.gate_key(*gate), why, since);
+            let text = format!("waits for its window, which opens {}", one_line(opens));
+            if rows.iter().all(|row| row.text != text) {
+                rows.push(Row::new(
+                    None,
+                    name_of_gate(plan, *gate),
+                    text,
+                    self.summary.windows.get(gate).copied(),
+                ));
+            }
         }
         for gate in &state.open_approvals {
-            let why = format!("asks: {}", plan.approvals.get(gate).map_or("may it go on?", String::as_str));
-            wait(scope_of(gate), '?', plan.gate_key(*gate), why, self.summary.approvals.get(gate));
+            let question = plan.approvals.get(gate).map_or("", String::as_str);
+            let text = format!("{YELLOW}asks: {}{RESET}", one_line(question));
+            let since = self.summary.approvals.get(gate).copied();
+            rows.push(Row::new(Some((YELLOW, "?")), name_of_gate(plan, *gate), text, since));
         }
         for hook in state.open_hooks().filter(|hook| !hook.waits.is_empty()) {
-            wait(hook.fired.scope, '…', &plan.hooks[hook.fired.hook as usize].text, hook.waits.clone(), None);
+            let text = format!("on {}: {}", plan.hooks[hook.fired.hook as usize].text, hook.waits);
+            rows.push(Row::new(None, "hook".to_string(), one_line(&text), None));
         }
+        rows
     }
 
-    /// Adds the rows of the active steps. Nodes that do the same share a row.
-    fn add_steps(&self, stages: &mut IndexMap<Option<ScopeId>, Rows>, now: u64) {
-        let plan = self.scheduler.plan();
-        for id in plan.ids() {
-            let step = plan.step(id);
-            let shown = step_state(&self.scheduler, id, true);
-            let Some(mark) = mark(shown) else { continue };
-            let began = self.summary.steps.get(&id).and_then(|step| step.active_since).unwrap_or(now);
-            let (why, since) = self.waits_for(id).cloned().unwrap_or((String::new(), began));
-            let why = match shown {
-                StepState::BackingOff { until, .. } => {
-                    format!("again in {}: {why}", took(until.saturating_sub(now)))
-                }
-                _ => why,
-            };
-            let node = step.node.clone().unwrap_or_default();
-            let pattern = (mark, without_node(&step.text, &node), without_node(&why, &node));
-            let pattern = (!node.is_empty()).then_some(pattern);
-            let stage = stages.entry(plan.stage_of(step.scope)).or_default();
-            let rows = if why.is_empty() { &mut stage.running } else { &mut stage.waiting };
-            match rows.iter_mut().find(|row| pattern.is_some() && row.pattern == pattern) {
-                Some(row) => {
-                    row.nodes.push(node);
-                    row.since = row.since.min(since);
-                }
-                None => {
-                    rows.push(Row { mark, text: step.text.clone(), why, nodes: vec![node], since, pattern })
-                }
-            }
-        }
-    }
-
-    /// Returns the heading of a stage, with the number of completed nodes.
-    fn stage(&self, stage: ScopeId) -> Line<'static> {
+    /// Returns the row for the time after the canaries, in which no step runs.
+    fn soak(&self) -> Option<Row> {
         let plan = self.scheduler.plan();
         let state = self.scheduler.state();
-        let is_its_lane = |id: &ScopeId| plan.node_of(*id).is_some() && plan.stage_of(*id) == Some(stage);
-        let lanes: Vec<ScopeId> = plan.scope_ids().filter(is_its_lane).collect();
-        let all = lanes.len();
-        let is_included =
-            |id: ScopeId| plan.node_of(id).is_some_and(|node| state.exceptions.of(node).is_none());
-        let done = lanes.iter().filter(|id| state.scope(**id).closed && is_included(**id)).count();
-        let name = names::stage(plan, stage).map(one_line).unwrap_or_default();
-        let count = if all > 1 { format!("  {done} of {all} nodes done") } else { String::new() };
-        Line::from(vec![name.bold(), count.dim()])
-    }
-}
-
-/// A row for steps that differ only in their node.
-struct Row {
-    mark: char,
-    text: String,
-    why: String,
-    nodes: Vec<String>,
-    since: u64,
-    /// The mark, the text and the reason without the node. `None` if there is no node, so that the row is not shared.
-    pattern: Option<(char, String, String)>,
-}
-
-impl Row {
-    fn line(&self, now: u64) -> Line<'static> {
-        let nodes = match self.nodes.as_slice() {
-            [] => String::new(),
-            [one] => one_line(one),
-            [one, two] => format!("{}, {}", one_line(one), one_line(two)),
-            [one, .., last] => format!("{} .. {} ({})", one_line(one), one_line(last), self.nodes.len()),
-        };
-        let text = match self.nodes.as_slice() {
-            [] | [_] => one_line(&self.text),
-            [first, ..] => one_line(&without_node(&self.text, first)),
-        };
-        let age = took(now.saturating_sub(self.since) / 1000 * 1000);
-        let color = if self.why.is_empty() { Color::Reset } else { Color::Yellow };
-        let mut spans = vec![
-            format!("  {} ", self.mark).fg(color),
-            Span::raw(format!("{nodes:<12} ")),
-            format!("{age:>6}").dim(),
-            Span::raw(format!("  {text}")),
-        ];
-        if !self.why.is_empty() {
-            spans.push(format!("  {}", one_line(&self.why)).fg(color));
+        for id in plan.scope_ids() {
+            let each = state.scope(id);
+            if let Some(lanes) = plan.lanes(id)
+                && state.mode == Mode::Going
+                && lanes.soak > 0
+                && !each.closed
+                && each.lanes_closed > 0
+                && each.lanes_opened == each.lanes_closed
+            {
+                let text = format!("waits {} after the canaries", took(lanes.soak));
+                return Some(Row::new(None, "soak".to_string(), text, None));
+            }
         }
-        Line::from(spans)
+        None
     }
-}
 
-/// The rows of a stage with active steps.
-#[derive(Default)]
-struct Rows {
-    waiting: Vec<Row>,
-    running: Vec<Row>,
-}
+    /// Returns the rows for the active steps of a part. Nodes that do the same share a row.
+    fn rows_of(&self, part: &Part, now: u64) -> Vec<Row> {
+        let mut rows: Vec<Row> = Vec::new();
+        for id in &part.steps {
+            let Some(row) = self.row_of(part, *id, now) else { continue };
+            match rows.iter_mut().find(|other| other.pattern == row.pattern) {
+                Some(other) => {
+                    other.steps += 1;
+                    other.since = other.since.min(row.since);
+                }
+                None => rows.push(row),
+            }
+        }
 
-/// Returns the character before an active step, or `None` for any other step.
-fn mark(state: StepState) -> Option<char> {
-    match state {
-        StepState::Running { .. } => Some('▸'),
-        StepState::BackingOff { .. } => Some('!'),
-        StepState::Undoing => Some('↩'),
-        _ => None,
+        for row in rows.iter_mut().filter(|row| row.steps > 1 && part.form != Form::Lane) {
+            match part.form {
+                Form::Stage => row.text = format!("{}, {}", count(row.steps, "node"), row.pattern),
+                Form::Pool | Form::Lane => row.name = format!("{} +{}", row.name, row.steps - 1),
+            }
+        }
+        rows.sort_by_key(|row| row.cause.is_none());
+
+        if part.form == Form::Pool && !rows.is_empty() && !self.scheduler.state().goes_back() {
+            let done = part.done(self.scheduler.plan(), self.scheduler.state());
+            let text = format!("{DIM}{done} of {} done{RESET}", count(part.scopes.len(), "node"));
+            rows.insert(0, Row::new(Some((DIM, "▸")), part.name.clone(), text, None));
+        }
+        rows
+    }
+
+    /// Returns the row of a step, if it is active.
+    fn row_of(&self, part: &Part, id: StepId, now: u64) -> Option<Row> {
+        let plan = self.scheduler.plan();
+        let (mark, prefix) = match step_state(&self.scheduler, id, true) {
+            StepState::Running { .. } => (None, String::new()),
+            StepState::Undoing => (None, "undo ".to_string()),
+            StepState::BackingOff { until } => {
+                (Some((YELLOW, "!")), format!("again in {}: ", took(until.saturating_sub(now) / 1000 * 1000)))
+            }
+            _ => return None,
+        };
+
+        let summary = self.summary.steps.get(&id);
+        let reason = &self.scheduler.state().step(id).reason;
+        let is_long =
+            summary.and_then(StepSummary::waits_since).is_some_and(|since| now > since + LONG_WAIT_MS);
+        let color = if is_long && !reason.causes().is_empty() { YELLOW } else { DIM };
+        let why = match (reason.parts().first(), summary.and_then(|step| step.waits_for.as_ref())) {
+            (Some(first), _) => one_line(first),
+            (None, Some((failure, _))) => one_line(failure),
+            (None, None) => String::new(),
+        };
+
+        let node = plan.subject(id).unwrap_or_default();
+        let step = format!("{prefix}{}", one_line(&plan.step(id).short_text()));
+        let text = if why.is_empty() { step.clone() } else { format!("{step}: {color}{why}{RESET}") };
+        let cause = reason.causes().last().map(|cause| format!("{color}<- {}{RESET}", one_line(cause)));
+        // Only a cause tells the nodes of a stage apart.
+        let is_alike = part.form == Form::Stage && cause.is_none() && mark.is_none();
+        let pattern = without_node(if is_alike { &step } else { &text }, node);
+
+        let (name, text) = match part.form {
+            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}, {text}", one_line(node))),
+            Form::Stage | Form::Lane => (part.name.clone(), text),
+            Form::Pool => (one_line(node), text),
+        };
+        Some(Row { cause, pattern, ..Row::new(mark, name, text, summary.and_then(|step| step.active_since)) })
+    }
+
+    /// Returns the last row: the progress, the time left, and whether all is well.
+    fn bar(&self, layout: Layout, now: u64, end: Option<u64>) -> String {
+        let state = self.scheduler.state();
+        let failed = self.open_failures().len();
+
+        let mut texts = Vec::new();
+        if state.goes_back() {
+            texts.push(format!("{YELLOW}rolling back{RESET}"));
+        } else if state.mode != Mode::Going {
+            texts.push(format!("{YELLOW}stopping{RESET}"));
+        }
+        texts.extend(self.nodes());
+        if failed > 0 {
+            texts.push(format!("{RED}{failed} failed{RESET}"));
+        }
+        let end = end.filter(|_| state.mode == Mode::Going && !state.goes_back());
+        texts.extend(end.map(|end| format!("{} left", about(end.saturating_sub(now)))));
+        texts.extend(harm_now(&self.summary.harm));
+        let text = texts.join(", ");
+
+        let width =
+            layout.width().saturating_sub(width_of(&text) + 2).min(WIDEST_BAR).min(layout.width() / 3);
+        if width < NARROWEST_BAR {
+            return layout.shorten(&text, layout.width());
+        }
+        let (done, all) = end.map_or_else(|| self.steps(), |end| (now, end));
+        let full = ((done * width as u64 / all.max(1)) as usize).min(width - 1);
+        let color = if failed > 0 || state.mode != Mode::Going { YELLOW } else { GREEN };
+        let bar = format!("{color}{}{RESET}{DIM}{}{RESET}", "━".repeat(full), "─".repeat(width - full));
+        layout.symbols(&format!("{bar}  {text}")).into_owned()
+    }
+
+    /// Says how many nodes are done, if the run goes forward on several.
+    fn nodes(&self) -> Option<String> {
+        let plan = self.scheduler.plan();
+        let state = self.scheduler.state();
+        let mut nodes: HashMap<&str, bool> = HashMap::new();
+        for lane in self.parts.all.iter().flat_map(|part| &part.scopes) {
+            if let Some(node) = plan.node_of(*lane) {
+                *nodes.entry(node).or_insert(true) &= is_done(plan, state, *lane);
+            }
+        }
+
+        let done = nodes.values().filter(|is_done| **is_done).count();
+        (nodes.len() > 1 && !state.goes_back()).then(|| format!("{done} of {} nodes", nodes.len()))
+    }
+
+    /// Returns the number of steps that are done, and of all steps. A rollback lowers the first one.
+    fn steps(&self) -> (u64, u64) {
+        let plan = self.scheduler.plan();
+        let is_over = |id: &StepId| {
+            matches!(self.scheduler.state().step(*id).state, StepState::Done | StepState::Skipped)
+        };
+        (plan.ids().filter(is_over).count() as u64, plan.steps.len() as u64)
     }
 }

@@ -1,0 +1,158 @@
+//! The sentences that say how a run has ended or how far it is, for its last screen and for `kup status`.
+
+use std::collections::HashMap;
+
+use dsl::program::OnFailure;
+use dsl::value::Version;
+use engine::event::Outcome;
+use engine::plan::USUAL_ADVICE;
+use engine::scheduler::Mode;
+use operations::one_line;
+use operations::plan::estimate::about;
+use operations::record::node_progress::{self, NodeProgress, NodeState};
+use operations::record::run_record::RunRecord;
+use operations::wording::{count, took};
+
+use super::Snapshot;
+use super::harm::harm_sentences;
+use crate::style::{BOLD, GREEN, RED, RESET, YELLOW};
+
+/// The kubelet that a run has given to some nodes.
+struct NewKubelet {
+    version: Version,
+    is_older: bool,
+    /// The number of nodes that have it.
+    nodes: usize,
+    /// The number of all nodes, also of those that were left out.
+    all: usize,
+}
+
+/// Returns the result of a run, or its state. `left` is the estimated time until its end.
+pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
+    let saved = run.saved;
+    let time = took(if saved.is_stopped() { saved.summary().end } else { run.now });
+    let (color, text) = match saved.state().mode {
+        Mode::Finished(Outcome::Done) => return done(saved),
+        Mode::Finished(Outcome::Compensated) => return rolled_back(saved),
+        Mode::Finished(Outcome::Failed) if saved.state().rollback_started => {
+            (RED, "The rollback has failed, and some changes remain.".to_string())
+        }
+        Mode::Finished(Outcome::Failed) if saved.state().aborted => {
+            (RED, format!("Ended for good after {time}. Nothing was undone."))
+        }
+        Mode::Finished(Outcome::Failed) => (RED, format!("Failed after {time}, and some changes remain.")),
+        Mode::Finished(Outcome::Paused) | Mode::Paused => (YELLOW, format!("Paused after {time}.")),
+        _ if !run.alive => (YELLOW, format!("Interrupted after {time}: its kup process has ended.")),
+        Mode::Stopping => (YELLOW, format!("Stopping after {time}: the running steps finish.")),
+        Mode::RollingBack => (YELLOW, "Rolling back.".to_string()),
+        Mode::Going => (GREEN, format!("Running for {time}.")),
+    };
+
+    let mut sentences = vec![format!("{BOLD}{color}{text}{RESET}")];
+    sentences.extend(progress(saved));
+    sentences.extend(left.map(|left| format!("The rest takes {}.", about(left))));
+    sentences.join(" ")
+}
+
+fn done(saved: &RunRecord) -> String {
+    let cluster = name_of_cluster(saved);
+    let time = took(saved.summary().end);
+    let exceptions = saved.exceptions();
+    let except =
+        if exceptions.is_empty() { String::new() } else { format!(", {}", one_line(&exceptions.text())) };
+    let changes = saved.plan().ids().filter(|id| saved.state().step(*id).changed).count();
+
+    let text = match new_kubelet(saved, &node_progress::of_run(saved)) {
+        Some(NewKubelet { version, is_older, nodes, all }) => {
+            let verb = if is_older { "Downgraded" } else { "Upgraded" };
+            let some = if nodes < all { format!("{nodes} of {all} nodes of ") } else { String::new() };
+            format!("{verb} {some}{cluster} to {version} in {time}{except}.")
+        }
+        None if changes == 0 => format!("Done in {time}{except}. Nothing had to be changed on {cluster}."),
+        None => format!("Done{except}: {} on {cluster} in {time}.", count(changes, "change")),
+    };
+    format!("{BOLD}{}{text}{RESET}", if exceptions.is_empty() { GREEN } else { YELLOW })
+}
+
+fn rolled_back(saved: &RunRecord) -> String {
+    let (color, after) =
+        if saved.summary().has_failed() { (YELLOW, " after a failure") } else { (GREEN, "") };
+    format!("{BOLD}{color}Rolled back the run on {}{after}.{RESET}", name_of_cluster(saved))
+}
+
+/// Returns the name alone. [`effects`] says that a cluster is simulated.
+fn name_of_cluster(saved: &RunRecord) -> String {
+    let mut cluster = saved.cluster();
+    cluster.simulated = false;
+    cluster.short()
+}
+
+/// Says how many nodes the run has finished.
+fn progress(saved: &RunRecord) -> Option<String> {
+    let progress = node_progress::of_run(saved);
+    if let Some(NewKubelet { version, nodes, all, .. }) = new_kubelet(saved, &progress) {
+        return Some(format!(
+            "{nodes} of {} {} {version}.",
+            count(all, "node"),
+            if nodes == 1 { "has" } else { "have" }
+        ));
+    }
+    if progress.is_empty() || saved.state().rollback_started {
+        return None;
+    }
+
+    let done = progress.iter().filter(|node| node.state == NodeState::Done).count();
+    Some(format!(
+        "{done} of {} {} done.",
+        count(progress.len(), "node"),
+        if done == 1 { "is" } else { "are" }
+    ))
+}
+
+fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubelet> {
+    let inventory = &saved.stored.inventory;
+    let mut now: HashMap<&str, Version> = HashMap::new();
+    for node in progress {
+        if let Some(version) = node.version.as_ref().and_then(|version| version.parse().ok()) {
+            now.insert(node.node.as_str(), version);
+        }
+    }
+
+    // A provider adds its own suffix to the version of a kubelet.
+    let mut versions = Vec::new();
+    for node in inventory.nodes.values() {
+        if let Some(old) = &node.kubelet {
+            versions.push((old.release(), now.get(node.name.as_str()).unwrap_or(old).release()));
+        }
+    }
+
+    let (old, new) = versions.iter().filter(|(old, new)| old != new).max_by_key(|(_, new)| new)?;
+    Some(NewKubelet {
+        version: new.clone(),
+        is_older: new < old,
+        nodes: versions.iter().filter(|(_, version)| version == new).count(),
+        all: versions.len() + inventory.excluded.len(),
+    })
+}
+
+/// Says why a run is paused, unless its failures do. Then it returns the advice of the playbook, if this has its own.
+pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
+    let reason = saved.pause()?;
+    if !saved.unsolved_failures().iter().any(|(_, failed)| reason.contains(&failed.failure.message)) {
+        return Some(format!("reason: {}", one_line(reason)));
+    }
+
+    match &saved.plan().on_failure {
+        OnFailure::Pause(advice) if !advice.is_empty() && advice != USUAL_ADVICE => Some(one_line(advice)),
+        _ => None,
+    }
+}
+
+/// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real.
+pub(crate) fn effects(saved: &RunRecord) -> Vec<String> {
+    let mut sentences = harm_sentences(&saved.summary().harm, saved.is_over());
+    if saved.is_simulated() {
+        sentences.push("The run is simulated, and so are its times.".to_string());
+    }
+    sentences
+}

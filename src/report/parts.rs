@@ -1,0 +1,155 @@
+//! Divides a plan into the parts that get one row on a terminal: lanes, pools and stages. This depends only on the form of the plan,
+//! so that it works for every playbook.
+
+use std::collections::{HashMap, HashSet};
+
+use dsl::program::Kind;
+use engine::inventory::Inventory;
+use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
+use engine::scheduler::State;
+use indexmap::IndexMap;
+use operations::one_line;
+use operations::plan::names;
+
+use crate::layout::width_of;
+
+/// If a stage works on more workers than this, each pool gets one row.
+const MOST_ROWS_OF_WORKERS: usize = 8;
+
+/// The name for the steps outside of all stages.
+const NO_STAGE: &str = "run";
+
+/// What a part consists of.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Form {
+    /// The steps of one lane, which usually belongs to a node.
+    Lane,
+    /// The lanes of the workers of one pool.
+    Pool,
+    /// The other steps of a stage.
+    Stage,
+}
+
+/// The steps that share a row.
+#[derive(Debug)]
+pub(crate) struct Part {
+    pub(crate) form: Form,
+    /// The node, the pool or the stage. It is escaped.
+    pub(crate) name: String,
+    /// The stage that contains it.
+    pub(crate) stage: Option<ScopeId>,
+    /// The part has ended when these scopes have.
+    pub(crate) scopes: Vec<ScopeId>,
+    pub(crate) steps: Vec<StepId>,
+}
+
+/// The parts of a plan. Each step belongs to one of them.
+#[derive(Debug)]
+pub(crate) struct Parts {
+    pub(crate) all: Vec<Part>,
+    /// The index of the part of each step.
+    of_steps: Vec<usize>,
+    /// The index of the part that each scope ends.
+    of_scopes: HashMap<ScopeId, usize>,
+}
+
+impl Parts {
+    /// Divides a plan.
+    pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> Parts {
+        let with_work = plan.steps.iter().filter(|step| is_work(step));
+        let lanes: HashSet<ScopeId> = with_work.filter_map(|step| lane_around(plan, step.scope)).collect();
+        let pools = pools_of_lanes(plan, inventory, &lanes);
+
+        let mut parts: IndexMap<(ScopeId, &str), Part> = IndexMap::new();
+        let mut of_steps = Vec::new();
+        let mut of_scopes = HashMap::new();
+        for id in plan.ids() {
+            let stage = plan.stage_of(plan.step(id).scope);
+            let lane = lane_around(plan, plan.step(id).scope).filter(|lane| lanes.contains(lane));
+            let scope = lane.or(stage).unwrap_or_default();
+            let (form, key) = match pools.get(&scope) {
+                Some(pool) => (Form::Pool, (stage.unwrap_or_default(), pool.as_str())),
+                None if lane.is_some() => (Form::Lane, (scope, "")),
+                None => (Form::Stage, (scope, "")),
+            };
+
+            let entry = parts.entry(key);
+            let index = entry.index();
+            let part = entry.or_insert_with(|| {
+                let name = if form == Form::Pool { key.1 } else { name_of(plan, scope) };
+                Part { form, name: one_line(name), stage, scopes: Vec::new(), steps: Vec::new() }
+            });
+            if of_scopes.insert(scope, index).is_none() {
+                part.scopes.push(scope);
+            }
+            part.steps.push(id);
+            of_steps.push(index);
+        }
+        Parts { all: parts.into_values().collect(), of_steps, of_scopes }
+    }
+
+    /// Returns the index of the part of a step.
+    pub(crate) fn of_step(&self, id: StepId) -> usize {
+        self.of_steps[id.0 as usize]
+    }
+
+    /// Returns the index of the part that a scope can end.
+    pub(crate) fn of_scope(&self, id: ScopeId) -> Option<usize> {
+        self.of_scopes.get(&id).copied()
+    }
+
+    /// Returns the name for a row about one step: its node, or else its part.
+    pub(crate) fn name_for(&self, plan: &Plan, id: StepId) -> String {
+        plan.subject(id).map_or_else(|| self.all[self.of_step(id)].name.clone(), one_line)
+    }
+
+    /// Returns the width of the longest name.
+    pub(crate) fn longest_name(&self) -> usize {
+        self.all.iter().map(|part| width_of(&part.name)).max().unwrap_or(0)
+    }
+}
+
+impl Part {
+    /// Returns the number of its lanes that have ended with their node.
+    pub(crate) fn done(&self, plan: &Plan, state: &State) -> usize {
+        self.scopes.iter().filter(|scope| is_done(plan, state, **scope)).count()
+    }
+}
+
+/// Returns whether a scope has ended, and its node was neither left out nor lost.
+pub(crate) fn is_done(plan: &Plan, state: &State, scope: ScopeId) -> bool {
+    state.scope(scope).closed && plan.node_of(scope).is_none_or(|node| state.exceptions.of(node).is_none())
+}
+
+/// Returns whether a step is a reason to show its lane. Downloads and the checks of kup are alike on all nodes.
+fn is_work(step: &Step) -> bool {
+    (step.can_change() && !step.only_downloads()) || step.kind == Kind::Query
+}
+
+/// Returns the outermost lane of a node around a scope, or else the outermost lane of another value.
+fn lane_around(plan: &Plan, scope: ScopeId) -> Option<ScopeId> {
+    let of_node = plan.around(scope).filter(|id| plan.node_of(*id).is_some()).last();
+    of_node.or_else(|| plan.around(scope).filter(|id| plan.each_of(*id).is_some()).last())
+}
+
+/// Returns the pool of each lane that shares its row.
+fn pools_of_lanes(plan: &Plan, inventory: &Inventory, lanes: &HashSet<ScopeId>) -> HashMap<ScopeId, String> {
+    let mut of_stages: HashMap<Option<ScopeId>, Vec<(ScopeId, String)>> = HashMap::new();
+    for lane in lanes {
+        if let Some(node) = plan.node_of(*lane).and_then(|name| inventory.nodes.get(name))
+            && !node.control_plane
+            && !node.etcd
+        {
+            let pool = if inventory.cluster.is_empty() { "hosts".to_string() } else { node.batch_pool() };
+            of_stages.entry(plan.stage_of(*lane)).or_default().push((*lane, pool));
+        }
+    }
+    of_stages.into_values().filter(|workers| workers.len() > MOST_ROWS_OF_WORKERS).flatten().collect()
+}
+
+fn name_of(plan: &Plan, scope: ScopeId) -> &str {
+    match &plan.scope(scope).kind {
+        ScopeKind::Lane { of, .. } => of,
+        _ => names::stage(plan, scope).unwrap_or(NO_STAGE),
+    }
+}

@@ -1,0 +1,430 @@
+//! The rows of a run that stay on a terminal: one for each [part](super::parts) that has ended, and one for each kind of trouble.
+//! The live view shows all the rest while it happens.
+
+use std::collections::{HashMap, HashSet};
+
+use dsl::program::Kind;
+use engine::claim::Name;
+use engine::event::{Event, HookEnd};
+use engine::harm::{Measured, Reading, WORKLOADS};
+use engine::law;
+use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
+use engine::scheduler::Scheduler;
+use engine::stop::StopCause;
+use indexmap::IndexSet;
+use operations::one_line;
+use operations::plan::names::stage;
+use operations::record::run_record::RunRecord;
+use operations::record::summary::{RunSummary, StepResult};
+use operations::wording::{count, took, without_node};
+
+use super::Report;
+use super::failures::FailureRows;
+use super::harm::without_kind;
+use super::parts::{Form, Part, Parts};
+use super::rows::{Mark, Rows};
+use super::text::Text;
+use crate::layout::{Layout, width_of};
+use crate::style::{DIM, GREEN, RESET, YELLOW};
+
+/// How many different troubles of one kind get a row. The end of the run counts all.
+const MOST_OF_A_KIND: usize = 3;
+
+/// How long a failure waits for the end of the run, which would show it a second time.
+const FAILURE_DELAY_MS: u64 = 30_000;
+
+const WENT_WELL: Mark = (GREEN, "✓");
+const TROUBLE: Mark = (YELLOW, "!");
+
+/// The reporter for a person who watches a run.
+pub(super) struct Results {
+    scheduler: Scheduler,
+    summary: RunSummary,
+    parts: Parts,
+    longest_name: usize,
+    layout: Layout,
+    /// The pools in which a lane has ended since their last row.
+    open_pools: IndexSet<usize>,
+    /// The troubles that have had their row, by their kind.
+    troubles: HashMap<String, HashSet<String>>,
+    /// The steps whose failure has no row yet, each with its time.
+    failed: Vec<(StepId, u64)>,
+}
+
+impl Report for Results {
+    fn fit(&mut self, layout: Layout) {
+        self.layout = layout;
+    }
+
+    fn event(&mut self, plan: &Plan, at: u64, _time: Option<u64>, event: &Event) -> String {
+        self.scheduler.apply(at, event);
+        self.summary.add(plan, at, event);
+        let mut rows = self.rows_for(plan, at, event);
+
+        let is_end = matches!(event, Event::RunPaused { .. } | Event::RunFinished { .. });
+        let is_due = |(_, since): &(StepId, u64)| !rows.is_empty() || at >= since + FAILURE_DELAY_MS;
+        if !is_end && self.failed.first().is_some_and(is_due) {
+            rows.splice(..0, self.failures());
+        }
+        rows.join("\n")
+    }
+}
+
+impl Results {
+    /// Creates the reporter for a run that starts or continues.
+    pub(super) fn new(saved: &RunRecord) -> Results {
+        let mut summary = RunSummary::default();
+        for (at, event) in &saved.recorded.events {
+            summary.add(saved.plan(), *at, event);
+        }
+
+        let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+        Results {
+            scheduler: saved.scheduler().clone(),
+            summary,
+            longest_name: parts.longest_name(),
+            parts,
+            layout: Layout::UNLIMITED,
+            open_pools: IndexSet::new(),
+            troubles: HashMap::new(),
+            failed: Vec::new(),
+        }
+    }
+
+    fn rows(&self) -> Rows {
+        Rows::new(self.layout, self.longest_name)
+    }
+
+    fn rows_for(&mut self, plan: &Plan, at: u64, event: &Event) -> Vec<String> {
+        let row = match event {
+            Event::ScopeClosed { scope } => self.closed(plan, *scope),
+            Event::UndoDone { step } => self.undone(plan, *step),
+            Event::NodeRollbackEnded { node, complete: true } => {
+                Some(self.rows().short((GREEN, "↩"), &one_line(node), "rolled back", ""))
+            }
+            Event::RunFinished { .. } => {
+                let open = std::mem::take(&mut self.open_pools);
+                return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
+            }
+
+            Event::StepDone { step, .. } => return self.warnings(plan, *step),
+            Event::StepFailed { step, .. } | Event::UndoFailed { step, .. } => {
+                self.failed.push((*step, at));
+                None
+            }
+            Event::AttemptFailed { step, failure, .. } | Event::UndoRetried { step, failure, .. } => {
+                self.trouble(plan, *step, " is tried again", &one_line(&failure.message))
+            }
+            Event::StepSlow { step, until, .. } => {
+                let text = format!("it fails in {}, unless it ends before", took(until.saturating_sub(at)));
+                self.trouble(plan, *step, " is slow", &text)
+            }
+            Event::Measured(measured) => self.outage(measured),
+
+            Event::ApprovalGiven { gate, by, .. } => {
+                let text = one_line(&format!("approved by {by}"));
+                Some(self.rows().short(WENT_WELL, &name_of_gate(plan, *gate), &text, ""))
+            }
+            Event::WindowAwaited { gate, window, opens } => {
+                let text = one_line(&format!("waits for the window {window}, which opens {opens}"));
+                let is_new = self.troubles.entry("window".to_string()).or_default().insert(text.clone());
+                is_new.then(|| self.rows().long(TROUBLE, &name_of_gate(plan, *gate), &text))
+            }
+
+            // These are rare, and have the same words as with `--verbose`.
+            Event::UnplannedWork { .. }
+            | Event::DrainGaveWay { .. }
+            | Event::StepWaived { .. }
+            | Event::RetryAsked { .. }
+            | Event::HookEnded { end: HookEnd::Stopped(_) | HookEnd::Failed(_), .. } => {
+                Some(Text::in_rows(self.rows()).lines(plan, at, "", event))
+            }
+            Event::NodeLeftOut { .. }
+            | Event::FindingAccepted(_)
+            | Event::SettingsChanged(_)
+            | Event::RunAborted { .. }
+            | Event::LockTaken { .. }
+            | Event::NodesJoined { .. }
+            | Event::NodeCordoned { .. }
+            | Event::RollbackStarted { .. }
+            | Event::Stopping { cause: Some(StopCause::Person), .. } => {
+                Some(self.layout.line(Text::default().lines(plan, at, "", event).trim_start_matches('\n')))
+            }
+
+            // The live view, a question or the end of the run shows these.
+            Event::RunStarted
+            | Event::RunResumed { .. }
+            | Event::ScopeOpened { .. }
+            | Event::WhenDecided { .. }
+            | Event::StepSkipped { .. }
+            | Event::AttemptStarted { .. }
+            | Event::WorkFound { .. }
+            | Event::PreparationNeeded { .. }
+            | Event::WorkBegan { .. }
+            | Event::StepWaiting { .. }
+            | Event::UndoStarted { .. }
+            | Event::ServersLost { .. }
+            | Event::ApplicationsNoted(_)
+            | Event::ApprovalAsked { .. }
+            | Event::ApprovalRefused { .. }
+            | Event::HookStarted { .. }
+            | Event::HookWaiting { .. }
+            | Event::HookEnded { .. }
+            | Event::RunPaused { .. }
+            | Event::NodeRollbackStarted { .. }
+            | Event::NodeRollbackEnded { .. }
+            | Event::Stopping { .. } => None,
+        };
+        Vec::from_iter(row)
+    }
+
+    /// Returns the row of the part that ends with a scope.
+    fn closed(&mut self, plan: &Plan, scope: ScopeId) -> Option<String> {
+        let index = self.parts.of_scope(scope)?;
+        let part = &self.parts.all[index];
+        let state = self.scheduler.state();
+        if !part.scopes.iter().all(|scope| state.scope(*scope).closed) {
+            self.open_pools.insert(index);
+            return None;
+        }
+
+        self.open_pools.shift_remove(&index);
+        self.result(plan, part)
+    }
+
+    /// Returns the row of a part, unless it has nothing to report.
+    fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
+        let state = self.scheduler.state();
+        let done = part.done(plan, state);
+        let changed = self.steps_with(part, StepResult::Changed);
+        let mut read = self.steps_with(part, StepResult::Unchanged);
+        read.retain(|id| !plan.step(*id).can_change());
+
+        // The rows of the lanes stand for their stage.
+        let has_lanes =
+            self.parts.all.iter().any(|other| other.stage == part.stage && other.form != Form::Stage);
+        if has_lanes {
+            read.retain(|id| plan.step(*id).kind == Kind::Query);
+        }
+        if done == 0 || state.rollback_started || (changed.is_empty() && read.is_empty()) {
+            return None;
+        }
+
+        let steps = if changed.is_empty() { &read } else { &changed };
+        let text = if part.form == Form::Pool {
+            let all = count(part.scopes.len(), "node");
+            let nodes = if done == part.scopes.len() { all } else { format!("{done} of {all}") };
+            format!("{nodes}, {}", self.changes(plan, steps))
+        } else if changed.is_empty() {
+            self.findings(plan, &read)
+        } else if part.form == Form::Stage && nodes_of(plan, steps) > 1 {
+            format!("{} nodes, {}", nodes_of(plan, steps), self.changes(plan, steps))
+        } else {
+            self.changes(plan, steps)
+        };
+
+        let mark = if done == part.scopes.len() { WENT_WELL } else { TROUBLE };
+        Some(self.rows().short(mark, &part.name, &text, &took(self.time_of(&part.steps))))
+    }
+
+    fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
+        let has_result = |id: &StepId| self.summary.steps.get(id).is_some_and(|step| step.result == result);
+        part.steps.iter().copied().filter(has_result).collect()
+    }
+
+    /// Returns the time from the start of the first step until now.
+    fn time_of(&self, steps: &[StepId]) -> u64 {
+        let starts = steps.iter().filter_map(|id| self.summary.steps.get(id)?.periods.first());
+        starts.map(|period| period.from).min().map_or(0, |start| self.summary.end.saturating_sub(start))
+    }
+
+    fn outcome(&self, id: StepId) -> String {
+        self.summary.steps.get(&id).map_or("", |step| step.outcome.text()).replace(" -> ", " → ")
+    }
+
+    /// Describes what some steps have done: the new version of the kubelet, or else the steps themselves.
+    fn changes(&self, plan: &Plan, steps: &[StepId]) -> String {
+        for id in steps {
+            let ensures = &plan.step(*id).ensures;
+            let outcome = self.outcome(*id);
+            if (Name::Kubelet.is_in(ensures) || Name::KubeletInstalled.is_in(ensures))
+                && outcome.contains('→')
+            {
+                return outcome;
+            }
+        }
+
+        let mut main: Vec<StepId> = steps.iter().copied().filter(|id| !only_helps(plan.step(*id))).collect();
+        if main.is_empty() {
+            main = steps.to_vec();
+        }
+        let names = names_of(plan, &main);
+
+        // A change says more than a name, and the arguments say where a file is. But they must fit.
+        let first = main[0];
+        let others: String = names.iter().skip(1).map(|name| format!(", {name}")).collect();
+        let mut texts = Vec::new();
+        if main.len() == 1 && !self.outcome(first).is_empty() {
+            texts.push(format!("{}: {}", names[0], self.outcome(first)));
+        }
+        if nodes_of(plan, &main) <= 1 {
+            texts.push(format!("{}{others}", one_line(&plan.step(first).text)));
+        }
+        texts.retain(|text| width_of(text) <= self.rows().text_width());
+        texts.into_iter().next().unwrap_or_else(|| format!("{}{others}", names[0]))
+    }
+
+    /// Describes what steps that only read have found.
+    fn findings(&self, plan: &Plan, steps: &[StepId]) -> String {
+        if steps.len() > 1 && steps.iter().all(|id| plan.step(*id).preflight) {
+            let warnings: usize =
+                steps.iter().map(|id| self.summary.steps[id].outcome.warnings().len()).sum();
+            let passed = format!("{} passed", count(steps.len(), "check"));
+            return if warnings == 0 { passed } else { format!("{passed}, {}", count(warnings, "warning")) };
+        }
+
+        let mut outcomes = IndexSet::new();
+        for id in steps {
+            let name = one_line(&plan.step(*id).short_text());
+            outcomes.insert(match self.outcome(*id) {
+                outcome if outcome.is_empty() => name,
+                outcome if plan.step(*id).kind == Kind::Query => format!("{name}: {outcome}"),
+                outcome => outcome,
+            });
+        }
+
+        let mut text = outcomes[0].clone();
+        for outcome in outcomes.iter().skip(1) {
+            let longer = format!("{text}; {outcome}");
+            if width_of(&longer) > self.rows().text_width() {
+                break;
+            }
+            text = longer;
+        }
+        text
+    }
+
+    /// Returns the row of a part whose last change a rollback has undone.
+    fn undone(&self, plan: &Plan, step: StepId) -> Option<String> {
+        let part = &self.parts.all[self.parts.of_step(step)];
+        if !self.scheduler.state().rollback_started
+            || part.steps.iter().any(|id| self.scheduler.can_undo(*id))
+        {
+            return None;
+        }
+
+        let undone = self.steps_with(part, StepResult::Undone);
+        let text = match part.form {
+            Form::Lane => "rolled back".to_string(),
+            Form::Pool => format!("{} rolled back", count(nodes_of(plan, &undone), "node")),
+            Form::Stage => format!("undone: {}", Vec::from_iter(names_of(plan, &undone)).join(", ")),
+        };
+        let time = undone.iter().map(|id| self.summary.time_of(*id)).max().unwrap_or(0);
+        Some(self.rows().short((GREEN, "↩"), &part.name, &text, &took(time)))
+    }
+
+    /// Returns the rows for the warnings of a step. The plan has already shown those of its checks.
+    fn warnings(&mut self, plan: &Plan, id: StepId) -> Vec<String> {
+        let step = plan.step(id);
+        let mut warnings = self.summary.steps[&id].outcome.warnings().to_vec();
+        if step.preflight {
+            warnings.retain(|warning| step.work.warnings().iter().all(|known| one_line(known) != *warning));
+        }
+        warnings.iter().filter_map(|warning| self.trouble(plan, id, "", warning)).collect()
+    }
+
+    /// Returns the row for the trouble of a step, unless other nodes have had the same one. `what` follows the name of the step.
+    fn trouble(&mut self, plan: &Plan, id: StepId, what: &str, text: &str) -> Option<String> {
+        let step = plan.step(id);
+        let pattern = without_node(text, plan.subject(id).unwrap_or_default());
+        if !self.is_new(&format!("{}{what}", step.action), pattern) {
+            return None;
+        }
+
+        let rows = self.rows();
+        let name = rows.layout.shorten(&one_line(&step.short_text()), rows.text_width());
+        Some(rows.long(
+            TROUBLE,
+            &self.parts.name_for(plan, id),
+            &format!("{name}{what}: {YELLOW}{text}{RESET}"),
+        ))
+    }
+
+    /// Returns the row for an outage that has just ended.
+    fn outage(&mut self, Measured { of, .. }: &Measured) -> Option<String> {
+        let [.., before, _] = self.summary.harm.periods.get(of)?.as_slice() else { return None };
+        let time = took(self.summary.harm.length(before));
+        let (kind, text) = match before.state {
+            Reading::Failed if of != WORKLOADS => ("address", format!("{of} did not answer for {time}")),
+            Reading::Low { ready: 0, .. } => {
+                ("workload", format!("{} had no pod for {time}", without_kind(of)))
+            }
+            _ => return None,
+        };
+
+        let is_new = self.is_new(kind, of.clone());
+        is_new.then(|| self.rows().long(TROUBLE, "outage", &one_line(&text)))
+    }
+
+    /// Notes a trouble, and returns whether it gets a row.
+    fn is_new(&mut self, kind: &str, trouble: String) -> bool {
+        let known = self.troubles.entry(kind.to_string()).or_default();
+        known.len() < MOST_OF_A_KIND && known.insert(trouble)
+    }
+
+    /// Returns the rows of the failures that have had none. A failure that repeats an earlier one needs no causes.
+    fn failures(&mut self) -> Vec<String> {
+        let steps = std::mem::take(&mut self.failed);
+        let writer = FailureRows {
+            rows: self.rows(),
+            parts: &self.parts,
+            scheduler: &self.scheduler,
+            summary: &self.summary,
+            has_output: false,
+        };
+
+        let mut rows = Vec::new();
+        for (step, failed) in self.summary.failures() {
+            if steps.iter().all(|(id, _)| *id != step) {
+                continue;
+            }
+            let known = self.troubles.entry("failure".to_string()).or_default();
+            if known.insert(writer.pattern(step, failed)) {
+                rows.extend(writer.one(step, failed));
+            } else {
+                rows.push(writer.title(step, failed, &format!("{DIM}, as above{RESET}")));
+            }
+        }
+        rows
+    }
+}
+
+/// Returns whether a step only takes its node out of service, or brings it back.
+fn only_helps(step: &Step) -> bool {
+    [law::kept_out, law::returned, law::rotated_out, law::rotated_in].iter().any(|node| node(step).is_some())
+}
+
+/// Returns the names of some steps, each once. For several nodes, the names have no node.
+fn names_of(plan: &Plan, steps: &[StepId]) -> IndexSet<String> {
+    let is_shared = nodes_of(plan, steps) > 1;
+    let mut names = IndexSet::new();
+    for id in steps {
+        let node = plan.subject(*id).filter(|_| is_shared).unwrap_or_default();
+        names.insert(one_line(&without_node(&plan.step(*id).short_text(), node)));
+    }
+    names
+}
+
+/// Returns the number of nodes that some steps are about.
+fn nodes_of(plan: &Plan, steps: &[StepId]) -> usize {
+    steps.iter().filter_map(|id| plan.subject(*id)).collect::<HashSet<&str>>().len()
+}
+
+/// Returns the name for a row about an approval or a window: its stage.
+pub(crate) fn name_of_gate(plan: &Plan, gate: Gate) -> String {
+    let scope = match gate {
+        Gate::Step(step) => plan.step(step).scope,
+        Gate::Scope(scope) => scope,
+    };
+    one_line(plan.stage_of(scope).and_then(|id| stage(plan, id)).unwrap_or_default())
+}

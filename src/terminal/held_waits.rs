@@ -1,0 +1,108 @@
+//! Holds back the plain lines of waits that have no cause, such as `the download runs`. Nearly each step waits for a moment, so
+//! such a line is news only after a while.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use engine::event::Event;
+use engine::plan::StepId;
+use indexmap::IndexMap;
+use operations::record::run_record::millis;
+
+use crate::report::stamp;
+
+/// How long a step waits before it gets a line, and between two such lines.
+const A_WHILE_MS: u64 = 10_000;
+
+/// The waits that have no line yet.
+#[derive(Default)]
+pub(crate) struct HeldWaits(Mutex<Waits>);
+
+/// All times are in milliseconds since the start of the run.
+#[derive(Default)]
+struct Waits {
+    /// The time at which each step gets a line, and its newest line without the time.
+    lines: IndexMap<StepId, (u64, String)>,
+    /// The time of the last event, and its clock time.
+    at: u64,
+    time: Option<u64>,
+    /// When this process received it.
+    heard: Option<Instant>,
+}
+
+impl HeldWaits {
+    /// Prints the waits that have lasted long enough, and then the lines of an event, unless they have to wait too.
+    pub(crate) fn event(&self, at: u64, time: Option<u64>, event: &Event, lines: &str, print: impl Fn(&str)) {
+        let mut waits = self.waits();
+        waits.print_until(at, &print);
+        waits.at = at;
+        waits.time = time;
+        waits.heard = Some(Instant::now());
+
+        match event {
+            Event::StepWaiting { step, reason, .. }
+                if !lines.is_empty()
+                    && reason.causes().is_empty()
+                    && reason.culprit.is_none()
+                    && reason.awaited.is_none() =>
+            {
+                let due = waits.lines.get(step).map_or(at + A_WHILE_MS, |(due, _)| *due);
+                let text = lines.split_once(' ').map_or(lines, |(_, text)| text);
+                waits.lines.insert(*step, (due, text.to_string()));
+                return;
+            }
+            Event::StepWaiting { step, .. }
+            | Event::StepDone { step, .. }
+            | Event::StepSkipped { step, .. }
+            | Event::StepFailed { step, .. }
+            | Event::AttemptFailed { step, .. }
+            | Event::DrainGaveWay { step, .. }
+            | Event::UndoRetried { step, .. }
+            | Event::UndoDone { step }
+            | Event::UndoFailed { step, .. } => drop(waits.lines.shift_remove(step)),
+            Event::RunPaused { .. } | Event::RunFinished { .. } => waits.print_all(&print),
+            _ => {}
+        }
+        if !lines.is_empty() {
+            print(lines);
+        }
+    }
+
+    /// Prints the waits that have lasted long enough since the last event of a real run.
+    pub(crate) fn tick(&self, print: impl Fn(&str)) {
+        let mut waits = self.waits();
+        let now = waits.at + waits.heard.map_or(0, |heard| millis(heard.elapsed()));
+        waits.print_until(now, &print);
+    }
+
+    /// Prints all waits, so that the log says where kup was when it ended.
+    pub(crate) fn end(&self, print: impl Fn(&str)) {
+        self.waits().print_all(&print);
+    }
+
+    fn waits(&self) -> MutexGuard<'_, Waits> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Waits {
+    fn print_until(&mut self, now: u64, print: &impl Fn(&str)) {
+        // Each wait is held for the same time, so the first one is due first.
+        while let Some((_, (due, text))) = self.lines.first()
+            && *due <= now
+        {
+            print(&self.line(*due, text));
+            self.lines.shift_remove_index(0);
+        }
+    }
+
+    fn print_all(&mut self, print: &impl Fn(&str)) {
+        for (_, text) in std::mem::take(&mut self.lines).into_values() {
+            print(&self.line(self.at, &text));
+        }
+    }
+
+    fn line(&self, at: u64, text: &str) -> String {
+        format!("{} {text}", stamp(at, self.time.map(|time| time + at.saturating_sub(self.at))))
+    }
+}
