@@ -51,6 +51,8 @@ pub async fn rebuild(
         if let Event::RunResumed { .. } = event {
             under_way.end_process().await;
             start = clock.now().saturating_sub(Duration::from_millis(under_way.at));
+            // A new process knows about the applications only what the journal has.
+            (executor, _watch) = start_executor(&scheduler, &actions, &session);
         }
 
         let rest = (start + Duration::from_millis(*at)).saturating_sub(clock.now());
