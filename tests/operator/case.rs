@@ -12,6 +12,16 @@ const APPLICATIONS: &str = r#"workload = [
 ]
 "#;
 
+/// The same, and a single pod for `surge`.
+const WITH_A_SINGLE_POD: &str = r#"workload = [
+  { name = "db", namespace = "shop", kind = "StatefulSet", replicas = 2, startup = "90s" },
+  { name = "wiki", namespace = "shop", replicas = 1, startup = "30s" },
+]
+"#;
+
+/// The faults of a bad night. Each stops an upgrade after its point of no return.
+const OF_A_BAD_NIGHT: [u8; 10] = [23, 23, 23, 25, 29, 52, 52, 52, 56, 68];
+
 /// The faults that can stop a run which has begun. Each comes as often as three of the others.
 const DURING_A_RUN: [u8; 22] =
     [6, 9, 11, 15, 16, 21, 23, 25, 29, 31, 34, 35, 36, 41, 42, 51, 52, 56, 57, 59, 67, 68];
@@ -32,7 +42,23 @@ pub(super) struct Fault {
     pub(super) node: String,
 }
 
+/// The kinds of cases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Night {
+    /// Any playbook meets any fault. Most runs stop only once.
+    Usual,
+    /// An upgrade breaks a node, kup is often killed, and the operator is impatient.
+    Bad,
+}
+
+/// The version that the kubelets of some nodes have after a run.
+pub(super) struct Goal {
+    pub(super) version: String,
+    pub(super) nodes: Vec<String>,
+}
+
 pub(super) struct Case {
+    pub(super) night: Night,
     /// The content of `shape.toml`.
     pub(super) shape: String,
     /// The playbook with its parameters.
@@ -49,6 +75,11 @@ impl Fault {
         OF_THE_CLUSTER.contains(&self.code)
     }
 
+    /// Returns whether only a kubelet of another version meets it.
+    pub(super) fn spares_the_old_kubelet(&self) -> bool {
+        self.code == 23
+    }
+
     /// Returns whether it breaks another control plane node than its own.
     pub(super) fn hits_another_server(&self) -> bool {
         self.code == 16
@@ -56,7 +87,14 @@ impl Fault {
 }
 
 impl Case {
-    pub(super) fn new(seed: u64, dice: &mut Rng) -> Case {
+    pub(super) fn new(night: Night, seed: u64, dice: &mut Rng) -> Case {
+        match night {
+            Night::Usual => Case::usual(seed, dice),
+            Night::Bad => Case::bad(seed, dice),
+        }
+    }
+
+    fn usual(seed: u64, dice: &mut Rng) -> Case {
         let servers = if dice.u8(..3) == 0 { 3 } else { 1 };
         let workers = dice.usize(2..=3);
 
@@ -77,10 +115,45 @@ impl Case {
             "{version}\ncontrol_plane = {servers}\npool = [{{ name = \"w\", count = {workers}{of_pool} }}]\n{applications}"
         );
 
-        let servers: Vec<String> = (1..=servers).map(|n| format!("cp{n}")).collect();
-        let workers: Vec<String> = (1..=workers).map(|n| format!("w{n}")).collect();
+        let servers = names("cp", servers);
+        let workers = names("w", workers);
         let faults = (0..dice.usize(1..=2)).map(|_| choose_fault(&servers, &workers, dice)).collect();
-        Case { shape, playbook, faults, servers, workers, seed }
+        Case { night: Night::Usual, shape, playbook, faults, servers, workers, seed }
+    }
+
+    fn bad(seed: u64, dice: &mut Rng) -> Case {
+        let servers = names("cp", if dice.u8(..4) == 0 { 3 } else { 1 });
+        let workers = names("w", dice.usize(2..=3));
+        let playbook = format!("kubeadm-minor --set target={NEW} --set surge=true");
+        let shape = format!(
+            "version = \"{OLD}\"\ncontrol_plane = {}\npool = [{{ name = \"w\", count = {} }}]\n{WITH_A_SINGLE_POD}",
+            servers.len(),
+            workers.len()
+        );
+
+        let code = OF_A_BAD_NIGHT[dice.usize(..OF_A_BAD_NIGHT.len())];
+        let nodes = if servers.len() > 1 && code != 29 && dice.bool() { &servers } else { &workers };
+        let faults = vec![Fault { code, node: nodes[dice.usize(..nodes.len())].clone() }];
+        Case { night: Night::Bad, shape, playbook, faults, servers, workers, seed }
+    }
+
+    /// Returns all nodes.
+    pub(super) fn nodes(&self) -> impl Iterator<Item = &String> {
+        self.servers.iter().chain(&self.workers)
+    }
+
+    /// Returns what the command of a new run asks for, if it changes versions.
+    pub(super) fn goal(&self, command: &str) -> Option<Goal> {
+        let words: Vec<&str> = command.split(' ').collect();
+        let is_for_workers = matches!(words[2], "std/workers-only" | "std/rollback-worker");
+        let named = words.iter().find_map(|word| word.strip_prefix("target=").or(word.strip_prefix("to=")));
+        let version = named.or(is_for_workers.then_some(NEW))?.to_string();
+
+        let mut nodes = if is_for_workers { self.workers.clone() } else { self.nodes().cloned().collect() };
+        let chosen = words.windows(2).filter(|pair| pair[0] == "--only");
+        let chosen: Vec<&str> = chosen.flat_map(|pair| pair[1].split(',')).collect();
+        nodes.retain(|node| chosen.is_empty() || chosen.contains(&node.as_str()));
+        Some(Goal { version, nodes })
     }
 
     /// Returns the command that starts the first run.
@@ -89,6 +162,10 @@ impl Case {
             self.faults.iter().map(|Fault { code, node }| format!(" --fault F{code:02}@{node}")).collect();
         format!("kup run std/{} --sim shape.toml --seed {}{faults}", self.playbook, self.seed % 8)
     }
+}
+
+fn names(prefix: &str, count: usize) -> Vec<String> {
+    (1..=count).map(|number| format!("{prefix}{number}")).collect()
 }
 
 fn choose_fault(servers: &[String], workers: &[String], dice: &mut Rng) -> Fault {

@@ -8,6 +8,7 @@ use operations::{Context, Listener, Notice, PasswordSource};
 use serde_json::Value as Json;
 use sim::world::{World, lock};
 
+use super::case::Goal;
 use crate::support::Kup;
 
 /// The parts of the names of labels and annotations that kup adds to a node.
@@ -42,8 +43,9 @@ impl PasswordSource for Nobody {
     }
 }
 
-/// Looks at the cluster of its first run. The operator has `repaired` some nodes, and kup need not undo that.
-pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String]) -> End {
+/// Looks at the cluster of its first run. The operator has `repaired` some nodes, and kup need not undo that. The last run has
+/// promised to reach the `goal`.
+pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Option<&Goal>) -> End {
     let global = GlobalOptions { state_dir: Some(kup.state()), ..GlobalOptions::default() };
     let cx = Context { global, listener: Arc::new(Nobody), passwords: Arc::new(Nobody) };
     let args = RunOptions { sim: Some(format!("run:{first_run}")), ..RunOptions::default() };
@@ -60,6 +62,9 @@ pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String]) -> End {
         for node in world.store.list("nodes") {
             differences.extend(problems(&world, node));
         }
+        differences.extend(pods_without_owner(&world));
+        differences.extend(goal.into_iter().flat_map(|goal| other_versions(&world, goal)));
+
         let last_pods = world.last_pods.clone();
         let without_power =
             world.nodes.values().filter(|host| !host.up).map(|host| host.name.clone()).collect();
@@ -83,6 +88,34 @@ fn seed_of(kup: &Kup, run: &str) -> u64 {
 fn faults_of(kup: &Kup, run: &str) -> Vec<sim::Fault> {
     let texts: Vec<String> = serde_json::from_value(parameters(kup, run)["faults"].take()).unwrap();
     texts.iter().map(|text| sim::Fault::parse(text).unwrap()).collect()
+}
+
+/// Describes the pods that `surge` has not returned to their ReplicaSets.
+fn pods_without_owner(world: &World) -> Vec<String> {
+    let mut found = Vec::new();
+    for pod in world.store.list("pods") {
+        let metadata = &pod["metadata"];
+        if metadata["annotations"]["kup.dev/replaced"].is_string() && metadata["deletionTimestamp"].is_null()
+        {
+            let node = pod["spec"]["nodeName"].as_str().unwrap();
+            found.push(format!("{node} has the pod {} outside of its ReplicaSet", metadata["name"]));
+        }
+    }
+    found
+}
+
+/// Describes the nodes whose kubelet runs in another version than the goal, or would do so after its next start.
+fn other_versions(world: &World, goal: &Goal) -> Vec<String> {
+    let mut found = Vec::new();
+    for name in goal.nodes.iter().filter(|name| world.store.get("nodes", "", name).is_some()) {
+        let Some(host) = world.nodes.get(name) else { continue };
+        let installed = format!("v{}", host.packages.version("kubelet").unwrap());
+        if let Some(other) = [&host.kubelet_running, &installed].into_iter().find(|own| **own != goal.version)
+        {
+            found.push(format!("{name} has the kubelet {other}, and not {}", goal.version));
+        }
+    }
+    found
 }
 
 /// Returns what is wrong with a node, or left on it.

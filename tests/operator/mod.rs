@@ -6,6 +6,7 @@
 
 mod case;
 mod end;
+mod judge;
 mod screen;
 
 use std::collections::BTreeMap;
@@ -14,7 +15,7 @@ use std::sync::Mutex;
 
 use fastrand::Rng;
 
-use self::case::Case;
+use self::case::{Case, Goal, Night};
 use self::screen::Screen;
 use crate::support::{Kup, side_by_side, tier};
 
@@ -26,6 +27,30 @@ const PATIENCE: usize = 25;
 
 /// A failure of the test, for a person.
 type Wrong = String;
+
+/// What a curious operator wants to do at a stop. If that is impossible, it repairs the culprit and continues.
+#[derive(Clone, Copy)]
+enum Idea {
+    Continue,
+    Abort,
+    LoseJournal,
+    Accept,
+    /// It enters one of the further printed commands.
+    Other,
+    /// It asks for a rollback, and enters the playbook that the refusal names.
+    GoBack,
+}
+
+/// Returns the ideas among which the dice choose.
+fn ideas(night: Night) -> [Idea; 10] {
+    use Idea::{Abort, Accept, Continue, GoBack, LoseJournal, Other};
+    match night {
+        Night::Usual => {
+            [Continue, Continue, Continue, Continue, Abort, LoseJournal, Accept, Other, Other, Other]
+        }
+        Night::Bad => [Continue, Abort, Abort, Abort, LoseJournal, GoBack, GoBack, Other, Other, Other],
+    }
+}
 
 /// What the operator does at a stop.
 struct Choice {
@@ -45,7 +70,11 @@ struct Operator {
     commands: usize,
     /// The runs in the order of their starts.
     runs: Vec<String>,
+    /// The goals of the runs that change versions.
+    goals: BTreeMap<String, Goal>,
     repaired: Vec<String>,
+    /// The culprits because of which the operator has left a node out, by run.
+    left_behind: BTreeMap<String, Vec<String>>,
     /// How often the operator has left each stop with a repair. After that, the stop must not come again.
     visits: BTreeMap<String, usize>,
     /// The kind of each stop, and what the operator has done there.
@@ -53,9 +82,9 @@ struct Operator {
 }
 
 impl Operator {
-    fn new(seed: u64) -> Operator {
+    fn new(night: Night, seed: u64) -> Operator {
         let mut dice = Rng::with_seed(seed);
-        let case = Case::new(seed, &mut dice);
+        let case = Case::new(night, seed, &mut dice);
         let kup = Kup::new().with("shape.toml", &case.shape);
         let story = vec![case.shape.clone()];
         let visits = BTreeMap::new();
@@ -66,7 +95,9 @@ impl Operator {
             story,
             commands: 0,
             runs: vec![],
+            goals: BTreeMap::new(),
             repaired: vec![],
+            left_behind: BTreeMap::new(),
             visits,
             stops: vec![],
         }
@@ -77,8 +108,27 @@ impl Operator {
         let first = Choice { name: "start", command: self.case.first_command(), is_printed: false };
         let mut screen = self.enter(&first)?;
         screen = self.maybe_kill(screen, 0);
-        let mut blocked_command = first.command;
+        screen = self.follow(screen, first.command)?;
 
+        // On the next morning, the first run may still wait for a command.
+        if self.case.night == Night::Bad && screen.is_over() && self.runs.len() > 1 {
+            let old = Screen::of_status(&self.kup, &self.runs[0]);
+            if old.state() == "paused" {
+                self.story.push(format!("$ kup status {}\n{}", self.runs[0], old.text));
+                screen = self.follow(old, String::new())?;
+            }
+        }
+
+        let has_exceptions = screen.status["except"].is_object();
+        Ok(if has_exceptions {
+            format!("{}, except a node", screen.state())
+        } else {
+            screen.state().to_string()
+        })
+    }
+
+    /// Enters commands from one stop to the next, and judges the end. Returns the last screen.
+    fn follow(&mut self, mut screen: Screen, mut blocked_command: String) -> Result<Screen, Wrong> {
         while let Some(choice) = self.choose(&screen, &blocked_command)? {
             if self.commands > PATIENCE {
                 return Err(format!("the run has no end after {PATIENCE} commands"));
@@ -86,6 +136,10 @@ impl Operator {
             self.stops.push((screen.kind(), choice.name));
             let events_before = self.runs.last().map_or(0, |run| self.journal(run).lines().count());
             let runs_before = self.runs.len();
+            if let Some(run) = screen.run.clone().filter(|_| choice.name == "leave out") {
+                let culprits = screen.culprits().into_iter().filter(|(kind, _)| *kind != "cluster");
+                self.left_behind.entry(run).or_default().extend(culprits.map(|(_, name)| name.to_string()));
+            }
 
             let mut after = self.enter(&choice)?;
             let is_new_run = self.runs.len() > runs_before;
@@ -97,12 +151,7 @@ impl Operator {
         }
 
         self.judge_end(&screen)?;
-        let has_exceptions = screen.status["except"].is_object();
-        Ok(if has_exceptions {
-            format!("{}, except a node", screen.state())
-        } else {
-            screen.state().to_string()
-        })
+        Ok(screen)
     }
 
     /// Enters a command, and checks what must hold after each one.
@@ -131,7 +180,7 @@ impl Operator {
         }
 
         let run = match verb {
-            "run" => self.new_run(),
+            "run" => self.new_run(&choice.command),
             _ => words.iter().find(|word| self.runs.contains(word)).cloned(),
         };
         // `kup skip` only records a decision, and a crash leaves no screen.
@@ -141,16 +190,17 @@ impl Operator {
             }
             _ => Screen::after(&self.kup, ran, run),
         };
-        self.judge_blame(&screen)?;
+        self.judge_stop(&screen)?;
         Ok(screen)
     }
 
-    /// Returns the run that the last command has begun, if it has.
-    fn new_run(&mut self) -> Option<String> {
+    /// Returns the run that a command has begun, if it has.
+    fn new_run(&mut self, command: &str) -> Option<String> {
         let folders = std::fs::read_dir(self.kup.state().join("runs")).ok()?;
         let mut names = folders.map(|folder| folder.unwrap().file_name().into_string().unwrap());
         let run = names.find(|name| !self.runs.contains(name))?;
         self.runs.push(run.clone());
+        self.goals.extend(self.case.goal(command).map(|goal| (run.clone(), goal)));
         Some(run)
     }
 
@@ -170,10 +220,21 @@ impl Operator {
 
         // The first records of a process have the decisions of its command.
         let moments = start.map_or(0..0, |start| start + 4..records.len().saturating_sub(3));
-        if self.commands > CURIOSITY || moments.is_empty() || self.dice.u8(..5) != 0 {
+        let mut moments: Vec<usize> = moments.collect();
+        let mut one_in = 5;
+        if self.case.night == Night::Bad {
+            // During these steps, kup has taken something that only a later poll returns.
+            let is_delicate = |record: &str| record.contains("/drain\"") || record.contains("/install");
+            moments.retain(|kept| {
+                records[kept - 1].contains("\"step_waiting\"") && is_delicate(records[kept - 1])
+            });
+            one_in = 3;
+        }
+        if self.commands > CURIOSITY || moments.is_empty() || self.dice.u8(..one_in) != 0 {
             return screen;
         }
-        let kept = self.dice.usize(moments);
+
+        let kept = moments[self.dice.usize(..moments.len())];
         std::fs::write(self.kup.state().join(format!("runs/{run}/journal.jsonl")), records[..kept].concat())
             .unwrap();
 
@@ -203,12 +264,20 @@ impl Operator {
         let can_abort = screen.status["state"] != "failed" && !first.starts_with("kup rollback");
         let abort =
             Choice { name: "abort", command: format!("kup abort {run} --why enough"), is_printed: false };
-        match if is_curious { self.dice.u8(..10) } else { 0 } {
-            4 if can_abort && !screen.state().contains("roll") => return Ok(Some(abort)),
+        let ideas = ideas(self.case.night);
+        match if is_curious { ideas[usize::from(self.dice.u8(..10))] } else { Idea::Continue } {
+            Idea::Abort if can_abort && !screen.state().contains("roll") => return Ok(Some(abort)),
             // A simulated cluster has no way to break the lock of a killed run.
-            5 if !screen.is_interrupted() => return Ok(Some(self.without_journal())),
-            6 if screen.acceptance().is_some() => return printed("accept", &screen.acceptance().unwrap()),
-            7..=9 if next.len() > 1 => {
+            Idea::LoseJournal if !screen.is_interrupted() => return Ok(Some(self.without_journal())),
+            Idea::Accept if screen.acceptance().is_some() => {
+                return printed("accept", &screen.acceptance().unwrap());
+            }
+            Idea::GoBack if !screen.is_interrupted() => {
+                if let Some(command) = self.playbook_for_going_back(&run) {
+                    return printed("go back", &command);
+                }
+            }
+            Idea::Other if next.len() > 1 => {
                 let other = &next[self.dice.usize(1..next.len())];
                 if self.dice.bool() {
                     self.repair(screen);
@@ -219,9 +288,8 @@ impl Operator {
         }
 
         // The operator can repair each node, but cannot give a workload more room. So it may need one of the other commands.
-        let lacks_room = screen.text.contains("no node fits");
         let usable: Vec<String> = next.iter().cloned().chain(screen.acceptance()).collect();
-        let usable = if lacks_room { &usable[..] } else { &usable[..1] };
+        let usable = if screen.lacks_room() { &usable[..] } else { &usable[..1] };
         let visits = self.visits.entry(screen.identity()).or_default();
         let Some(command) = usable.get(*visits) else {
             return Err("the same stop comes again after the repair of its culprit".to_string());
@@ -268,6 +336,15 @@ impl Operator {
         Some(Choice { name: name_of(&command), command, is_printed: true })
     }
 
+    /// Returns one of the new runs that kup proposes if it refuses a rollback. Without `--yes`, the request changes nothing.
+    fn playbook_for_going_back(&mut self, run: &str) -> Option<String> {
+        let refusal = self.kup.run(&format!("rollback {run}")).stderr;
+        self.story.push(format!("$ kup rollback {run}\n{refusal}"));
+
+        let commands: Vec<&str> = refusal.split('`').filter(|part| part.starts_with("kup run ")).collect();
+        self.dice.choice(commands).map(str::to_string)
+    }
+
     /// Returns the command of a colleague who does not have the journal.
     fn without_journal(&mut self) -> Choice {
         let playbook = if self.dice.u8(..3) == 0 { "release" } else { self.case.playbook.as_str() };
@@ -280,9 +357,7 @@ impl Operator {
         let mut nodes = Vec::new();
         let culprits = screen.culprits();
         if screen.run.is_none() {
-            nodes.extend(
-                self.case.servers.iter().chain(&self.case.workers).filter(|node| screen.names(node)).cloned(),
-            );
+            nodes.extend(self.case.nodes().filter(|node| screen.names(node)).cloned());
         }
         nodes.extend(culprits.iter().filter(|(kind, _)| *kind == "node").map(|(_, name)| name.to_string()));
 
@@ -299,51 +374,6 @@ impl Operator {
         self.kup.run(&command).exits(0);
         self.story.push(format!("$ kup {command}"));
         self.repaired.push(node.to_string());
-    }
-
-    /// Fails if kup blames a healthy node.
-    fn judge_blame(&self, screen: &Screen) -> Result<(), Wrong> {
-        let may_be_broken = |node: &str| {
-            let is_server = self.case.servers.iter().any(|server| server == node);
-            let mut faults = self.case.faults.iter();
-            faults.any(|fault| {
-                fault.node == node || fault.is_of_the_cluster() || (is_server && fault.hits_another_server())
-            })
-        };
-        match screen.culprits().into_iter().find(|(kind, name)| *kind == "node" && !may_be_broken(name)) {
-            Some((_, node)) => Err(format!("kup blames {node}, which has no fault")),
-            None => Ok(()),
-        }
-    }
-
-    /// Fails if the cluster differs from its start in something that the last screen does not name.
-    fn judge_end(&self, screen: &Screen) -> Result<(), Wrong> {
-        let Some(first) = self.runs.first() else { return Ok(()) };
-        if screen.text.contains("deleted by this run") {
-            return Ok(());
-        }
-        let end = end::inspect(&self.kup, first, &self.repaired);
-
-        // A person who accepts the state of a workload can give up its last pod.
-        let has_accepted =
-            self.story.iter().any(|part| part.starts_with("$ ") && part.contains("--accept not-recovered"));
-        if let Some(pod) = end.last_pods.first().filter(|_| !has_accepted) {
-            return Err(format!("kup has evicted the last ready pod {pod}"));
-        }
-
-        let nodes = || self.case.servers.iter().chain(&self.case.workers);
-        for difference in &end.differences {
-            let words: Vec<&str> = difference.split(' ').collect();
-            // A rollback need not look at a host that has lost its power, if the run has not changed it.
-            let is_off = end.without_power.iter().any(|node| words[0] == node);
-            if is_off && screen.state() == "compensated" && !difference.contains(" has the ") {
-                continue;
-            }
-            if !nodes().any(|node| words.contains(&node.as_str()) && screen.names(node)) {
-                return Err(format!("the last screen does not say: {difference}"));
-            }
-        }
-        Ok(())
     }
 }
 
@@ -387,12 +417,11 @@ fn print_counts(seeds: usize, stops: &[(String, &'static str, String)]) {
     }
 }
 
-#[test]
-fn the_printed_commands_lead_to_a_healthy_cluster() {
-    let seeds = tier::seeds(60);
+/// Lets the operator work through some seeds.
+fn try_seeds(night: Night, seeds: &[u64]) {
     let stops = Mutex::new(Vec::new());
-    let wrong = side_by_side(&seeds, |seed| {
-        let mut operator = Operator::new(*seed);
+    let wrong = side_by_side(seeds, |seed| {
+        let mut operator = Operator::new(night, *seed);
         // One seed with a failed assertion must not hide the results of the others.
         let ended = catch_unwind(AssertUnwindSafe(|| operator.work()));
         let ended = ended.unwrap_or(Err("an assertion has failed; its text is above".to_string()));
@@ -409,4 +438,14 @@ fn the_printed_commands_lead_to_a_healthy_cluster() {
 
     print_counts(seeds.len(), &stops.into_inner().unwrap());
     assert!(wrong.is_empty(), "{} of {} seeds:\n{}", wrong.len(), seeds.len(), wrong.join("\n"));
+}
+
+#[test]
+fn the_printed_commands_lead_to_a_healthy_cluster() {
+    try_seeds(Night::Usual, &tier::seeds(60));
+}
+
+#[test]
+fn an_impatient_operator_gets_through_a_bad_night() {
+    try_seeds(Night::Bad, &tier::seeds(20));
 }

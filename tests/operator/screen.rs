@@ -63,21 +63,30 @@ impl Screen {
         all.map(|one| (one["kind"].as_str().unwrap(), one["name"].as_str().unwrap())).collect()
     }
 
-    /// Returns whether the result of the command has the name of a node. The plan, the harm and the next commands do not count.
+    /// Returns whether the result of the command has the name of a node.
     pub(super) fn names(&self, node: &str) -> bool {
+        !self.lines_about(node).is_empty()
+    }
+
+    /// Returns the lines of the result with the name of a node. The plan, the harm and the next commands do not count.
+    pub(super) fn lines_about(&self, node: &str) -> Vec<&str> {
         let start = self.run.as_ref().and_then(|run| self.text.find(&format!("run {run}")));
+        let mut lines = Vec::new();
         let mut is_harm = false;
         for line in self.text[start.unwrap_or(0)..].lines() {
             is_harm = line == "harm:" || (is_harm && line.starts_with(' '));
             let is_command = line.starts_with("next: ") || line.starts_with("to accept ");
-            if !is_harm
-                && !is_command
-                && line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == node)
-            {
-                return true;
+            let has_name = line.split(|c: char| !c.is_ascii_alphanumeric()).any(|word| word == node);
+            if has_name && !is_harm && !is_command {
+                lines.push(line);
             }
         }
-        false
+        lines
+    }
+
+    /// Returns whether a pod waits for room, which the operator cannot give.
+    pub(super) fn lacks_room(&self) -> bool {
+        self.text.contains("no node fits")
     }
 
     /// Returns the kind of this stop, for the counts.
