@@ -9,6 +9,7 @@ use crate::host::containers;
 use crate::kubeadm::certificates::Certificates;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
 use crate::kubeadm::upgrade;
+use crate::kubeadm::warnings;
 use crate::verb::*;
 
 const STARTED_MARK: &str = "/var/lib/kup/certs-renew";
@@ -44,7 +45,7 @@ impl Action for CertsRenew {
         let left = args::duration(cx, "left")?;
         let old = Certificates::of(&host).await?;
         host.write_private(STARTED_MARK, "renewed, and perhaps not in use yet\n").await?;
-        host.change(&["kubeadm", "certs", "renew", "all"]).await?;
+        let warned = warnings::run(cx, &host, &["kubeadm", "certs", "renew", "all"]).await?;
         let new = Certificates::of(&host).await?;
         if let (Some(old), Some(new)) = (old.first_renewable(), new.first_renewable())
             && !new.lasts(left)
@@ -55,7 +56,7 @@ impl Action for CertsRenew {
                 "name fewer days with `left=`: kubeadm's certificates last as long as its configuration says";
             return Err(Failure::last(text).with_hint(hint));
         }
-        restart(&host, 0).await
+        Ok(warnings::add(restart(&host, 0).await?, warned))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

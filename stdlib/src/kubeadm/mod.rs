@@ -3,6 +3,7 @@
 
 use runtime::action::{Verb, verb};
 
+use self::warnings::KeepWarnings;
 use crate::checks::check;
 use crate::components::configuration;
 use crate::packages::files::{self, BySource};
@@ -62,11 +63,14 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),
         verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),
         verb("kubeadm upgrade node", upgrade_node::KubeadmNode),
-        verb("certs renew", certs_renew::CertsRenew),
+        verb("certs renew", KeepWarnings(certs_renew::CertsRenew)),
         verb("upload cluster configuration", upload_configuration::Upload(&configuration::CLUSTER)),
         verb("upload kubelet configuration", upload_configuration::Upload(&configuration::KUBELET)),
-        verb("write static pods", write_static_pods::WriteStaticPods),
-        verb("write kubelet configuration", write_kubelet_configuration::WriteKubeletConfiguration),
+        verb("write static pods", KeepWarnings(write_static_pods::WriteStaticPods)),
+        verb(
+            "write kubelet configuration",
+            KeepWarnings(write_kubelet_configuration::WriteKubeletConfiguration),
+        ),
         verb("etcd remove member", etcd_remove_member::EtcdRemoveMember),
         verb("update etcd servers", etcd_servers::UpdateEtcdServers),
         verb("reset node", remove_node::ResetNode),

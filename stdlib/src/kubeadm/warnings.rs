@@ -2,6 +2,7 @@
 
 use indexmap::IndexSet;
 
+use crate::host::words;
 use crate::verb::*;
 
 /// kubeadm logs this as a warning in each upgrade (cmd/kubeadm/app/phases/upgrade/postupgrade.go).
@@ -10,17 +11,73 @@ const ROUTINE: &str = "Using temporary directory ";
 /// The length of the longest warning.
 const CHARS: usize = 600;
 
+/// The field of a handle with the warnings so far.
+const FIELD: &str = "warnings";
+
 /// Returns the end of a step whose kubeadm has succeeded with this output.
 pub(super) fn done(cx: &Context, result: Value, output: Output) -> Progress {
-    // The warnings are truncated, so they are masked before.
-    let output = cx.secrets.mask_output(output);
-    let warnings = read(&format!("{}\n{}", output.stderr, output.stdout));
+    add(Progress::Done(result), of(cx, output))
+}
+
+/// Runs a short command of kubeadm, such as a single phase, and returns its warnings.
+pub(super) async fn run(cx: &Context, host: &Host, argv: &[&str]) -> Result<Vec<String>> {
+    let command = Command::change(argv.iter().copied());
+    let output = host.run(command.clone()).await?;
+    if !output.ok() {
+        return Err(failure::classify(&words(&command), &output));
+    }
+    Ok(of(cx, output))
+}
+
+/// Adds warnings to the end of a step. If the step continues, its handle keeps them for [`KeepWarnings`].
+pub(super) fn add(progress: Progress, warnings: Vec<String>) -> Progress {
     if warnings.is_empty() {
-        return Progress::Done(result);
+        return progress;
     }
 
-    let text = if result == Value::None { "done".to_string() } else { result.to_string() };
-    Progress::Noted(Note::from(text).with_warnings(warnings))
+    match progress {
+        Progress::Pending { handle, reason, again } => {
+            let all: IndexSet<String> = warnings.into_iter().chain(kept(&handle)).collect();
+            let handle = with_fields(&handle, [(FIELD, texts(&Vec::from_iter(all)))]);
+            Progress::Pending { handle, reason, again }
+        }
+        Progress::Done(Value::None) => Progress::Noted(Note::from("done").with_warnings(warnings)),
+        Progress::Done(result) => Progress::Noted(Note::from(result.to_string()).with_warnings(warnings)),
+        Progress::Noted(note) => Progress::Noted(note.with_warnings(warnings)),
+    }
+}
+
+/// Returns the warnings in a handle.
+fn kept(handle: &Value) -> Vec<String> {
+    read_texts(handle.get(FIELD))
+}
+
+/// A verb that waits after its commands of kubeadm. It shows their warnings at its end. Its handles must be records.
+pub(super) struct KeepWarnings<A>(pub(super) A);
+
+#[async_trait]
+impl<A: Action> Action for KeepWarnings<A> {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        self.0.check(cx).await
+    }
+
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
+        self.0.start(cx, before).await
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        Ok(add(self.0.poll(cx, handle).await?, kept(handle)))
+    }
+
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
+        self.0.undo(cx, before).await
+    }
+}
+
+fn of(cx: &Context, output: Output) -> Vec<String> {
+    // The warnings are truncated, so they are masked before.
+    let output = cx.secrets.mask_output(output);
+    Vec::from_iter(read(&format!("{}\n{}", output.stderr, output.stdout)))
 }
 
 /// Returns each warning in the output of kubeadm once.
@@ -53,7 +110,8 @@ fn warning(line: &str) -> Option<String> {
     }
 
     // Example: `[upgrade/etcd] WARNING: TEXT`
-    text.strip_prefix("WARNING: ").or(text.strip_prefix("Warning: ")).map(str::to_string)
+    let marks = ["WARNING: ", "Warning: ", "Non fatal issue encountered during upgrade: "];
+    marks.iter().find_map(|mark| text.strip_prefix(mark)).map(str::to_string)
 }
 
 #[cfg(test)]

@@ -2,7 +2,7 @@
 //! the cluster, and restarts the kubelet, because it only reads the file when it starts.
 
 use crate::components::configuration::KUBELET;
-use crate::kubeadm::{options, patches};
+use crate::kubeadm::{options, patches, warnings};
 use crate::node::restart_kubelet::RestartKubelet;
 use crate::verb::*;
 
@@ -39,8 +39,8 @@ impl Action for WriteKubeletConfiguration {
         if let Some(folder) = patches::present(&host, options::patches(cx)?).await? {
             argv.extend(["--patches", folder]);
         }
-        host.ask(Command::change(argv)).await?;
-        RestartKubelet.start(cx, before).await
+        let warned = warnings::run(cx, &host, &argv).await?;
+        Ok(warnings::add(RestartKubelet.start(cx, before).await?, warned))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {

@@ -11,8 +11,8 @@ use crate::components::component::{self, SERVER};
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
 use crate::components::settings;
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
-use crate::kubeadm::options;
 use crate::kubeadm::upgrade::{self, Component};
+use crate::kubeadm::{options, warnings};
 use crate::verb::*;
 
 /// The configuration for kubeadm. It is outside the folder of the manifests, so that the kubelet does not run it.
@@ -130,12 +130,13 @@ async fn next(cx: &Context, from: usize) -> Result<Progress> {
     let hash = hash_of(&upgrade::components(&kube, &host.name).await?, name);
     let old = manifest::read(&host, name).await?;
     write_configuration(cx, &host, &kept).await?;
-    host.change(&["kubeadm", "init", "phase", phase, part, "--config", CONFIG]).await?;
+    let warned =
+        warnings::run(cx, &host, &["kubeadm", "init", "phase", phase, part, "--config", CONFIG]).await?;
     // If the manifest has not changed, the pod does not restart and only has to be Ready. This also
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
     let handle = record([("at", number(at)), ("was", Value::Text(was)), ("since", number(now(cx)))]);
-    Ok(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL))
+    Ok(warnings::add(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL), warned))
 }
 
 /// Writes the file that each `kubeadm init phase` needs on a control plane node, and returns its path.
@@ -248,6 +249,18 @@ mod tests {
         let failure = WriteStaticPods.poll(&cx, &handle).await.unwrap_err();
         assert!(failure.message.contains("kubeadm init phase"), "{failure:?}");
         assert!(fixture.sent().contains("kubeadm init phase control-plane controller-manager"));
+    }
+
+    #[tokio::test]
+    async fn shows_the_warnings_of_a_phase_at_the_end_of_the_step() {
+        let (fixture, cx) = node(&format!("{} x", now().most));
+        let phase = "kubeadm init phase etcd local --config /etc/kubernetes/kup-kubeadm.yaml";
+        fixture.ends(phase, 0, "", "W1220 15:43:57.150917    6624 strict.go:55] unknown field\n");
+        let verb = warnings::KeepWarnings(WriteStaticPods);
+
+        let Ok(Progress::Pending { handle, .. }) = verb.start(&cx, &Value::None).await else { panic!() };
+        let Ok(Progress::Noted(note)) = verb.poll(&cx, &handle).await else { panic!() };
+        assert_eq!(note.warnings(), ["kubeadm: unknown field"]);
     }
 
     #[tokio::test]
