@@ -79,10 +79,7 @@ pub fn start() -> ExitCode {
 /// because the journal has all events.
 fn executes_a_run(command: &Command) -> bool {
     if let Command::Upgrade(args) = command {
-        return !args.dry_run
-            && !args.form.markdown
-            && !args.form.steps
-            && args.run.args.options().with_version().file.is_some();
+        return !args.dry_run && !args.form.is_set() && args.run.args.options().with_version().file.is_some();
     }
     matches!(
         command,

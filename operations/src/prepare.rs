@@ -1,5 +1,6 @@
 //! The way from a request to a rehearsed plan: connects, plans and rehearses.
 
+use runtime::download::Download;
 use runtime::port::Ports;
 
 use crate::environment::simulation::Simulation;
@@ -11,7 +12,7 @@ use crate::plan::request::RunRequest;
 use crate::plan::{accept, laws};
 use crate::record::cluster_name::ClusterName;
 use crate::rehearsal::judge;
-use crate::{Context, Result};
+use crate::{Context, Error, Result};
 
 /// A connection to a cluster and its nodes. Several plans can share it, so that kup asks for a password only once.
 pub struct Connection {
@@ -67,6 +68,13 @@ impl Connection {
         }
         rehearse(request, &request.environment, &mut planned);
         Ok(planned)
+    }
+
+    /// Returns what a run would download. Its checks may fail, because the mirrors get their content from this list.
+    pub async fn downloads(&mut self, request: &RunRequest, given: &Given) -> Result<Vec<Download>> {
+        let planned = self.plan(request, given).await?;
+        let actions = crate::library::actions();
+        runtime::driver::downloads(&planned.plan, &actions, &planned.session).await.map_err(Error::of_failure)
     }
 }
 

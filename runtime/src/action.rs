@@ -10,6 +10,7 @@ use dsl::value::Value;
 use indexmap::IndexMap;
 
 use crate::applications::{Applications, NewApplications};
+use crate::download::Download;
 use crate::port::Ports;
 use crate::session::Session;
 pub use engine::check::Check;
@@ -64,6 +65,12 @@ pub trait Action: Send + Sync {
     /// the result is in the journal, and may be called twice or never. Work that is still running must not be
     /// touched. This is called only for steps that are `long`.
     async fn clean(&self, _cx: &Context) {}
+
+    /// Returns what the step downloads, also if its node has it already. This only reads, and does not need the mirrors,
+    /// because the user fills them from this list.
+    async fn downloads(&self, _cx: &Context) -> Result<Vec<Download>, Failure> {
+        Ok(Vec::new())
+    }
 }
 
 /// The name of a native verb, as written in its header, and its action.

@@ -6,6 +6,7 @@ pub mod address;
 pub mod applications;
 pub mod certificate;
 mod credentials;
+pub mod download;
 pub mod driver;
 pub mod file;
 pub mod hinted;

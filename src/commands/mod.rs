@@ -8,6 +8,7 @@ mod check_apis;
 mod completion;
 mod control;
 mod doc;
+mod downloads;
 mod explain;
 mod fleet;
 mod fmt;

@@ -7,6 +7,7 @@ use operations::plan::untrusted::refuse_own_commands;
 use operations::prepare::Connection;
 use operations::{Exit, Result};
 
+use super::downloads;
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
 use crate::report::plan::nothing;
@@ -29,6 +30,10 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         let given = questions::parameters(console, &request)?;
         let mut connection =
             Connection::open(&cli.context, &request.environment, &request.args, true).await?;
+        if form.downloads {
+            return Ok(downloads::print(console, connection.downloads(&request, &given).await?));
+        }
+
         let mut planned = connection.prepare(&request, &given).await?;
         let cli = &Cli { context: connection.context, console };
         forecast(&cli.context, args, &mut planned).await;

@@ -35,7 +35,7 @@ macro_rules! docs {
 
 /// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "access" "commands" "compatibility" "concepts" "findings" "first-upgrade" "guides/applications" "guides/control-plane"
+    "access" "commands" "compatibility" "concepts" "findings" "first-upgrade" "guides/air-gap" "guides/applications" "guides/control-plane"
     "guides/change-request" "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
     "guides/run-in-a-job" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json"
     "security" "troubleshooting" "tutorial"

@@ -2,6 +2,7 @@
 
 mod annotation;
 pub(crate) mod diagnostics;
+pub(crate) mod downloads;
 pub(crate) mod ending;
 mod failures;
 mod finding;

@@ -14,6 +14,7 @@ pub use engine::finding::{Finding, Offer};
 pub use engine::inventory::{Inventory, Node, PackageManager};
 pub use engine::reason::{Note, Reason};
 pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
+pub use runtime::download::Download;
 pub use runtime::port::{Command, Output};
 pub use serde::Deserialize;
 pub use serde_json::{Value as Json, json};

@@ -20,6 +20,7 @@ mod disk_errors;
 mod doc;
 mod doc_pages;
 mod downgrade;
+mod downloads;
 mod drains;
 mod drill;
 mod etcd;

@@ -21,6 +21,7 @@ mod lock;
 mod powershell;
 mod prometheus;
 mod recorded;
+mod registry;
 mod release_notes;
 mod server_certificates;
 mod signer;

@@ -19,6 +19,7 @@ use tokio::sync::mpsc::UnboundedSender;
 
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
 use crate::applications::Applications;
+use crate::download::Download;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
@@ -49,6 +50,10 @@ impl Job {
 
     pub(super) async fn start(&self, before: &Value) -> Result<Progress, Failure> {
         guarded(self.action.start(&self.cx, before)).await
+    }
+
+    pub(super) async fn downloads(&self) -> Result<Vec<Download>, Failure> {
+        guarded(self.action.downloads(&self.cx)).await
     }
 }
 
@@ -541,10 +546,15 @@ impl Executor {
 
     /// Probes a step before a run.
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
+        self.before_run(id)?.check().await
+    }
+
+    /// Returns the job of a step with the arguments that the plan knows.
+    pub(super) fn before_run(&self, id: StepId) -> Result<Job, Failure> {
         let step = self.plan.step(id);
         let accepted = self.plan.accepted.iter().map(|one| one.finding.clone()).collect();
         let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
-        self.step(id, 1, vec![call])?.check().await
+        self.step(id, 1, vec![call])
     }
 
     /// Calls `Action::check`. A check of several nodes fails if one of them has left the cluster. It is then repeated

@@ -15,6 +15,7 @@
 
 mod applications;
 mod culprits;
+mod downloads;
 mod executor;
 mod hook;
 mod probe;
@@ -47,6 +48,7 @@ use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Operation, Scheduler};
 
+pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
 pub use self::probe::{expect_work, probe};
 pub use self::rebuild::rebuild;

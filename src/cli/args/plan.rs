@@ -13,6 +13,9 @@ pub(crate) struct PlanForm {
     /// Only shows the plan, as a change request in Markdown.
     #[arg(long, conflicts_with = "json")]
     pub(crate) markdown: bool,
+    /// Only lists the packages, files and images that the run needs; see `kup doc air-gap`.
+    #[arg(long, conflicts_with_all = ["steps", "markdown"])]
+    pub(crate) downloads: bool,
     /// The ticket of the change request.
     #[arg(long, value_name = "TEXT", requires = "markdown")]
     ticket: Option<String>,
@@ -31,16 +34,21 @@ pub(crate) struct PlanForm {
 }
 
 impl PlanForm {
+    /// Returns whether an option asks for the plan in some form, and so for no run.
+    pub(crate) fn is_set(&self) -> bool {
+        self.steps || self.markdown || self.downloads
+    }
+
     /// Returns the people of the change request.
     pub(crate) fn people(&self) -> People {
-        let PlanForm { ticket, owner, approver, on_call, reason, steps: _, markdown: _ } = self.clone();
+        let PlanForm { ticket, owner, approver, on_call, reason, .. } = self.clone();
         People { ticket, owner, approver, on_call, reason }
     }
 
     /// Returns the options, each after a space.
     pub(crate) fn words(&self) -> String {
-        let PlanForm { steps, markdown, ticket, owner, approver, on_call, reason } = self;
-        let flags = [(steps, " --steps"), (markdown, " --markdown")];
+        let PlanForm { steps, markdown, downloads, ticket, owner, approver, on_call, reason } = self;
+        let flags = [(steps, " --steps"), (markdown, " --markdown"), (downloads, " --downloads")];
         let mut words: String =
             flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)).collect();
         let texts = [

@@ -38,7 +38,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     }
     let Some(version) = command.args.file.take() else {
         // An empty variable in a script must not look like a finished upgrade.
-        if command.yes || form.markdown || form.steps || command.key.is_some() || command.plan.is_some() {
+        if command.yes || form.is_set() || command.key.is_some() || command.plan.is_some() {
             return Err(Error::usage("no version was given").hint("`kup upgrade` lists the versions"));
         }
         return list::list(cli, &command.args, &options);
@@ -61,7 +61,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
         }
     };
     let plan_line = command.args.as_playbook().command("plan", &cli.context.global);
-    if dry_run || form.markdown || form.steps {
+    if dry_run || form.is_set() {
         same_as(&format!("{plan_line}{}", form.words()));
         return plan::plan(cli, &command.args, &form, false);
     }

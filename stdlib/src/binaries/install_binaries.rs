@@ -53,6 +53,12 @@ impl Action for InstallBinaries {
         background::clean(cx).await;
     }
 
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        let from = args::text(cx, "from")?;
+        let binaries = binaries(cx, &Host::of(cx)?).await?;
+        Ok(binaries.iter().flat_map(|one| one.downloads(from, binary::RELEASES)).collect())
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let Value::Record(before) = before else { return Ok(()) };

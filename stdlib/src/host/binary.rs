@@ -13,6 +13,9 @@ use crate::host::{Host, failure, systemd};
 
 const WHAT: &str = "the download";
 
+/// The address of the releases of Kubernetes. <https://kubernetes.io/releases/download/>
+pub const RELEASES: &str = "https://dl.k8s.io/release";
+
 /// Finds the version in the output of a program.
 type FindVersion = fn(&str) -> Option<Version>;
 
@@ -49,6 +52,11 @@ impl Binary {
         let hashes = format!("{address}.{hash}");
         let asset = name.to_string();
         Binary { path, version, address, hashes, asset, hasher }
+    }
+
+    /// Lists the binary and its hash. `from` is the address of the mirror, and `public` that of the originals.
+    pub fn downloads(&self, from: &str, public: &str) -> [Download; 2] {
+        [&self.address, &self.hashes].map(|address| Download::file(address, from, public))
     }
 }
 

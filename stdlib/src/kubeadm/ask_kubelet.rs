@@ -33,6 +33,10 @@ impl<A: Action> Action for ThenAskKubelet<A> {
     async fn clean(&self, cx: &Context) {
         self.0.clean(cx).await;
     }
+
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        self.0.downloads(cx).await
+    }
 }
 
 async fn ask_if_done(cx: &Context, progress: Progress) -> Result<Progress> {

@@ -4,10 +4,12 @@
 use crate::api::without_tag;
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::ask_kubeadm;
-use crate::kubeadm::registry::{component, of_control_plane};
+use crate::kubeadm::registry::{self, component, of_control_plane};
 use crate::verb::*;
 
 const WHAT: &str = "the download";
+
+const LIST: [&str; 4] = ["crictl", "images", "-o", "json"];
 
 /// A script that pulls the given images one after another.
 const PULL: &str = r#"for image; do echo "pulls $image"; crictl pull "$image" || exit; done"#;
@@ -56,12 +58,7 @@ impl Action for DownloadImages {
         };
         let size = if host.is_control_plane() { CONTROL_PLANE_SIZE } else { WORKER_SIZE };
         host.expect_room(&STORES, size, &format!("the images of {version}")).await?;
-        let script = ["sh", "-c", PULL, "sh"].map(String::from);
-        let command = Command::change(script.into_iter().chain(images));
-        if cx.long {
-            return background::start(cx, &host, &command, WHAT).await;
-        }
-        ended(&host.run(command).await?)
+        pull(cx, &host, images).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
@@ -71,6 +68,37 @@ impl Action for DownloadImages {
     async fn clean(&self, cx: &Context) {
         background::clean(cx).await;
     }
+
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        list(cx, &args::version(cx, "version")?).await
+    }
+}
+
+/// Starts to pull images.
+pub(super) async fn pull(cx: &Context, host: &Host, images: Vec<String>) -> Result<Progress> {
+    let script = ["sh", "-c", PULL, "sh"].map(String::from);
+    let command = Command::change(script.into_iter().chain(images));
+    if cx.long {
+        return background::start(cx, host, &command, WHAT).await;
+    }
+    ended(&host.run(command).await?)
+}
+
+/// Lists the images of a version for the node of a step, and says so if some are missing in the list.
+pub(super) async fn list(cx: &Context, version: &Version) -> Result<Vec<Download>> {
+    let host = Host::of(cx)?;
+    let images = wanted(cx, &host, version).await?;
+    // kubeadm always lists pause. The table has it only for the releases that it knows.
+    let is_complete = images.iter().any(|image| without_tag(image).ends_with("/pause"));
+
+    let mut all: Vec<Download> = images.into_iter().map(registry::download).collect();
+    if host.is_control_plane() && !is_complete {
+        all.push(Download::Unknown(format!(
+            "kup does not know the images of etcd, CoreDNS and pause for {version}; the kubeadm of this version lists \
+             them: `kubeadm config images list --kubernetes-version {version}`"
+        )));
+    }
+    Ok(all)
 }
 
 fn ended(output: &Output) -> Result<Progress> {
@@ -99,9 +127,24 @@ enum Missing {
     Unknown(Failure),
 }
 
+/// Returns the images that a node has, or `None` if it has no crictl.
+pub(super) async fn stored(host: &Host) -> Result<Option<Vec<String>>> {
+    let output = host.run(Command::read(LIST).as_root()).await?;
+    if failure::is_missing(&output) {
+        return Ok(None);
+    }
+    tags(&failure::expect("crictl images", output)?).map(Some)
+}
+
+fn tags(output: &Output) -> Result<Vec<String>> {
+    let listed: ImageList = serde_json::from_str(&output.stdout)
+        .map_err(|error| Failure::last(format!("cannot read the output of `crictl images`: {error}")))?;
+    Ok(listed.images.into_iter().flat_map(|image| image.repo_tags).collect())
+}
+
 /// Returns the images that a node lacks.
 async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing> {
-    let output = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await?;
+    let output = host.run(Command::read(LIST).as_root()).await?;
     if failure::is_missing(&output) {
         // kubeadm must still accept its configuration.
         if host.is_control_plane() {
@@ -112,11 +155,11 @@ async fn missing(cx: &Context, host: &Host, version: &Version) -> Result<Missing
     if !output.ok() {
         return Ok(Missing::Unknown(failure::classify("crictl images", &output)));
     }
-    let listed: ImageList = serde_json::from_str(&output.stdout)
-        .map_err(|error| Failure::last(format!("cannot read the output of `crictl images`: {error}")))?;
-    let there = |image: &String| listed.images.iter().any(|known| known.repo_tags.contains(image));
-    let wanted = wanted(cx, host, version).await?;
-    Ok(Missing::Images(wanted.into_iter().filter(|image| !there(image)).collect()))
+
+    let stored = tags(&output)?;
+    let mut images = wanted(cx, host, version).await?;
+    images.retain(|image| !stored.contains(image));
+    Ok(Missing::Images(images))
 }
 
 /// Returns the images that a node needs for a version.

@@ -56,7 +56,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
             "download packages",
             ask_kubelet::ThenAskKubelet(BySource {
                 packages: download_packages::DownloadPackages,
-                files: files::Download,
+                files: files::DownloadFiles,
             }),
         ),
         verb("download images", download_images::DownloadImages),

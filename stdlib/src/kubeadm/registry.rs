@@ -2,12 +2,16 @@
 //! node and use the registry API. <https://github.com/opencontainers/distribution-spec/blob/main/spec.md#pull>
 
 use crate::host::try_together;
+use crate::kubeadm::download_images;
 use crate::release;
 use crate::verb::*;
 
 /// The default registry of kubeadm.
 /// <https://kubernetes.io/docs/reference/config-api/kubeadm-config.v1beta4/#kubeadm-k8s-io-v1beta4-ClusterConfiguration>
 pub(crate) const DEFAULT: &str = "registry.k8s.io";
+
+/// <https://etcd.io/docs/v3.6/op-guide/container/>
+const ETCD_PROJECT: &str = "quay.io/coreos/etcd";
 
 /// An image that kubeadm will pull.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,7 +58,7 @@ fn images(cluster: &Json, to: &Version) -> Vec<Image> {
         let deeper = if name == "coredns" && from == DEFAULT { "coredns/" } else { "" };
         let pinned = text(cluster, &format!("{place}/imageTag"));
         let name = format!("{from}/{deeper}{name}");
-        let certain = pinned.is_some();
+        let certain = pinned.is_some() || known.is_some_and(|release| release.knows(to));
         all.extend(pinned.or(tag).map(|tag| Image { name, tag: tag.to_string(), certain }));
     };
     if cluster["dns"]["disabled"] != true {
@@ -79,35 +83,126 @@ pub(crate) fn of_control_plane(cluster: &Json, version: &Version) -> Vec<String>
     let is_component =
         |image: &Image| image.name.rsplit('/').next().is_some_and(|name| name.starts_with("kube-"));
     let is_sure = |image: &Image| known.is_some() || is_component(image);
-    let main = text(cluster, "/imageRepository").unwrap_or(DEFAULT);
-    let pause = known.and_then(|release| release.pause_of(version)).map(|tag| format!("{main}/pause:{tag}"));
     let images = images(cluster, version).into_iter().filter(is_sure);
-    images.map(|image| image.to_string()).chain(pause).collect()
+    images.chain(pause(cluster, version)).map(|image| image.to_string()).collect()
 }
 
-/// Returns the images that a registry does not have. An image does not count as missing if the
-/// registry does not answer or requires a login.
-pub(crate) async fn lacks(host: &Host, cluster: &Json, to: &Version) -> Result<Vec<String>> {
-    let images = images(cluster, to);
-    let missing = try_together(images.iter().map(|image| is_missing(host, image)).collect()).await?;
-    let missing = images.iter().zip(missing).filter(|(_, missing)| *missing).map(|(image, _)| image);
-    Ok(missing.map(|image| if image.certain { image.to_string() } else { image.name.clone() }).collect())
+/// Returns the pause image that kubeadm of a version pulls, if it is known.
+fn pause(cluster: &Json, version: &Version) -> Option<Image> {
+    let known = release::RELEASES.of(version.minor()).filter(|release| release.knows(version))?;
+    let main = text(cluster, "/imageRepository").unwrap_or(DEFAULT);
+    Some(Image { name: format!("{main}/pause"), tag: known.pause_of(version)?.to_string(), certain: true })
 }
 
-async fn is_missing(host: &Host, image: &Image) -> Result<bool> {
-    let Some((registry, path)) = image.name.split_once('/') else { return Ok(false) };
-    let place = format!("https://{registry}/v2/{path}");
-    if code(host, &format!("{place}/manifests/{}", image.tag)).await? != "404" {
-        return Ok(false);
+/// Returns an image of kubeadm with the original that a mirror copies.
+pub(super) fn download(image: String) -> Download {
+    let short = api::without_tag(&image).rsplit('/').next().unwrap_or_default();
+    let tag = api::tag(&image).unwrap_or_default();
+    let source = match short {
+        "coredns" => format!("{DEFAULT}/coredns/coredns:{tag}"),
+        // Tags such as v3.5.21 come from the registries of the etcd project.
+        "etcd" if tag.starts_with('v') => format!("{ETCD_PROJECT}:{tag}"),
+        _ => format!("{DEFAULT}/{short}:{tag}"),
+    };
+    Download::Image { name: image, source }
+}
+
+/// What the registries say about some images.
+#[derive(Default)]
+pub(crate) struct Answer {
+    /// The images that neither their registry nor the node has. One without a tag stands for its whole repository.
+    pub(crate) missing: Vec<String>,
+    /// Names a registry that does not answer, or that needs a login.
+    pub(crate) note: Option<String>,
+}
+
+/// Asks for the images that kubeadm pulls for some versions.
+pub(crate) async fn ask_for_upgrade(host: &Host, cluster: &Json, versions: &[Version]) -> Result<Answer> {
+    let mut all = Vec::new();
+    for version in versions {
+        for image in images(cluster, version).into_iter().chain(pause(cluster, version)) {
+            if !all.contains(&image) {
+                all.push(image);
+            }
+        }
     }
-    // If the tag is not certain, the image only counts as missing if the whole repository does not exist.
-    Ok(image.certain || code(host, &format!("{place}/tags/list")).await? == "404")
+    ask_all(host, &all).await
+}
+
+/// Asks for images by their names with tags.
+pub(super) async fn ask(host: &Host, names: &[String]) -> Result<Answer> {
+    let mut all = Vec::new();
+    for name in names {
+        let tag = api::tag(name).unwrap_or_default().to_string();
+        all.push(Image { name: api::without_tag(name).to_string(), tag, certain: true });
+    }
+    ask_all(host, &all).await
+}
+
+async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
+    let found = try_together(images.iter().map(|image| look_up(host, image)).collect()).await?;
+    let mut stored = Vec::new();
+    if found.iter().any(|found| matches!(found, Found::NoTag | Found::NoRepository)) {
+        // An image that was loaded by hand needs no registry. `download images` asks each node.
+        stored = download_images::stored(host).await.ok().flatten().unwrap_or_default();
+    }
+
+    let mut answer = Answer::default();
+    for (image, found) in images.iter().zip(found) {
+        let name = match found {
+            Found::Yes => continue,
+            Found::NoAnswer => {
+                let registry = image.name.split('/').next().unwrap_or_default();
+                answer.note = Some(format!(
+                    "{} cannot ask {registry}, so only the download checks the images",
+                    host.name
+                ));
+                continue;
+            }
+            Found::NoTag => image.to_string(),
+            Found::NoRepository => image.name.clone(),
+        };
+        if !stored.contains(&image.to_string()) && !answer.missing.contains(&name) {
+            answer.missing.push(name);
+        }
+    }
+    Ok(answer)
+}
+
+/// Whether a registry has an image.
+enum Found {
+    Yes,
+    NoTag,
+    NoRepository,
+    NoAnswer,
+}
+
+async fn look_up(host: &Host, image: &Image) -> Result<Found> {
+    let Some((registry, path)) = image.name.split_once('/') else { return Ok(Found::NoAnswer) };
+    let mut place = format!("https://{registry}/v2/{path}");
+    let mut status = code(host, &format!("{place}/manifests/{}", image.tag)).await?;
+    // Without a port in the name, plain HTTP could reach another server.
+    if status == "000" && registry.contains(':') {
+        place = format!("http://{registry}/v2/{path}");
+        status = code(host, &format!("{place}/manifests/{}", image.tag)).await?;
+    }
+    if status != "404" {
+        return Ok(if status == "200" { Found::Yes } else { Found::NoAnswer });
+    }
+
+    // A mirror often has CoreDNS in the wrong folder.
+    let may_be_elsewhere = image.name.ends_with("/coredns");
+    if (may_be_elsewhere || !image.certain) && code(host, &format!("{place}/tags/list")).await? == "404" {
+        return Ok(Found::NoRepository);
+    }
+    // kubeadm may use another tag than the table, so only a missing repository is certain then.
+    Ok(if image.certain { Found::NoTag } else { Found::Yes })
 }
 
 /// Returns the HTTP status code of a response. The text is not a valid code if there is no response.
 async fn code(host: &Host, address: &str) -> Result<String> {
     let index = "Accept: application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
-                 application/vnd.docker.distribution.manifest.v2+json";
+                 application/vnd.docker.distribution.manifest.v2+json, application/vnd.oci.image.manifest.v1+json";
     let curl = ["curl", "--silent", "--location", "--connect-timeout", "3", "--max-time", "10"];
     let rest = ["--output", "/dev/null", "--write-out", "%{http_code}", "--header", index, address];
     Ok(host.run(Command::read(curl.into_iter().chain(rest))).await?.stdout.trim().to_string())

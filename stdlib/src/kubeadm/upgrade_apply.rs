@@ -3,7 +3,7 @@
 
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::options::{Options, Upgrade};
-use crate::kubeadm::{restore_static_pods, upgrade};
+use crate::kubeadm::{download_images, restore_static_pods, upgrade};
 use crate::verb::*;
 
 /// What the undo state has besides the manifests: the ClusterConfiguration, and its annotation.
@@ -67,6 +67,10 @@ impl Action for KubeadmApply {
 
     async fn clean(&self, cx: &Context) {
         background::clean(cx).await;
+    }
+
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        download_images::list(cx, &args::version(cx, "to")?).await
     }
 }
 

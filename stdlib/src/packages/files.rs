@@ -9,14 +9,11 @@
 
 use super::KUBERNETES;
 use super::repository::core;
-use crate::host::binary::{self, Binary, version_of};
+use crate::host::binary::{self, Binary, RELEASES, version_of};
 use crate::verb::*;
 
 /// The file on a node with the address of its releases.
 const SOURCE: &str = "/var/lib/kup/releases";
-
-/// The address without this file. <https://kubernetes.io/releases/download/>
-const RELEASES: &str = "https://dl.k8s.io/release";
 
 /// A verb with an action for each source of programs.
 pub(crate) struct BySource<P, F> {
@@ -52,6 +49,10 @@ impl<P: Action, F: Action> Action for BySource<P, F> {
     async fn clean(&self, cx: &Context) {
         background::clean(cx).await;
     }
+
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        super::list::of_step(cx).await
+    }
 }
 
 /// Returns the address that the step names. A path is a folder on each node.
@@ -78,10 +79,32 @@ async fn stored(host: &Host) -> Result<Option<String>> {
     Ok(host.read(SOURCE).await?.map(|text| text.trim().to_string()))
 }
 
+/// Returns the address from which a host gets the files of the step.
+async fn address(cx: &Context, host: &Host) -> Result<String> {
+    Ok(given(cx)?.or(stored(host).await?).unwrap_or_else(|| RELEASES.to_string()))
+}
+
+/// Lists the files of the programs that a host has.
+pub(super) async fn list(
+    cx: &Context,
+    host: &Host,
+    names: &[String],
+    version: &Version,
+) -> Result<Vec<Download>> {
+    let from = address(cx, host).await?;
+    let mut all = Vec::new();
+    for name in names {
+        let Some(program) = host.program(name) else { continue };
+        let binary = Binary::of_release(host, name, program.path.clone(), version.clone(), &from, "sha256");
+        all.extend(binary.downloads(&from, RELEASES));
+    }
+    Ok(all)
+}
+
 /// Returns the programs of the step that a host has in another version, each with this version.
 pub(crate) async fn outdated(cx: &Context, host: &Host) -> Result<Vec<(Binary, Version)>> {
     let version = args::version(cx, "version")?;
-    let from = given(cx)?.or(stored(host).await?).unwrap_or_else(|| RELEASES.to_string());
+    let from = address(cx, host).await?;
     let names = args::words(cx, "packages").unwrap_or_else(|_| KUBERNETES.map(String::from).to_vec());
     let mut found = Vec::new();
     // Workers often have no kubectl.
@@ -163,10 +186,10 @@ async fn store(host: &Host, address: Option<&str>) -> Result<()> {
 }
 
 /// Implements `download packages`.
-pub(crate) struct Download;
+pub(crate) struct DownloadFiles;
 
 #[async_trait]
-impl Action for Download {
+impl Action for DownloadFiles {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;

@@ -9,6 +9,7 @@ pub(crate) mod apt_login;
 pub(crate) mod downloaded;
 pub(crate) mod files;
 pub(crate) mod holds;
+mod list;
 pub(crate) mod old_repository;
 mod other_repository;
 pub(crate) mod repository;

@@ -1,5 +1,5 @@
 //! `check images`: checks that kubeadm pulls the control plane images from the wanted registry, and that it has the
-//! images of the target. Also reports nodes whose sandbox image comes from a registry that Kubernetes no longer uses.
+//! images of each version up to the target. Also reports nodes whose sandbox image comes from a registry that Kubernetes no longer uses.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::facts;
 use crate::kubeadm::registry::{self, DEFAULT, text};
-use crate::release::Dated;
+use crate::release::{self, Dated};
 use crate::verb::*;
 
 #[derive(Deserialize)]
@@ -49,8 +49,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     if let Some(node) = first
         && let Ok(to) = args::version(cx, "to")
     {
-        let lacks = registry::lacks(&Host::named(cx, node), &kept, &to).await?;
-        findings.against.extend(lacks.into_iter().map(|image| match image.ends_with("/coredns") {
+        let versions = release::stops(cx.inventory.version.as_ref().unwrap_or(&to), &to);
+        let answer = registry::ask_for_upgrade(&Host::named(cx, node), &kept, &versions).await?;
+        findings.notes.extend(answer.note);
+        findings.against.extend(answer.missing.into_iter().map(|image| match image.ends_with("/coredns") {
             true => format!("there is no {image}: a copy of {DEFAULT} has it one folder deeper, which dns.imageRepository names"),
             false => format!("there is no {image}"),
         }));
@@ -64,7 +66,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     findings.notes.extend(TABLE.dated.note("registries", to));
     findings.conclude(
         format!("images come from {main}"),
-        "name a registry that has the images in the ClusterConfiguration, as imageRepository: `kup run std/kubeadm-config --set from=FILE --set omitted=keep`",
+        "copy the images to the registry: `kup doc air-gap`. Or name another one as imageRepository in the ClusterConfiguration: `kup run std/kubeadm-config --set from=FILE --set omitted=keep`",
     )
 }
 
@@ -195,7 +197,7 @@ mod tests {
     async fn reports_images_that_a_mirror_lacks() {
         const CURL: &str = "curl --silent --location --connect-timeout 3 --max-time 10 --output /dev/null --write-out %{http_code} --header Accept: \
             application/vnd.oci.image.index.v1+json, application/vnd.docker.distribution.manifest.list.v2+json, \
-            application/vnd.docker.distribution.manifest.v2+json https://m.example/v2/k";
+            application/vnd.docker.distribution.manifest.v2+json, application/vnd.oci.image.manifest.v1+json https://m.example/v2/k";
         let tag = crate::release::RELEASES.of("v1.34".parse().unwrap()).unwrap().coredns.clone();
         let fixture = Fixture::default()
             .says(&format!("{CURL}/kube-proxy/manifests/v1.34.2"), "404")

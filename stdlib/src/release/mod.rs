@@ -87,6 +87,15 @@ pub fn support_ended(minor: Minor, today: Date) -> Option<Date> {
     end_of_support(minor).filter(|eol| *eol < today.max(RELEASES.known_until))
 }
 
+/// Returns the versions that the control plane gets in an upgrade: one for each minor version, and the target last.
+pub(crate) fn stops(from: &Version, to: &Version) -> Vec<Version> {
+    match RELEASES.upgrade_releases().upgrade_path(from, None, to) {
+        Ok(stops) => stops.into_iter().map(|stop| stop.version).collect(),
+        // `check version skew` refuses such an upgrade.
+        Err(_) => vec![to.clone()],
+    }
+}
+
 /// Returns why a release can exist that the tables do not have.
 pub fn missing_release(today: Date) -> Option<String> {
     let today = today.max(RELEASES.known_until);

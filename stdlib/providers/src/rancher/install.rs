@@ -41,6 +41,16 @@ impl Action for Install {
         background::clean(cx).await;
     }
 
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        let binary = self.wanted(cx, &Host::of(cx)?).await?;
+        let mut all = binary.downloads(args::text(cx, "from")?, self.0.releases).to_vec();
+        all.push(Download::Unknown(format!(
+            "kup does not know the images of {} {}; the page of this release lists them",
+            self.0.name, binary.version
+        )));
+        Ok(all)
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
         let path = self.0.binary(&host).await?;

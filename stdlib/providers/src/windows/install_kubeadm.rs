@@ -30,6 +30,10 @@ impl Action for InstallKubeadm {
         Ok(Progress::Done(Value::Version(program.version)))
     }
 
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        Program::downloads(cx, "kubeadm").await
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };

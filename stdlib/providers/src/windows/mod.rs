@@ -53,6 +53,14 @@ impl Program {
         Ok(Program { path: path_of(host, name).await?, version, address })
     }
 
+    /// Lists the new file of a program and its hash.
+    pub(crate) async fn downloads(cx: &Context, name: &str) -> Result<Vec<Download>> {
+        let address = Program::of(cx, &Host::of_any(cx)?, name).await?.address;
+        let from = args::text(cx, "from")?;
+        let files = [format!("{address}.sha256"), address];
+        Ok(files.iter().map(|file| Download::file(file, from, binary::RELEASES)).collect())
+    }
+
     /// Returns the path of another file in the same folder.
     pub(crate) fn beside(&self, file: &str) -> String {
         let folder = self.path.rfind(['\\', '/']).map_or("", |at| &self.path[..=at]);

@@ -47,6 +47,10 @@ impl Action for UpgradeKubelet {
         settle(cx, handle, SETTLE, || waits_for(cx, &host, handle)).await
     }
 
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        Program::downloads(cx, "kubelet").await
+    }
+
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of_any(cx)?;
         let Value::Version(old) = before else { return Ok(()) };

@@ -19,13 +19,21 @@ pub struct Distribution {
     pub server: &'static str,
     /// The systemd unit of an agent.
     pub agent: &'static str,
+    /// The address of its releases.
+    pub releases: &'static str,
     /// The command that reaches the apiserver on the same server. If it is empty, the binary itself has `kubectl`.
     kubectl: &'static [&'static str],
 }
 
 /// k3s: <https://docs.k3s.io/upgrades/manual>
-pub const K3S: Distribution =
-    Distribution { name: "k3s", mark: "+k3s", server: "k3s", agent: "k3s-agent", kubectl: &[] };
+pub const K3S: Distribution = Distribution {
+    name: "k3s",
+    mark: "+k3s",
+    server: "k3s",
+    agent: "k3s-agent",
+    releases: "https://github.com/k3s-io/k3s/releases/download",
+    kubectl: &[],
+};
 
 /// RKE2: <https://docs.rke2.io/upgrades/manual_upgrade>
 pub const RKE2: Distribution = Distribution {
@@ -33,6 +41,7 @@ pub const RKE2: Distribution = Distribution {
     mark: "+rke2r",
     server: "rke2-server",
     agent: "rke2-agent",
+    releases: "https://github.com/rancher/rke2/releases/download",
     kubectl: &["/var/lib/rancher/rke2/bin/kubectl", "--kubeconfig", "/etc/rancher/rke2/rke2.yaml"],
 };
 
