@@ -11,6 +11,7 @@ mod control_plane;
 mod crash;
 mod critical_path;
 mod docs;
+mod etcd_patch;
 mod injection;
 mod joined_nodes;
 mod language;

@@ -19,6 +19,23 @@ pub fn version(cx: &Context, name: &str) -> Result<Version> {
     }
 }
 
+/// Returns an argument that is a list of versions. It is empty if the step does not have the argument.
+pub(crate) fn versions(cx: &Context, name: &str) -> Vec<Version> {
+    let items = match cx.args.get(name) {
+        Some(Value::List(items)) => &items[..],
+        Some(one) => std::slice::from_ref(one),
+        None => &[],
+    };
+
+    let mut versions = Vec::new();
+    for item in items {
+        if let Value::Version(version) = item {
+            versions.push(version.clone());
+        }
+    }
+    versions
+}
+
 /// Returns an argument that is a minor release. For a version, this is its minor release.
 pub fn minor(cx: &Context, name: &str) -> Result<Minor> {
     match cx.args.get(name) {

@@ -151,7 +151,8 @@ fn f26_a_disruption_budget_that_blocks_every_drain_is_refused_before_the_run() {
 fn f26_a_blocked_drain_reports_the_budget_and_uncordons_the_node() {
     let text =
         std::fs::read_to_string(crate::support::repository().join("playbooks/kubeadm-minor.kup")).unwrap();
-    let kup = Kup::new().with("up.kup", text.replace("  check kubeadm upgrade to=target\n", ""));
+    let kup =
+        Kup::new().with("up.kup", text.replace("  check kubeadm upgrade to=target patched=etcd_patch\n", ""));
     let ran = run(&kup, "F26@w1");
     let events = ran.json();
     let of_drain: Vec<(&str, u64)> = events

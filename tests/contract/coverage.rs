@@ -23,7 +23,7 @@ type Job = (&'static str, &'static [(&'static str, &'static str)]);
 const JOBS: &[&[Job]] = &[
     &[
         ("preflight", &[("target", "v1.34.4"), ("baseline", "HERE")]),
-        ("kubeadm-minor", &[("target", "v1.34.4"), ("snapshots", "HERE")]),
+        ("kubeadm-minor", &[("target", "v1.34.4"), ("snapshots", "HERE"), ("etcd_patch", "3.5.32")]),
     ],
     &[
         ("kubeadm-minor", &[("target", "v1.34.4"), ("snapshots", "HERE")]),

@@ -63,16 +63,19 @@ struct BundledMinor {
 
 pub(crate) static TABLE: DatedTable<Table> = table!("releases.toml");
 
-/// The hint for all findings of this table, if kubeadm upgrades etcd.
+/// The setting that installs patches of etcd.
+pub(crate) const SETTING: &str = "etcd_patch";
+
+/// The hint for a finding of this table that no patch settles, if kubeadm upgrades etcd.
 pub(crate) const HINT: &str =
-    "install a newer patch of etcd first. `kup doc maintain` has the commands, under \"Patch etcd\"";
+    "upgrade Kubernetes by one minor version at a time, so that kubeadm upgrades etcd too";
 
 /// The hint for an etcd that kubeadm did not set up.
 pub(crate) const OTHER_TOOL: &str =
     "install a newer patch of etcd first, with the tool that has installed etcd";
 
 /// The hint for a tag that is too old.
-const UNPIN: &str = "remove `etcd.local.imageTag` from the ClusterConfiguration: `kubectl -n kube-system edit configmap kubeadm-config`; kubeadm \
+pub(crate) const UNPIN: &str = "remove `etcd.local.imageTag` from the ClusterConfiguration: `kubectl -n kube-system edit configmap kubeadm-config`; kubeadm \
     then upgrades etcd with the control plane";
 
 /// How kubeadm will upgrade etcd.
@@ -82,53 +85,161 @@ pub(crate) struct Upgrade<'a> {
     pub(crate) to: Option<&'a Version>,
     /// The image tag that the ClusterConfiguration pins, such as `3.5.24-0`.
     pub(crate) pinned: Option<&'a str>,
+    /// The version at which the run ends, if more upgrades follow.
+    pub(crate) last: Option<&'a Version>,
+    /// The patches that the run installs before its upgrades; `None` if kup cannot patch this etcd.
+    pub(crate) patches: Option<&'a [Version]>,
+}
+
+impl Upgrade<'_> {
+    /// Returns the release that a member has after its patch.
+    fn patched(&self, release: &str) -> String {
+        let now = numbers(release);
+        let mut patches = self.patches.unwrap_or_default().iter().map(|patch| patch.release().bare());
+        let patch = patches.find(|patch| is_same_minor(patch, release) && numbers(patch) > now);
+        patch.unwrap_or_else(|| release.to_string())
+    }
+}
+
+/// What is wrong with a release.
+struct Flaw {
+    weight: Weight,
+    text: String,
+    /// The patch that fixes it, if there is one.
+    patch: Option<&'static str>,
+}
+
+/// Returns the release of etcd that the kubeadm of a version installs, if it is known.
+pub(crate) fn of_kubeadm(version: &Version) -> Option<Version> {
+    let tag: Version = release::RELEASES.of(version.minor())?.etcd_of(version).parse().ok()?;
+    Some(tag.release())
+}
+
+fn is_same_minor(one: &str, other: &str) -> bool {
+    numbers(one).iter().take(2).eq(numbers(other).iter().take(2))
 }
 
 /// Checks the version of the oldest member, and whether kubeadm can upgrade etcd to the release that comes with the target.
 pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgrade: Upgrade<'_>) {
-    let now = numbers(oldest);
-    for bad in TABLE.bad.iter().filter(|bad| numbers(&bad.from) <= now && now < numbers(&bad.fixed)) {
-        let text = format!("etcd {oldest}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
-        findings.put(bad.weight == Weight::Refuse, ETCD_RELEASE.here(text));
-    }
-    if numbers(&TABLE.newest) < now[..now.len().min(2)].to_vec() {
+    let mut now = upgrade.patched(oldest);
+    let mut flaws = bugs(&now);
+    if numbers(&TABLE.newest).iter().lt(numbers(oldest).iter().take(2)) {
         findings.note(format!("kup's table of etcd ends with {} ({})", TABLE.newest, TABLE.known_until));
     }
-    let Some(to) = upgrade.to.map(Version::minor) else { return };
-    let known = release::RELEASES.of(to);
-    if let Some(pin) = upgrade.pinned {
-        let too_old = |row: &&OldestStarted| row.by <= to && numbers(pin) < numbers(&row.at_least);
-        if let Some(row) = TABLE.started.iter().rfind(too_old) {
-            let text = format!(
-                "the ClusterConfiguration keeps etcd at {pin}, and kubeadm needs {} since {}: {}; see {}",
-                row.at_least, row.by, row.what, row.source
-            );
-            findings.refuse(nameless(text).with_hint(UNPIN));
-        } else if let Some(release) = known.filter(|release| numbers(pin) < numbers(release.etcd_minor())) {
-            let text = format!(
-                "the ClusterConfiguration keeps etcd at {pin}, although {to} comes with {}",
-                release.etcd
-            );
-            findings.warn(nameless(text).with_hint(UNPIN));
+
+    if let Some(to) = upgrade.to {
+        judge_pin(findings, to.minor(), upgrade.pinned);
+
+        let mut versions = vec![to.clone()];
+        if let Some(last) = upgrade.last.filter(|last| *last > to && upgrade.pinned.is_none()) {
+            versions.extend(release::stops(to, last));
         }
-    } else if known.is_none() {
-        findings.note(format!("kup does not know the etcd of {to} ({})", release::RELEASES.known_until));
+        for version in &versions {
+            let own = of_kubeadm(version).map(|release| release.bare());
+            let Some(next) = upgrade.pinned.map(str::to_string).or(own) else { break };
+            flaws.extend(too_old(&now, &next, members));
+            if numbers(&next) > numbers(&now) {
+                now = upgrade.patched(&next);
+            }
+        }
     }
-    let Some(tag) = upgrade.pinned.or(known.map(|release| release.etcd.as_str())) else { return };
-    let next = tag.rsplit_once('.').map_or(tag, |(minor, _)| minor);
-    if now >= numbers(next) {
-        return;
+
+    let offer = upgrade.patches.and_then(|patches| offer(&flaws, patches));
+    for flaw in flaws {
+        let mut finding = ETCD_RELEASE.here(flaw.text);
+        if let Some(offer) = offer.as_ref().filter(|_| flaw.patch.is_some()) {
+            let hint = format!("upgrade with `--set {SETTING}={}`, which patches etcd first", offer.value);
+            finding = finding.with_hint(hint);
+            // The setting is refused while the tag is there.
+            if upgrade.pinned.is_none() {
+                finding = finding.with_offer(offer.clone());
+            }
+        }
+        findings.put(flaw.weight == Weight::Refuse, finding);
     }
-    // The first matching entry has the lowest release and the most serious problem.
-    let counts = |floor: &&OldestUpgraded| {
-        floor.to == next && (members > 1 || floor.alone) && now < numbers(&floor.at_least)
+}
+
+/// Returns the known bugs of a release. Their patch is the first one without any.
+fn bugs(release: &str) -> Vec<Flaw> {
+    let has = |bad: &BadRelease, release: &str| {
+        (numbers(&bad.from)..numbers(&bad.fixed)).contains(&numbers(release))
     };
-    if let Some(floor) = TABLE.floor.iter().find(counts) {
+    let mut flaws = Vec::new();
+    for bad in TABLE.bad.iter().filter(|bad| has(bad, release)) {
+        let mut patch = bad.fixed.as_str();
+        while let Some(next) = TABLE.bad.iter().find(|next| has(next, patch)) {
+            patch = next.fixed.as_str();
+        }
+        let text = format!("etcd {release}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
+        flaws.push(Flaw { weight: bad.weight, text, patch: Some(patch) });
+    }
+    flaws
+}
+
+/// Returns why members cannot go from one release to another.
+fn too_old(now: &str, next: &str, members: usize) -> Option<Flaw> {
+    if is_same_minor(now, next) {
+        return None;
+    }
+    let mut floors: Vec<&'static OldestUpgraded> = Vec::new();
+    for floor in &TABLE.floor {
+        if is_same_minor(&floor.to, next)
+            && (members > 1 || floor.alone)
+            && numbers(now) < numbers(&floor.at_least)
+        {
+            floors.push(floor);
+        }
+    }
+
+    // The first entry has the lowest release and the most serious problem. The last one satisfies all.
+    let first = *floors.first()?;
+    let last = *floors.last()?;
+    let text = format!(
+        "etcd {now} will be upgraded to {}, but its members should be at {} first: {}; see {}",
+        first.to, first.at_least, first.what, first.source
+    );
+    let patch = if is_same_minor(&last.at_least, now) { Some(last.at_least.as_str()) } else { None };
+    Some(Flaw { weight: first.weight, text, patch })
+}
+
+/// Returns the value of the setting that fixes all flaws: the newest patch for each minor version.
+fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Offer> {
+    let mut patches: Vec<String> = flaws.iter().filter_map(|flaw| flaw.patch).map(str::to_string).collect();
+    if patches.is_empty() {
+        return None;
+    }
+
+    patches.extend(given.iter().map(|patch| patch.release().bare()));
+    patches.sort_by_key(|patch| std::cmp::Reverse(numbers(patch)));
+    patches.dedup_by(|older, newer| is_same_minor(older, newer));
+    patches.reverse();
+    let question = format!("Patch etcd to {} first, one member at a time?", patches.join(" and "));
+    Some(Offer::new(SETTING, patches.join(","), question))
+}
+
+/// Checks whether the kubeadm of the target can start the etcd that the ClusterConfiguration pins.
+fn judge_pin(findings: &mut Findings, to: Minor, pinned: Option<&str>) {
+    let known = release::RELEASES.of(to);
+    let Some(pin) = pinned else {
+        if known.is_none() {
+            findings.note(format!("kup does not know the etcd of {to} ({})", release::RELEASES.known_until));
+        }
+        return;
+    };
+
+    let too_old = |row: &&OldestStarted| row.by <= to && numbers(pin) < numbers(&row.at_least);
+    if let Some(row) = TABLE.started.iter().rfind(too_old) {
         let text = format!(
-            "etcd {oldest} will be upgraded to {next}, but its members should be at {} first: {}; see {}",
-            floor.at_least, floor.what, floor.source
+            "the ClusterConfiguration keeps etcd at {pin}, and kubeadm needs {} since {}: {}; see {}",
+            row.at_least, row.by, row.what, row.source
         );
-        findings.put(floor.weight == Weight::Refuse, ETCD_RELEASE.here(text));
+        findings.refuse(nameless(text).with_hint(UNPIN));
+    } else if let Some(release) = known.filter(|release| numbers(pin) < numbers(release.etcd_minor())) {
+        let text = format!(
+            "the ClusterConfiguration keeps etcd at {pin}, although {to} comes with {}",
+            release.etcd
+        );
+        findings.warn(nameless(text).with_hint(UNPIN));
     }
 }
 
@@ -162,7 +273,7 @@ mod tests {
     fn check(oldest: &str, members: usize, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();
         let to: Option<Version> = to.parse().ok();
-        judge(&mut findings, oldest, members, Upgrade { to: to.as_ref(), pinned: None });
+        judge(&mut findings, oldest, members, Upgrade { to: to.as_ref(), ..Upgrade::default() });
         findings
             .conclude("well".to_string(), HINT)
             .map(|note| note.to_string())
@@ -172,7 +283,7 @@ mod tests {
     fn pinned(oldest: &str, tag: &str, to: &str) -> Result<String, String> {
         let mut findings = Findings::default();
         let to: Version = to.parse().unwrap();
-        judge(&mut findings, oldest, 3, Upgrade { to: Some(&to), pinned: Some(tag) });
+        judge(&mut findings, oldest, 3, Upgrade { to: Some(&to), pinned: Some(tag), ..Upgrade::default() });
         findings
             .conclude("well".to_string(), HINT)
             .map(|note| note.to_string())

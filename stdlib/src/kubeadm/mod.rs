@@ -20,6 +20,7 @@ mod download_images;
 mod download_packages;
 pub(crate) mod emulation;
 mod etcd_last;
+mod etcd_patch;
 mod etcd_remove_member;
 pub(crate) mod etcd_servers;
 pub(crate) mod expected_pod;
@@ -60,6 +61,9 @@ pub(crate) fn verbs() -> Vec<Verb> {
             }),
         ),
         verb("download images", download_images::DownloadImages),
+        check("check etcd patch", |cx| Box::pin(etcd_patch::check(cx))),
+        verb("download etcd patch", etcd_patch::DownloadPatch),
+        verb("patch etcd member", etcd_patch::PatchMember),
         verb("kubeadm upgrade plan", upgrade_plan::KubeadmPlan),
         verb("kubeadm upgrade apply", upgrade_apply::KubeadmApply),
         verb("kubeadm upgrade node", upgrade_node::KubeadmNode),

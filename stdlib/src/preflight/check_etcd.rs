@@ -52,7 +52,10 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         findings.warn(nameless(text).with_hint("install etcdutl on each control plane node"));
     }
     let pinned = if to.is_some() { pinned_tag(cx).await? } else { None };
-    let upgrade = Upgrade { to: to.as_ref(), pinned: pinned.as_deref() };
+    let last = args::version(cx, "last").ok();
+    let patched = args::versions(cx, "patched");
+    let patches = if is_of_kubeadm { Some(patched.as_slice()) } else { None };
+    let upgrade = Upgrade { to: to.as_ref(), pinned: pinned.as_deref(), last: last.as_ref(), patches };
     releases::judge(&mut findings, &status.version, members, upgrade);
     let summary = format!("{} of etcd {} well{place}", count(members, "member"), status.version);
     findings.conclude(summary, if is_of_kubeadm { releases::HINT } else { releases::OTHER_TOOL })

@@ -52,6 +52,12 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
         if let Some(endpoint) = phase.stopped_member().filter(|_| component == "etcd") {
             return Err(fail_in_phase(PHASE, messages::etcd_unreachable(&endpoint)));
         }
+        if component == "etcd"
+            && let Some((desired, installed)) = phase.newer_etcd(to)
+        {
+            phase.run.say(messages::etcd_is_newer(&desired, &installed));
+            continue;
+        }
         if phase.replace_manifest(component, to).await? {
             phase.wait_for_restart(component, to).await?;
             if component == "etcd" {
@@ -74,7 +80,19 @@ impl Phase<'_, '_> {
         let manifest = |component| self.run.process.on(|n| n.files.text(&manifest_path(component)));
         let is_old = manifest("etcd").is_some_and(|text| !text.contains(&format!(":{}", to.etcd())));
         let emulates = manifest("kube-apiserver").is_some_and(|text| emulation::of_manifest(&text).is_some());
-        self.keeps_etcd() && is_old && !emulates
+        self.keeps_etcd() && is_old && !emulates && self.newer_etcd(to).is_none()
+    }
+
+    /// Returns the tags that kubeadm wants and that the member has, if the second one is newer. kubeadm never downgrades etcd.
+    fn newer_etcd(&self, to: Release) -> Option<(String, String)> {
+        let manifest = self.run.process.on(|n| n.files.text(&manifest_path("etcd")))?;
+        let installed = static_pods::image_in(&manifest)?.rsplit(':').next()?;
+        let desired = self.configuration["etcd"]["local"]["imageTag"].as_str().unwrap_or(to.etcd());
+
+        let numbers = |tag: &str| -> Vec<u32> {
+            tag.trim_start_matches('v').split(['.', '-']).map_while(|part| part.parse().ok()).collect()
+        };
+        (numbers(desired) < numbers(installed)).then(|| (desired.to_string(), installed.to_string()))
     }
 
     fn backup_path(&self, component: &str) -> String {

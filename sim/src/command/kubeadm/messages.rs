@@ -122,6 +122,13 @@ pub(super) fn same_manifest(component: &str) -> String {
     format!("[upgrade/staticpods] Current and new manifests of {component} are equal, skipping upgrade")
 }
 
+pub(super) fn etcd_is_newer(desired: &str, installed: &str) -> String {
+    format!(
+        "[upgrade/etcd] Non fatal issue encountered during upgrade: the desired etcd version \"{desired}\" is older than \
+         the currently installed \"{installed}\". Skipping etcd upgrade"
+    )
+}
+
 pub(super) fn moving_manifest(path: &str, backup: &str) -> String {
     formatdoc! {r#"
         [upgrade/staticpods] Moving new manifest to "{path}" and backing up old manifest to "{backup}"
