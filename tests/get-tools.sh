@@ -31,7 +31,7 @@ from_conda() {
 
 debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux iproute2 e2fsprogs jq gpg gpg-agent openssl
   python3 python3-venv neovim tmux prometheus prometheus-alertmanager etcd-server etcd-client
-  dnf dnf-plugins-core rpm createrepo-c busybox-static curl docker-registry skopeo ansible-core)
+  dnf dnf-plugins-core zypper rpm createrepo-c busybox-static curl docker-registry skopeo ansible-core)
 from_debian() {
   local package missing=()
   for package in "${debian_packages[@]}"; do

@@ -63,6 +63,11 @@ updates = ["openssl"]
 reboot_wanted = true
 
 [[pool]]
+name = "suse"
+count = 1
+packages = "zypper"
+
+[[pool]]
 name = "gpu"
 count = 1
 gpu = 4

@@ -134,6 +134,8 @@ pub enum PackageManager {
     Apt,
     /// dnf, on Fedora, RHEL, Rocky, Alma and Amazon Linux 2023.
     Dnf,
+    /// zypper, on SLES and openSUSE Leap.
+    Zypper,
 }
 
 /// The labels that contain a node's group on GKE, EKS and AKS.
@@ -314,6 +316,7 @@ impl Facts for Inventory {
             "package_manager" => text(match n.packages? {
                 PackageManager::Apt => "apt",
                 PackageManager::Dnf => "dnf",
+                PackageManager::Zypper => "zypper",
             }),
             _ => return None,
         })

@@ -97,6 +97,7 @@ mod step_results;
 mod stops;
 mod stored_runs;
 mod sudo;
+mod suse;
 mod take_over;
 mod telemetry;
 mod test;

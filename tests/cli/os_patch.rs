@@ -185,3 +185,41 @@ fn a_pod_that_a_drain_refuses_blocks_the_plan() {
     // The playbook drains no control plane node.
     plan("--fault F28@cp1").exits(0);
 }
+
+/// A worker for each package manager. Their updates include containerd 2.
+fn with_new_runtime() -> String {
+    let mut shape = "version = \"v1.33.4\"\ncontrol_plane = 1\n".to_string();
+    for manager in ["apt", "dnf", "zypper"] {
+        shape += &format!(
+            "[[pool]]\nname = \"{manager}\"\ncount = 1\npackages = \"{manager}\"\nupdates = [\"openssl\", \"containerd.io\"]\n"
+        );
+    }
+    shape
+}
+
+#[test]
+fn a_new_minor_version_of_the_runtime_is_named_and_left_out() {
+    let text = "use std/os\nplaybook \"p\"\nstage s {\n  each node in workers {\n    patch os\n    \
+                if node.package_manager == \"apt\" { read command \"dpkg-query -W containerd.io\" } \
+                else { read command \"rpm -q containerd.io\" }\n  }\n}\n";
+    let kup = kup().with("s.toml", with_new_runtime()).with("p.kup", text);
+    let plan = kup.run("plan std/os-patch --sim s.toml").exits(0);
+    let said = plan.stdout + &plan.stderr;
+    assert!(said.contains("kup leaves out the update of containerd.io from 1.7.27 to 2."), "{said}");
+
+    let ran = kup.run("run p.kup --sim s.toml --yes --json").exits(0);
+    assert_eq!(nodes_of(&changes(&ran), "os upgrade").len(), 3);
+    let mut events = ran.json();
+    events.retain(|event| event["type"] == "step_done" && event["value"].to_string().contains("1.7.27"));
+    assert_eq!(events.len(), 3, "each worker keeps its containerd: {events:?}");
+}
+
+#[test]
+fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
+    let kup = kup().with("s.toml", with_new_runtime());
+    kup.run("plan std/os-patch --sim s.toml --set script=patch.sh")
+        .exits(4)
+        .says("the script could bring containerd.io from 1.7.27 to 2.")
+        .says("apt-mark hold containerd.io")
+        .says("zypper addlock containerd.io");
+}

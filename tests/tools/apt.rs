@@ -85,6 +85,50 @@ impl System {
         })
     }
 
+    /// Adds empty packages to an unsigned repository, and returns its line for apt.
+    fn offers(&self, folder: &str, packages: &[(&str, &str)]) -> String {
+        let mut index = fs::read_to_string(self.file(&format!("{folder}/Packages"))).unwrap_or_default();
+        fs::create_dir_all(self.file(folder)).unwrap();
+        for (name, version) in packages {
+            let control = format!(
+                "Package: {name}\nVersion: {version}\nArchitecture: all\nMaintainer: x\nDescription: x\n"
+            );
+            self.put("/build/DEBIAN/control", &control, 0o644);
+            let file = format!("{name}_{version}_all.deb");
+            let path = self.file(&format!("{folder}/{file}"));
+            let mut build = std::process::Command::new("dpkg-deb");
+            assert!(
+                build.arg("--build").arg(self.file("/build")).arg(&path).output().unwrap().status.success()
+            );
+
+            let content = fs::read(path).unwrap();
+            let mut hash = engine::hash::Sha256::default();
+            hash.update(&content);
+            index +=
+                &format!("{control}Filename: {file}\nSize: {}\nSHA256: {}\n\n", content.len(), hash.hex());
+        }
+        self.put(&format!("{folder}/Packages"), index, 0o644);
+        format!("deb [trusted=yes] copy:{}/ /\n", self.file(folder).display())
+    }
+
+    /// Lets dpkg install into the directory, and installs packages.
+    async fn installs(&self, packages: &[&str]) {
+        let root = self.file("/");
+        let options = format!("DPkg::Options {{ \"--root={}\"; \"--log=/dev/null\"; }};\n", root.display());
+        self.put("/etc/apt/apt.conf.d/root", options, 0o644);
+        self.put("/var/log/apt/history.log", "", 0o644);
+        fs::create_dir_all(self.file("/var/cache/apt/archives/partial")).unwrap();
+
+        for argv in [vec!["apt-get", "update"], [&["apt-get", "install", "-y"][..], packages].concat()] {
+            let output = self.run(&Command::change(argv)).await.unwrap();
+            assert_eq!(output.code, 0, "{output:?}");
+        }
+    }
+
+    async fn version_of(&self, name: &str) -> String {
+        self.run(&Command::read(["dpkg-query", "-W", "-f=${Version}", name])).await.unwrap().stdout
+    }
+
     fn source(&self, server: &str) -> String {
         format!(
             "deb [signed-by={}] http://{server}/core:/stable:/v1.33/deb/ /\n",
@@ -132,7 +176,9 @@ impl Shell for System {
             "apt-get"
             | "apt-cache"
             | "/usr/lib/apt/apt-helper"
+            | "apt-mark"
             | "dpkg-query"
+            | "test"
             | "ls"
             | "stat"
             | "mkdir"
@@ -241,5 +287,60 @@ fn the_expired_key_of_another_vendor_stops_only_an_update_of_the_system() {
         let names: Vec<String> =
             index.map(|file| file.unwrap().file_name().to_string_lossy().into_owned()).collect();
         assert!(names.iter().any(|name| name.contains("v1.34_deb_Packages")), "{names:?}");
+    });
+}
+
+#[test]
+fn a_system_update_with_apt_brings_a_patch_of_the_runtime_but_no_new_minor_version() {
+    let Some(system) = System::new() else { return };
+    let source = system.offers("/repo", &[("openssl", "1-1"), ("containerd.io", "1.7.27-1")]);
+    system.put("/etc/apt/sources.list", source, 0o644);
+
+    sim::runtime().block_on(async {
+        system.installs(&["openssl", "containerd.io"]).await;
+        for (library, runtime) in [("2-1", "1.7.29-1"), ("3-1", "2.2.0-2")] {
+            system.offers("/repo", &[("openssl", library), ("containerd.io", runtime)]);
+            // apt knows a changed index by its time, which has only seconds.
+            fs::remove_dir_all(system.file("/var/lib/apt/lists")).unwrap();
+            for verb in ["os updates", "os upgrade"] {
+                begin(&system.step("keep"), verb).await.unwrap();
+            }
+            assert_eq!(system.version_of("openssl").await, library);
+            assert_eq!(system.version_of("containerd.io").await, "1.7.29-1");
+        }
+        let idle = format!("{:?}", begin(&system.step("keep"), "os upgrade").await);
+        assert!(idle.contains("containerd.io from 1.7.29 to 2.2.0"), "{idle}");
+    });
+}
+
+#[test]
+fn the_repository_of_cri_o_follows_the_minor_version_and_goes_back() {
+    let Some(system) = System::new() else { return };
+    let kubernetes = system.offers("/core:/stable:/v1.33/deb", &[("kubeadm", "1.33.4-1.1")]);
+    let old = kubernetes + &system.offers("/isv:/cri-o:/stable:/v1.33/deb", &[("cri-o", "1.33.2-1.1")]);
+    system.put(LIST, &old, 0o644);
+    let file = || fs::read_to_string(system.file(LIST)).unwrap();
+    let versions =
+        async || system.run(&Command::read(["apt-cache", "madison", "cri-o"])).await.unwrap().stdout;
+
+    sim::runtime().block_on(async {
+        let cx = system.step("keep");
+        let action = operations::library::actions().get("crio repository").unwrap().clone();
+        assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))), "the node has no CRI-O");
+        system.installs(&["cri-o"]).await;
+
+        begin(&cx, "crio repository").await.expect_err("v1.34 has no repository yet");
+        assert_eq!(file(), old);
+
+        system.offers("/isv:/cri-o:/stable:/v1.34/deb", &[("cri-o", "1.34.1-1.1")]);
+        let Ok(Check::Needs { undo_state, .. }) = action.check(&cx).await else { panic!("it has no work") };
+        action.start(&cx, &undo_state).await.unwrap();
+        assert_eq!(file(), old.replace("cri-o:/stable:/v1.33", "cri-o:/stable:/v1.34"));
+        assert!(versions().await.contains("1.34.1-1.1"));
+        assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))));
+
+        action.undo(&cx, &undo_state).await.unwrap();
+        assert_eq!(file(), old);
+        assert!(versions().await.contains("1.33.2-1.1"));
     });
 }

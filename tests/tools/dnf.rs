@@ -19,6 +19,26 @@ use super::signer::{self, Signer};
 use super::{begin, context};
 use crate::support::tool;
 
+/// Adds empty packages to the repository `at` in a folder.
+pub(super) fn build_rpms(folder: &Path, at: &str, packages: &[(&str, &str)]) {
+    let path = |name: &str| folder.join(name).display().to_string();
+    let run = |program: &str, args: &[&str]| {
+        let output = Program::new(program).args(args).output().expect("it runs");
+        assert!(output.status.success(), "{program} {args:?}: {output:?}");
+    };
+
+    for (name, version) in packages {
+        let spec = format!(
+            "Name: {name}\nVersion: {version}\nRelease: 1\nSummary: x\nLicense: MIT\nBuildArch: noarch\n%description\nx\n%files\n"
+        );
+        fs::write(path("x.spec"), spec).expect("a file");
+        let top = format!("_topdir {}", path("build"));
+        let rpms = format!("_rpmdir {}", path(at));
+        run("rpmbuild", &["-bb", "--quiet", "--define", &top, "--define", &rpms, &path("x.spec")]);
+    }
+    run("createrepo_c", &["-q", &path(at)]);
+}
+
 /// A system in a directory, with its package repository.
 #[derive(Clone)]
 struct System(Arc<tempfile::TempDir>);
@@ -64,18 +84,7 @@ impl System {
 
     /// Adds empty packages to a repository.
     fn offers(&self, at: &str, packages: &[(&str, &str)]) {
-        for (name, version) in packages {
-            let spec = format!(
-                "Name: {name}\nVersion: {version}\nRelease: 1\nSummary: x\nLicense: MIT\nBuildArch: noarch\n%description\nx\n%files\n"
-            );
-            fs::write(self.path("x.spec"), spec).expect("a file");
-            let folder = |what: &str, name: &str| format!("_{what}dir {}", self.path(name));
-            let top = folder("top", "build");
-            let rpms = folder("rpm", at);
-            let spec = self.path("x.spec");
-            self.does("rpmbuild", &["-bb", "--quiet", "--define", &top, "--define", &rpms, &spec]);
-        }
-        self.does("createrepo_c", &["-q", &self.path(at)]);
+        build_rpms(self.0.path(), at, packages);
     }
 
     /// Adds all Kubernetes packages of a version to the repository of its minor version.
@@ -273,15 +282,15 @@ fn a_system_update_with_dnf_leaves_out_excluded_packages() {
     });
 }
 
-fn version(text: &str) -> (&'static str, Value) {
+pub(super) fn version(text: &str) -> (&'static str, Value) {
     ("version", Value::Version(text.parse().expect("a version")))
 }
 
-fn minor(text: &str) -> (&'static str, Value) {
+pub(super) fn minor(text: &str) -> (&'static str, Value) {
     ("minor", Value::Minor(text.parse().expect("a minor")))
 }
 
-fn packages(names: &[&str]) -> (&'static str, Value) {
+pub(super) fn packages(names: &[&str]) -> (&'static str, Value) {
     ("packages", Value::List(names.iter().map(|name| Value::Word(name.to_string())).collect()))
 }
 
@@ -416,4 +425,24 @@ fn an_exclude_in_the_main_configuration_does_not_hide_a_version() {
     let args = [packages(&["kubeadm"]), version("v1.34.4")];
     sim::runtime().block_on(system.change("install", &args)).unwrap();
     assert_eq!(system.installed(), ["kubeadm 1.34.4"]);
+}
+
+#[test]
+fn a_system_update_with_dnf_brings_a_patch_of_the_runtime_but_no_new_minor_version() {
+    let Some(system) = System::new() else { return };
+    system.offers("repo", &[("openssl-libs", "1"), ("containerd.io", "1.7.27")]);
+    system.repository("");
+    assert_eq!(system.dnf(&["-y", "install", "openssl-libs", "containerd.io"]).code, 0);
+
+    sim::runtime().block_on(async {
+        for (library, runtime) in [("2", "1.7.29"), ("3", "2.2.0")] {
+            system.offers("repo", &[("openssl-libs", library), ("containerd.io", runtime)]);
+            system.perform("os updates").await.unwrap();
+            system.perform("os upgrade").await.unwrap();
+            assert_eq!(
+                system.installed(),
+                ["containerd.io 1.7.29".to_string(), format!("openssl-libs {library}")]
+            );
+        }
+    });
 }

@@ -26,6 +26,7 @@ mod release_notes;
 mod server_certificates;
 mod signer;
 mod treesitter;
+mod zypper;
 
 use std::io::{Read, Write};
 use std::net::TcpStream;

@@ -279,7 +279,7 @@ fn hover_describes_a_word() {
               retry    3 backoff 5s..1m
               takes    0s
               rights   none
-              root     "/usr/lib/apt/apt-helper", "apt-cache", "apt-get", "dnf", "mkdir", "rm", "rpm"
+              root     "/usr/lib/apt/apt-helper", "apt-cache", "apt-get", "dnf", "mkdir", "rm", "rpm", "zypper"
               source   "website: tasks/administer-cluster/kubeadm/change-package-repository.md",
                        "https://github.com/kubernetes/release/issues/3818",
                        "https://github.com/kubernetes/kubernetes/issues/128609", "RFC 4880, 5.2.3.6"

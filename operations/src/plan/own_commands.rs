@@ -106,6 +106,7 @@ const INSTALLERS: &[&str] = &[
     "systemctl",
     "wget",
     "yum",
+    "zypper",
 ];
 
 /// The answer to a question about commands. Of several commands, the greatest answer counts.
@@ -144,7 +145,9 @@ impl OwnCommands {
                 "systemctl" if has(&["disable", "mask"]) && has(&["--now"]) => Answer::Yes,
                 "systemctl" | "service" if has(HARMLESS_VERBS) => Answer::No,
                 // The scripts of a package can restart its service, but a download runs none of them.
-                "apt" | "apt-get" | "dnf" if has(&["--download-only", "--downloadonly", "makecache"]) => {
+                "apt" | "apt-get" | "dnf" | "zypper"
+                    if has(&["--download-only", "--downloadonly", "makecache"]) =>
+                {
                     Answer::No
                 }
                 "apt" | "apt-get" if has(&["update"]) => Answer::No,

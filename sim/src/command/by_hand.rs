@@ -198,7 +198,7 @@ pub(super) async fn on_node(process: &Process, argv: &[&str], command: &Command)
             }
             Ok(output)
         }
-        ["apt-get" | "dnf", ..] => {
+        ["apt-get" | "dnf" | "zypper", ..] => {
             let output = execute(process, argv, command).await?;
             process.on(|node| {
                 // The usual folder of a package: /etc/postgresql for postgresql-16.

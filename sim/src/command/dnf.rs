@@ -98,7 +98,9 @@ pub(super) async fn dnf(process: &Process, all: &[&str]) -> ToolResult {
         ["list", names @ ..] => dnf.list(names).await,
         ["repoquery", ..] if args.has(&["--upgrades"]) => {
             process.busy(600, 1500).await?;
-            Ok(process.on(|n| success(system_upgrade::preview_dnf(n))))
+            Ok(process.on(|n| {
+                success(system_upgrade::preview_dnf(n, all.iter().any(|arg| arg.contains("%{version}"))))
+            }))
         }
         ["upgrade"] => {
             let text = dnf.wait_for_lock().await?;

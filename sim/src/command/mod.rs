@@ -32,6 +32,7 @@ mod systemd_run;
 #[cfg(test)]
 pub(crate) mod tests;
 mod windows;
+mod zypper;
 
 use std::time::Duration;
 
@@ -95,7 +96,9 @@ fn is_missing(node: &Node, program: &str) -> bool {
         "apt-get" | "apt-cache" | "apt-mark" | "dpkg" | "dpkg-query" => {
             node.packages.manager != PackageManager::Apt
         }
-        "dnf" | "rpm" | "needs-restarting" | "restorecon" => node.packages.manager != PackageManager::Dnf,
+        "dnf" | "needs-restarting" | "restorecon" => node.packages.manager != PackageManager::Dnf,
+        "rpm" => node.packages.manager == PackageManager::Apt,
+        "zypper" => node.packages.manager != PackageManager::Zypper,
         "keepalived" => true,
         "kubeadm" => node.self_built,
         "crictl" => node.self_built || !node.files.exists(CRICTL),
@@ -189,6 +192,10 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             ("/usr/lib/apt/apt-helper", _) => apt::helper(process, args).await,
             ("dpkg", _) => dpkg::dpkg(process, args).await,
             ("dnf", _) => dnf::dnf(process, args).await,
+            ("zypper", _) => {
+                zypper::zypper(process, args, command.env.iter().any(|(name, _)| name == "ZYPP_LOCK_TIMEOUT"))
+                    .await
+            }
             ("systemctl", _) => systemctl::systemctl(process, args).await,
             ("swapoff", _) => {
                 process.on(swap::turn_off);
@@ -243,6 +250,7 @@ fn not_found(argv: &[&str]) -> Output {
 /// Returns the error of a command that needs root. Users do not log in as root on the simulated nodes.
 fn needs_root(argv: &[&str]) -> Option<Output> {
     const DNF_CHANGES: [&str; 6] = ["install", "downgrade", "upgrade", "makecache", "add", "delete"];
+    const ZYPPER_CHANGES: [&str; 6] = ["install", "download", "update", "refresh", "addlock", "removelock"];
     Some(match argv {
         // `apt-get -s` takes no lock.
         ["apt-get", args @ ..] if args.contains(&"-s") => return None,
@@ -250,6 +258,7 @@ fn needs_root(argv: &[&str]) -> Option<Output> {
             apt::messages::not_root()
         }
         ["dnf", args @ ..] if args.iter().any(|arg| DNF_CHANGES.contains(arg)) => dnf::not_root(),
+        ["zypper", args @ ..] if args.iter().any(|arg| ZYPPER_CHANGES.contains(arg)) => zypper::not_root(),
         ["systemctl", "restart" | "stop" | "start" | "daemon-reload" | "reset-failed" | "reboot", ..]
         | ["systemd-run", ..] => systemctl::not_root(),
         ["kubeadm", "certs" | "init" | "token" | "reset" | "join", ..] => kubeadm::messages::not_root(),

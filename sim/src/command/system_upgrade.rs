@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use super::installation::offered_other;
 use super::{apt, dnf};
 use crate::cli::lines;
 use crate::node::power;
@@ -16,11 +17,22 @@ const HALF_TIME: Duration = Duration::from_secs(20);
 const OLD: &str = "1.0-1";
 const NEW: &str = "1.0-2";
 
+/// Returns the version of a package before and after its update. The runtime gets the newest one in its repository.
+pub(super) fn versions(node: &Node, name: &str) -> (String, String) {
+    match (node.packages.other(name), offered_other(name).last()) {
+        (Some((_, installed)), Some(newest)) => (installed.to_string(), newest),
+        _ => (OLD.to_string(), NEW.to_string()),
+    }
+}
+
 /// Returns the output of `apt-get -s upgrade`.
 pub(super) fn preview_apt(node: &Node) -> String {
     let (free, held) = node.packages.newer(&node.files);
     let installed = |name: &str| node.packages.version(name).map(|release| release.deb()).unwrap_or_default();
-    let system = node.packages.updates.iter().map(|name| (name.as_str(), OLD.to_string(), NEW.to_string()));
+    let system = node.packages.updates.iter().map(|name| {
+        let (from, to) = versions(node, name);
+        (name.as_str(), from, to)
+    });
     let all: Vec<_> =
         system.chain(free.iter().map(|(name, to)| (&**name, installed(name), to.deb()))).collect();
     let mut text =
@@ -37,8 +49,8 @@ pub(super) fn preview_apt(node: &Node) -> String {
     text + &lines(all.iter().map(|(name, _, to)| format!("Conf {name} ({to} stable [amd64])")))
 }
 
-/// Installs all updates that apt would install, and returns its output.
-pub(super) fn upgrade_apt(node: &mut Node) -> String {
+/// Installs all updates that apt would install, except for some, and returns its output.
+pub(super) fn upgrade_apt(node: &mut Node, except: &[&str]) -> String {
     let (free, _) = node.packages.newer(&node.files);
     let mut text = preview_apt(node);
     text.truncate(text.find("Inst ").unwrap_or(text.len()));
@@ -46,13 +58,19 @@ pub(super) fn upgrade_apt(node: &mut Node) -> String {
         text.push_str(&format!("Setting up {name} ({}) ...\n", to.deb()));
         node.packages.installed.insert(name, to);
     }
-    text + &lines(install_updates(node, &[]).iter().map(|name| format!("Setting up {name} ({NEW}) ...")))
+    text + &lines(install_updates(node, except).iter().map(|name| format!("Setting up {name} ({NEW}) ...")))
 }
 
 /// Returns the output of `dnf repoquery --upgrades`. It has no Kubernetes packages, because their repository
 /// file excludes them.
-pub(super) fn preview_dnf(node: &Node) -> String {
-    node.packages.updates.iter().map(|name| format!("{name}\n\n")).collect()
+pub(super) fn preview_dnf(node: &Node, with_version: bool) -> String {
+    let mut text = String::new();
+    for name in &node.packages.updates {
+        let (_, new) = versions(node, name);
+        let release = new.split('-').next().unwrap_or_default();
+        text += &if with_version { format!("{name} {release}\n\n") } else { format!("{name}\n\n") };
+    }
+    text
 }
 
 /// Installs all updates that dnf would install, without those that its command line excludes, and returns its output.
@@ -79,11 +97,18 @@ pub(super) async fn wait_for_upgrade(process: &Process) -> Result<(), Killed> {
 }
 
 /// Marks the updates as installed, except for some. If one of them is a kernel, writes it to /boot.
-fn install_updates(node: &mut Node, except: &[&str]) -> Vec<String> {
+pub(super) fn install_updates(node: &mut Node, except: &[&str]) -> Vec<String> {
     let names: Vec<_> =
         node.packages.updates.extract_if(.., |name| !except.contains(&name.as_str())).collect();
     if names.iter().any(|name| name.starts_with("linux-image") || name.starts_with("kernel")) {
         node.install_kernel();
+    }
+
+    for name in &names {
+        if node.packages.others.contains_key(name) {
+            let (_, new) = versions(node, name);
+            node.packages.others.insert(name.clone(), new);
+        }
     }
     names
 }

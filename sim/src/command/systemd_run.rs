@@ -9,7 +9,8 @@ use crate::node::process::Process;
 use crate::world::{TransientUnit, UnitState};
 
 /// The programs that a unit finds without a path. A host of etcd also has its tools.
-const PROGRAMS: &str = "apt-get crictl ctr curl dnf dpkg echo env false kubeadm sh sleep systemctl true";
+const PROGRAMS: &str =
+    "apt-get crictl ctr curl dnf dpkg echo env false kubeadm sh sleep systemctl true zypper";
 
 /// The value of `PATH` in a unit.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin";

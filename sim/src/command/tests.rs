@@ -78,6 +78,7 @@ impl TestCluster {
         match manager {
             crate::shape::PackageManager::Apt => self.succeeds(node, UPDATE).await,
             crate::shape::PackageManager::Dnf => self.succeeds(node, MAKECACHE).await,
+            crate::shape::PackageManager::Zypper => self.succeeds(node, "zypper -n refresh").await,
         };
     }
 

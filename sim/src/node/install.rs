@@ -35,6 +35,15 @@ const ROCKY_OS_RELEASE: &str = indoc! {r#"
     PRETTY_NAME="Rocky Linux 9.5 (Blue Onyx)"
 "#};
 
+const SLES_OS_RELEASE: &str = indoc! {r#"
+    NAME="SLES"
+    VERSION="15-SP6"
+    VERSION_ID="15.6"
+    PRETTY_NAME="SUSE Linux Enterprise Server 15 SP6"
+    ID="sles"
+    ID_LIKE="suse"
+"#};
+
 /// The role of a host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -95,7 +104,11 @@ impl Node {
         let release = match self.packages.manager {
             PackageManager::Apt => DEBIAN_OS_RELEASE,
             PackageManager::Dnf => ROCKY_OS_RELEASE,
+            PackageManager::Zypper => SLES_OS_RELEASE,
         };
+        if self.packages.manager == PackageManager::Dnf {
+            self.files.write("/sys/fs/selinux/enforce", "1", 0o644);
+        }
         self.machine_id = self.random.hex(32);
         self.files.write("/etc/os-release", release, 0o644);
         self.files.write("/proc/sys/kernel/osrelease", format!("{KERNEL}\n"), 0o444);

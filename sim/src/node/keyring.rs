@@ -61,7 +61,7 @@ pub(crate) fn release_key() -> String {
 pub(crate) fn trust(node: &mut Node, key: &[u8]) {
     match node.packages.manager {
         PackageManager::Apt => node.files.write(KEYRING, key, 0o644),
-        PackageManager::Dnf => node.files.write(IMPORTED, armored(key), 0o644),
+        PackageManager::Dnf | PackageManager::Zypper => node.files.write(IMPORTED, armored(key), 0o644),
     }
 }
 

@@ -117,7 +117,7 @@ impl Provider {
 }
 
 /// A package manager.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PackageManager {
     /// apt, on Debian and Ubuntu.
@@ -125,6 +125,8 @@ pub enum PackageManager {
     Apt,
     /// dnf, on Fedora, RHEL and similar systems.
     Dnf,
+    /// zypper, on SLES and openSUSE Leap.
+    Zypper,
 }
 
 /// The way in which a cluster was installed.

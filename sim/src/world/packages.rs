@@ -16,6 +16,8 @@ use crate::shape::PackageManager;
 const APT_LIST: &str = "/etc/apt/sources.list.d/kubernetes.list";
 /// The file that defines the Kubernetes repository for dnf.
 const DNF_REPO: &str = "/etc/yum.repos.d/kubernetes.repo";
+/// The same for zypper.
+const ZYPPER_REPO: &str = "/etc/zypp/repos.d/kubernetes.repo";
 /// The Kubernetes packages, sorted by name.
 pub(crate) const NAMES: [&str; 3] = ["kubeadm", "kubectl", "kubelet"];
 /// The package of the container runtime.
@@ -30,7 +32,7 @@ pub struct Packages {
     pub installed: IndexMap<String, Release>,
     /// The other packages that the user has installed, with their versions.
     pub others: BTreeMap<String, String>,
-    /// The packages that `apt-mark` holds.
+    /// The packages that `apt-mark` holds, or that zypper locks.
     pub held: BTreeSet<String>,
     /// The packages that dnf's versionlock keeps, with their locked versions.
     pub locked: BTreeMap<String, Release>,
@@ -49,10 +51,10 @@ pub struct Packages {
 }
 
 impl Packages {
-    /// Returns the packages of a node, all with the same version. With apt they are held, as the
+    /// Returns the packages of a node, all with the same version. With apt and zypper they are held, as the
     /// documentation of kubeadm recommends.
     pub fn new(manager: PackageManager, release: Release) -> Packages {
-        let held = NAMES.iter().filter(|_| manager == PackageManager::Apt).map(|n| n.to_string()).collect();
+        let held = NAMES.iter().filter(|_| manager != PackageManager::Dnf).map(|n| n.to_string()).collect();
         let installed = NAMES.iter().map(|n| (n.to_string(), release)).collect();
         let others = BTreeMap::from([(CONTAINERD.to_string(), "1.7.27-1".to_string())]);
         Packages { installed, others, held, index: Some(release.minor), ..Packages::empty(manager) }
@@ -116,7 +118,7 @@ impl Packages {
     /// Splits `postgresql-16=16.10-1` for apt, and `postgresql-server-16.10` for dnf, into the name and the version.
     fn split<'w>(&self, word: &'w str) -> (&'w str, Option<&'w str>) {
         let at = match self.manager {
-            PackageManager::Apt => word.find('='),
+            PackageManager::Apt | PackageManager::Zypper => word.find('='),
             PackageManager::Dnf => {
                 word.as_bytes().windows(2).position(|pair| matches!(pair, [b'-', b'0'..=b'9']))
             }
@@ -130,6 +132,7 @@ impl Packages {
         let (library, kernel) = match manager {
             PackageManager::Apt => ("libssl3", "linux-image-6.1.0-40-amd64"),
             PackageManager::Dnf => ("openssl-libs", "kernel-core"),
+            PackageManager::Zypper => ("libopenssl3", "kernel-default"),
         };
         let names = [library, "openssl", kernel];
         names[..if index.is_multiple_of(2) { 3 } else { 2 }].iter().map(|name| name.to_string()).collect()
@@ -164,6 +167,9 @@ impl Packages {
         match self.manager {
             PackageManager::Apt => format!("/var/cache/apt/archives/{name}_{}_amd64.deb", release.deb()),
             PackageManager::Dnf => format!("{DNF_CACHE}/{name}-{}.x86_64.rpm", release.rpm()),
+            PackageManager::Zypper => {
+                format!("/var/cache/zypp/packages/kubernetes/x86_64/{name}-{}.x86_64.rpm", release.rpm())
+            }
         }
     }
 }
@@ -185,6 +191,7 @@ impl Repository {
         let (folder, endings): (_, &[&str]) = match manager {
             PackageManager::Apt => ("/etc/apt", &[".list", ".sources"]),
             PackageManager::Dnf => ("/etc/yum.repos.d", &[".repo"]),
+            PackageManager::Zypper => ("/etc/zypp/repos.d", &[".repo"]),
         };
         let mut paths =
             files.under(folder).filter(|path| endings.iter().any(|ending| path.ends_with(ending)));
@@ -237,6 +244,8 @@ impl Repository {
         match manager {
             PackageManager::Apt => (APT_LIST, apt_repository(&base)),
             PackageManager::Dnf => (DNF_REPO, dnf_repository(&base)),
+            // zypper ignores its `exclude`.
+            PackageManager::Zypper => (ZYPPER_REPO, dnf_repository(&base)),
         }
     }
 }

@@ -35,7 +35,7 @@ async fn check_host(cx: &Context, host: Host) -> Result<Findings> {
     let mut findings = Findings::default();
     for name in units(&host) {
         let path = path_of(&host, name).await?;
-        binary::unowned(&host, &path).await?;
+        crate::packages::unowned(&host, &path).await?;
         let binary = release(cx, &host, name, path)?;
         binary::reaches(&host, &binary.address, "kubernetes").await?;
         // `check flags` reads all settings of a kubelet.

@@ -180,11 +180,7 @@ impl<'c> File<'c> {
     /// Replaces the file by another one in the same folder.
     async fn put(&self, part: &str) -> Result<()> {
         self.change(["mv", "-f", "-T", part, self.path]).await?;
-        if self.host.packages() == Some(PackageManager::Dnf) {
-            // With SELinux, programs can only read a file that has the right label for its path.
-            self.change(["restorecon", self.path]).await?;
-        }
-        Ok(())
+        self.host.relabel(&[self.path]).await
     }
 }
 

@@ -126,27 +126,6 @@ pub(crate) async fn of_unit(host: &Host, unit: &str, name: &str) -> Result<Strin
     Err(Failure::last(format!("{} has no unit {unit} that runs {name}", host.name)).with_hint(hint))
 }
 
-/// Checks that no package owns a binary. Otherwise the next update of that package would restore the old version and restart the unit.
-pub async fn unowned(host: &Host, path: &str) -> Result<()> {
-    let (argv, is_rpm) = match host.packages() {
-        Some(PackageManager::Apt) => (["dpkg", "-S", path], false),
-        // SLES also has rpm, although its package manager is a different one.
-        Some(PackageManager::Dnf) | None => (["rpm", "-qf", path], true),
-    };
-    let output = host.run(Command::read(argv)).await?;
-    let said = output.stdout.trim();
-    if !output.ok() || said.is_empty() {
-        return Ok(());
-    }
-    // The output is `rke2-common-1.33.4~rke2r1-0.el9.x86_64` for rpm and `kubelet: /usr/bin/kubelet` for dpkg.
-    let package = if is_rpm { said } else { said.split(':').next().unwrap_or(said) };
-    Err(Failure::last(format!(
-        "{path} on {} belongs to the package {package}, whose next update would undo the upgrade",
-        host.name
-    ))
-    .with_hint("upgrade this cluster by its packages; kup replaces only binaries that no package owns"))
-}
-
 /// Returns the CPU architecture of a host, as releases name it.
 pub fn arch(host: &Host) -> &str {
     match host.node.as_ref().map(|node| node.arch.as_str()) {
@@ -234,11 +213,7 @@ async fn replace_all(host: &Host, binaries: &[Binary]) -> Result<Progress> {
 pub(crate) async fn swap(host: &Host, new: &str, path: &str) -> Result<()> {
     host.change(&["ln", "-f", path, &previous(path)]).await?;
     host.change(&["mv", "-f", new, path]).await?;
-    if host.packages() == Some(PackageManager::Dnf) {
-        // With SELinux, systemd can only start a file that has the right label for its path.
-        host.change(&["restorecon", "-F", path]).await?;
-    }
-    Ok(())
+    host.relabel(&["-F", path]).await
 }
 
 /// Checks that a download has the hash and the version of its release, and makes it executable. Returns its path.

@@ -178,12 +178,8 @@ pub(crate) async fn of_pod(host: &Host, pod: &str, container: &str) -> Result<Op
 
 /// Returns the failure for a missing container client, with the package to install.
 pub(crate) fn no_client(host: &Host) -> Failure {
-    let install = match host.packages() {
-        Some(PackageManager::Dnf) => "dnf install --disableexcludes=kubernetes cri-tools",
-        Some(PackageManager::Apt) | None => "apt-get install cri-tools",
-    };
     Failure::last(format!("{} has neither `crictl` nor `ctr`: kup cannot see its containers", host.name))
-        .with_hint(format!("run `{install}` there: the repository of kubeadm has it"))
+        .with_hint("install the package cri-tools there, from the repository of kubeadm; dnf needs `--disableexcludes=kubernetes`")
 }
 
 #[cfg(test)]

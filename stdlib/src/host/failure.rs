@@ -95,9 +95,11 @@ pub(crate) fn expect_work(what: &str, output: &Output) -> Result<()> {
 }
 
 /// Returns the ID of the process that holds the package lock, and its name if it is known: apt
-/// writes `held by process 7 (apt-get)`, dpkg `another process with pid 7`.
+/// writes `held by process 7 (apt-get)`, dpkg `another process with pid 7`, and zypper `application with pid 7 (zypper)`.
 pub(crate) fn holder(said: &str) -> Option<(&str, &str)> {
-    let (_, rest) = said.split_once("held by process ").or_else(|| said.split_once("process with pid "))?;
+    let (_, rest) = ["held by process ", "process with pid ", "application with pid "]
+        .into_iter()
+        .find_map(|words| said.split_once(words))?;
     let end = rest.find(|c: char| !c.is_ascii_digit()).unwrap_or(rest.len());
     let name = rest[end..].strip_prefix(" (").and_then(|rest| rest.split_once(')'));
     (end > 0).then(|| (&rest[..end], name.map_or("", |(name, _)| name)))

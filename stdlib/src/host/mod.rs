@@ -25,6 +25,7 @@ pub(crate) mod pod_volume;
 pub(crate) mod quote;
 pub mod rancher;
 mod search_path;
+mod selinux;
 pub mod systemd;
 pub(crate) mod unit_log;
 pub mod windows;

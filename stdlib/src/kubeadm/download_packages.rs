@@ -44,9 +44,9 @@ impl Action for DownloadPackages {
         }
         host.expect_room(&["/var/cache"], SIZE, &format!("the packages of {version}")).await?;
         if package_repository::fetches(cx) {
-            let repository = Repository::expect(&host, packages.manager).await?;
+            let repository = Repository::expect(&packages).await?;
             let repository = repository.pointed_at(version.minor(), package_repository::base(cx)?);
-            let key = TrustedKey::find(&host, packages.manager, &repository).await?;
+            let key = TrustedKey::find(&packages, &repository).await?;
             if let Some(key) = key.filter(|key| key.is_old(cx)) {
                 key.fetch(cx).await?;
             }
@@ -88,7 +88,7 @@ async fn missing(packages: &Packages<'_>, version: &Version) -> Result<Vec<Strin
 
 /// Evaluates the output of an ended download.
 async fn ended(cx: &Context, host: &Host, output: &Output) -> Result<Progress> {
-    if output.ok() {
+    if Packages::of(host).await?.is_success(output) {
         return Ok(Progress::Done(Value::None));
     }
     let Some(why) = why_postponed(cx, host, &failure::said(output)).await? else {

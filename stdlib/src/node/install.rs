@@ -1,17 +1,9 @@
-//! `install`: installs Kubernetes packages of one version, and always restores their holds afterwards.
-//!
-//! apt removes the hold of a package when it is installed. kup therefore writes the names of the
-//! held packages to a file on the node first, and deletes the file after it has restored the holds. A step also takes over its
-//! packages from the files of earlier runs.
+//! `install`: installs Kubernetes packages of one version, with their holds. Its undo also restarts the kubelet.
 
-use crate::host::FOLDER;
-use crate::host::background::Unit;
 use crate::node::restart_kubelet;
-use crate::packages::holds::{self, HoldNote};
-use crate::packages::{InstallMode, Package, Packages, checked_name, kubernetes};
+use crate::packages::installation::{self, Before, Undone};
+use crate::packages::{Package, Packages, checked_name, kubernetes};
 use crate::verb::*;
-
-const WHAT: &str = "the installation";
 
 pub(crate) struct Install;
 
@@ -22,18 +14,12 @@ impl Action for Install {
         let names = names(cx)?;
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
-        let installed = packages.installed(&names).await?;
-        let notes = notes_of(cx, &host, &names).await?;
         let fits = |package: &Package| package.is_at(&version);
-        if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
+        let Some(before) = Before::read_unless(cx, &packages, &names, fits).await? else {
             return Ok(done(format!("{} at {version}", names.join(", "))));
-        }
-        let mut held = packages.held(&names).await?;
-        for name in notes.iter().flat_map(|note| &note.packages) {
-            if names.contains(name) && !held.contains(name) {
-                held.push(name.clone());
-            }
-        }
+        };
+
+        let installed = &before.installed;
         let mut now: Vec<String> = installed
             .iter()
             .map(|p| kubernetes(&p.version).map_or_else(|| p.version.clone(), |v| v.to_string()))
@@ -46,105 +32,29 @@ impl Action for Install {
         if !lower && args::is(cx, "down", "only") && !installed.iter().all(fits) {
             return Ok(done(format!("{} not newer than {version}", names.join(", "))));
         }
-        let lower = Value::Bool(lower);
-        let packages = to_value(&installed);
-        let mut before = record([("lower", lower), ("packages", packages), ("held", texts(&held))]);
-        if notes.iter().any(|note| note.path != held_file(cx)) {
-            before = with_fields(&before, [("takes_over", Value::Bool(true))]);
-        }
-        Ok(needs_with(now.join(", "), version.to_string(), before))
+        Ok(needs_with(now.join(", "), version.to_string(), before.state(lower)))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
-        let version = args::version(cx, "version")?;
-        let names = names(cx)?;
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
-        let held = read_texts(before.get("held"));
-        let exact = resolve(&packages, &names, &version).await?;
-        let started = |unit: Value| {
-            let handle = with_fields(&unit, [("packages", to_value(&exact)), ("held", texts(&held))]);
-            Ok(background::started(cx, &handle, &host, WHAT))
-        };
-        if let Some(unit) = background::find_if_long(cx, &host).await? {
-            return started(unit);
-        }
-        if !held.is_empty() {
-            holds::write(&host, &held_file(cx), &held).await?;
-        }
-        if before.get("takes_over").is_some() {
-            take_over(cx, &host, &held).await?;
-        }
-        let command = packages.install(&exact, modes(before).0).await?;
-        let command = if cx.long { host.with_proxies(command).await? } else { command };
-        let begun = async {
-            packages.unhold(&held).await?;
-            if cx.long {
-                background::begin(cx, &host, &command).await.map(Ok)
-            } else {
-                host.run(command).await.map(Err)
-            }
-        };
-        match begun.await {
-            Ok(Ok(unit)) => started(unit),
-            Ok(Err(output)) => ended(cx, &host, &exact, &held, &output).await,
-            Err(failure) => {
-                // If this also fails, the file on the node still has the names of the packages to hold.
-                hold_again(cx, &packages, &held).await.ok();
-                Err(failure)
-            }
-        }
+        let exact = resolve(&packages, &names(cx)?, &args::version(cx, "version")?).await?;
+        installation::start(cx, &packages, &exact, before).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let host = Host::of(cx)?;
-        let held = read_texts(handle.get("held"));
-        match background::poll(cx, &host, handle, WHAT).await {
-            Ok(Unit::Ended(output)) => {
-                ended(cx, &host, &from_value(handle.get("packages")), &held, &output).await
-            }
-            Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
-            Err(failure) => {
-                let packages = Packages::of(&host).await?;
-                hold_again(cx, &packages, &held).await.ok();
-                Err(failure)
-            }
-        }
+        installation::poll(cx, handle).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
-        let mut packages = Packages::of(&host).await?;
-        let old = from_value(before.get("packages"));
-        let held = read_texts(before.get("held"));
-        let names: Vec<String> = old.iter().map(|package| package.name.clone()).collect();
-        if old.is_empty() {
-            // No package was installed before. An additional package does no harm, so it stays.
-            return Ok(());
-        }
-        let is_old = packages.installed(&names).await? == old;
-        if is_old {
-            hold_again(cx, &packages, &held).await?;
-        } else {
-            let available = packages.available(&names).await?;
-            // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
-            if !old.iter().all(|package| available.contains(package))
-                && let Some(version) = old.first().and_then(|package| kubernetes(&package.version))
-                && !packages.use_other(version.minor(), packages.base_for(&version).await?.as_deref()).await?
-            {
-                packages.update().await?;
-            }
-            let command = packages.install(&old, modes(before).1).await?;
-            packages.unhold(&held).await?;
-            let installed = host.ask(command).await;
-            hold_again(cx, &packages, &held).await?;
-            installed?;
-        }
+        let Undone { old, was_old } = installation::undo(cx, Packages::of(&host).await?, before).await?;
+
         let Some(kubelet) = old.iter().find(|package| package.name == "kubelet") else { return Ok(()) };
         let back_to = kubernetes(&kubelet.version);
         let new = args::version(cx, "version")?;
         // After an interrupted undo, the packages are the old ones, but the new kubelet may still be running.
-        if is_old
+        if was_old
             && (back_to.as_ref() == Some(&new) || !restart_kubelet::reports_version(cx, &host, &new).await)
         {
             return Ok(());
@@ -175,83 +85,8 @@ async fn resolve(packages: &Packages<'_>, names: &[String], version: &Version) -
     packages.resolve(names, version).await?.ok_or_else(|| packages.lacks(names, version).with_hint(hint))
 }
 
-/// Returns the direction of the installation, and that of its undo.
-fn modes(before: &Value) -> (InstallMode, InstallMode) {
-    match before.get("lower") {
-        Some(Value::Bool(true)) => (InstallMode::Downgrade, InstallMode::Upgrade),
-        _ => (InstallMode::Upgrade, InstallMode::Downgrade),
-    }
-}
-
-/// Evaluates an installation that has ended, and restores the holds.
-async fn ended(
-    cx: &Context,
-    host: &Host,
-    exact: &[Package],
-    held: &[String],
-    output: &Output,
-) -> Result<Progress> {
-    let packages = Packages::of(host).await?;
-    if !output.ok() {
-        let failure = packages.failed(WHAT, output).await?;
-        hold_again(cx, &packages, held).await.ok();
-        return Err(failure);
-    }
-    hold_again(cx, &packages, held).await?;
-    let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
-    let installed = packages.installed(&names).await?;
-    if installed != exact {
-        return Err(Failure::last(format!("the packages were installed, but {} has others", host.name))
-            .with_hint("something else installs packages on this node"));
-    }
-    Ok(Progress::Done(to_value(exact)))
-}
-
-/// Returns the files of all runs that name one of these packages.
-async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
-    // The sudo rules of an older kup may not allow `ls`.
-    let own = || vec![background::step_file(cx, holds::ENDING)];
-    let files = host.files("-A", FOLDER).await.unwrap_or_else(|_| own());
-    let mut notes = holds::read(host, &files).await?;
-    notes.retain(|note| note.packages.iter().any(|name| names.contains(name)));
-    Ok(notes)
-}
-
-/// Removes packages from the files of other steps. The file of this step must have them already.
-async fn take_over(cx: &Context, host: &Host, held: &[String]) -> Result<()> {
-    for mut note in notes_of(cx, host, held).await? {
-        if note.path != held_file(cx) {
-            note.packages.retain(|name| !held.contains(name));
-            holds::write(host, &note.path, &note.packages).await?;
-        }
-    }
-    Ok(())
-}
-
-/// Restores the holds, and deletes the file on the node.
-async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<()> {
-    if held.is_empty() {
-        return Ok(());
-    }
-    packages.hold(held).await?;
-    packages.host.change(&["rm", "-f", &held_file(cx)]).await
-}
-
-/// Returns the path of the file on the node with the packages to hold. It is not in /run, so that it survives a reboot.
-fn held_file(cx: &Context) -> String {
-    format!("{FOLDER}/{}", background::step_file(cx, holds::ENDING))
-}
-
 fn names(cx: &Context) -> Result<Vec<String>> {
     args::words(cx, "packages")?.iter().map(|name| checked_name(name)).collect()
-}
-
-fn to_value(packages: &[Package]) -> Value {
-    text_fields(packages.iter().map(|package| (&package.name, &package.version)))
-}
-
-fn from_value(value: Option<&Value>) -> Vec<Package> {
-    read_fields(value).map(|(name, version)| Package { name, version }).collect()
 }
 
 #[cfg(test)]

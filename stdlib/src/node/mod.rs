@@ -3,6 +3,8 @@
 use runtime::action::{Verb, verb};
 
 use crate::applications::recovery::WaitApplications;
+use crate::node::package_repository::PackageRepository;
+use crate::packages::Project;
 use crate::packages::files::{self, BySource};
 
 pub(crate) mod cordon;
@@ -29,8 +31,9 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("unmark workers", old_workers::UnmarkWorkers),
         verb(
             "package repository",
-            BySource { packages: package_repository::PackageRepository, files: files::SetSource },
+            BySource { packages: PackageRepository(Project::Kubernetes), files: files::SetSource },
         ),
+        verb("crio repository", PackageRepository(Project::CriO)),
         verb("install", BySource { packages: install::Install, files: install_files::Install }),
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),

@@ -1,30 +1,35 @@
 //! `package repository`: changes a node's Kubernetes package repository to a minor release, and optionally to a
 //! mirror. The community has a separate repository for each minor release, so this file must be changed on every node
 //! for each minor upgrade. All repositories share one signing key, which expires from time to time. kup can download
-//! the current key.
+//! the current key. `crio repository` does the same for CRI-O, whose repositories have the same layout.
 
-use crate::packages::repository::{Repository, core};
+use crate::packages::repository::Repository;
 use crate::packages::trusted_key::TrustedKey;
-use crate::packages::{KUBERNETES, Packages, kubernetes, old_repository};
+use crate::packages::{Packages, Project, kubernetes, old_repository};
 use crate::verb::*;
 
-pub(crate) struct PackageRepository;
+/// The verb for the repository of a project.
+pub(crate) struct PackageRepository(pub(crate) Project);
 
 #[async_trait]
 impl Action for PackageRepository {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let minor = args::minor(cx, "minor")?;
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        if self.0 == Project::CriO && !has_crio(&host).await? {
+            return Ok(done(format!("{} does not run CRI-O from the package cri-o", host.name)));
+        }
+
+        let packages = Packages::of(&host).await?.of_project(self.0);
         let base = base(cx)?;
-        let file = Repository::expect(&host, packages.manager).await?;
+        let file = Repository::expect(&packages).await?;
         if args::is(cx, "down", "only") && file.minors().last().is_some_and(|newest| *newest < minor) {
             return Ok(done(format!("{} names a release before {minor}", file.path)));
         }
 
-        let stale = fetches(cx)
-            && TrustedKey::find(&host, packages.manager, &file).await?.is_some_and(|key| key.is_old(cx));
-        if file.pointed_at(minor, base) == file && !stale && has(&packages, minor).await? {
+        let stale =
+            fetches(cx) && TrustedKey::find(&packages, &file).await?.is_some_and(|key| key.is_old(cx));
+        if file.pointed_at(minor, base) == file && !stale && has(&packages, self.0, minor).await? {
             return Ok(done(format!("{} names {minor}", file.path)));
         }
         Ok(needs_with(old_repository::minors(&file), minor.to_string(), old_repository::state(cx, file)))
@@ -32,10 +37,11 @@ impl Action for PackageRepository {
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let packages = Packages::of(&host).await?;
+        let packages = Packages::of(&host).await?.of_project(self.0);
         let minor = args::minor(cx, "minor")?;
         let base = base(cx)?;
-        let old = old_repository::keep(&host, before, |file| file.pointed_at(minor, base) == *file).await?;
+        let old =
+            old_repository::keep(&host, self.0, before, |file| file.pointed_at(minor, base) == *file).await?;
         let Err(failure) = switch(cx, &packages, &old).await else {
             return Ok(Progress::Done(Value::Text(old.path)));
         };
@@ -46,9 +52,19 @@ impl Action for PackageRepository {
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
-        old_repository::read(&host, before).await?.write(&host).await?;
-        Packages::of(&host).await?.update().await
+        old_repository::read(&host, self.0, before).await?.write(&host).await?;
+        Packages::of(&host).await?.of_project(self.0).update().await
     }
+}
+
+/// Returns whether the runtime of a node is CRI-O from its package.
+async fn has_crio(host: &Host) -> Result<bool> {
+    // A node whose runtime is down reports `://Unknown`, so only another name is evidence.
+    let runtime = host.node.as_ref().and_then(|node| node.runtime.split("://").next()).unwrap_or_default();
+    if host.packages().is_none() || !matches!(runtime, "" | "cri-o") {
+        return Ok(false);
+    }
+    Ok(!Packages::of(host).await?.installed(&Project::CriO.packages()).await?.is_empty())
 }
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
@@ -57,17 +73,17 @@ async fn switch(cx: &Context, packages: &Packages<'_>, old: &Repository) -> Resu
     let minor = args::minor(cx, "minor")?;
     let new = old.pointed_at(minor, base(cx)?);
     if fetches(cx)
-        && let Some(key) = TrustedKey::find(host, packages.manager, &new).await?
+        && let Some(key) = TrustedKey::find(packages, &new).await?
     {
         key.fetch(cx).await?;
     }
     new.write(host).await?;
     // `download packages` may have already read the index.
-    if !fetches(cx) && has(packages, minor).await? {
+    if !fetches(cx) && has(packages, new.project, minor).await? {
         return Ok(());
     }
     packages.update().await?;
-    if has(packages, minor).await? {
+    if has(packages, new.project, minor).await? {
         return Ok(());
     }
     Err(Failure::last(format!("the repository has no packages of {minor}"))
@@ -81,7 +97,7 @@ pub(crate) fn base(cx: &Context) -> Result<Option<&str>> {
         matches!(scheme, "http" | "https" | "file") && !rest.is_empty() && !base.contains(char::is_whitespace)
     });
     let short = base.trim_end_matches('/');
-    if plain && core(short) == Some(short.len()) {
+    if plain && Project::Kubernetes.end_in(short) == Some(short.len()) {
         return Ok(Some(short));
     }
     Err(Failure::last(format!("`{base}` is not the address of a mirror of the Kubernetes packages"))
@@ -94,8 +110,8 @@ pub(crate) fn fetches(cx: &Context) -> bool {
 }
 
 /// Returns whether the index has packages of a minor release.
-async fn has(packages: &Packages<'_>, minor: Minor) -> Result<bool> {
-    let available = packages.available(&KUBERNETES.map(str::to_string)).await?;
+async fn has(packages: &Packages<'_>, project: Project, minor: Minor) -> Result<bool> {
+    let available = packages.available(&project.packages()).await?;
     Ok(available.iter().any(|package| kubernetes(&package.version).is_some_and(|v| v.minor() == minor)))
 }
 
@@ -105,6 +121,7 @@ mod tests {
     use crate::packages::signing_key::tests::{OTHER, OVER, RENEWED};
     use crate::testing::fixture::{Fixture, perform};
 
+    const VERB: PackageRepository = PackageRepository(Project::Kubernetes);
     const PATH: &str = "/etc/apt/sources.list.d/kubernetes.list";
     const OLD: &str = "# deb http://x/core:/stable:/v1.32/deb/ /\ndeb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\ndeb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
     const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
@@ -119,16 +136,15 @@ mod tests {
     async fn changes_only_the_kubernetes_address_and_undo_restores_the_file() {
         let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
         let cx = fixture.step(&[minor()]);
-        let Check::Needs { current: now, desired: then, undo_state: before } =
-            PackageRepository.check(&cx).await.unwrap()
+        let Check::Needs { current: now, desired: then, undo_state: before } = VERB.check(&cx).await.unwrap()
         else {
             panic!()
         };
         assert_eq!((now.as_str(), then.as_str()), ("v1.33", "v1.34"));
-        PackageRepository.start(&cx, &before).await.unwrap();
+        VERB.start(&cx, &before).await.unwrap();
         assert_eq!(fixture.content(PATH).unwrap(), OLD.replacen("/v1.33/", "/v1.34/", 1));
-        assert!(matches!(PackageRepository.check(&cx).await, Ok(Check::Done(_))));
-        PackageRepository.undo(&cx, &before).await.unwrap();
+        assert!(matches!(VERB.check(&cx).await, Ok(Check::Done(_))));
+        VERB.undo(&cx, &before).await.unwrap();
         assert_eq!(fixture.content(PATH).unwrap(), OLD);
     }
 
@@ -136,7 +152,7 @@ mod tests {
     async fn restores_the_file_if_the_new_repository_cannot_be_read() {
         let busy = "E: Failed to fetch https://pkgs.k8s.io/InRelease  503  Service Unavailable";
         let fixture = Fixture::default().file(PATH, OLD).says(LIST, "").ends(UPDATE, 100, "", busy);
-        let failure = perform(&PackageRepository, &fixture.step(&[minor()])).await.unwrap_err();
+        let failure = perform(&VERB, &fixture.step(&[minor()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Transient);
         assert_eq!(fixture.content(PATH).unwrap(), OLD);
     }
@@ -146,21 +162,19 @@ mod tests {
         let fixture = Fixture::default().file(PATH, OLD).says(LIST, NEW).says(UPDATE, "");
         let base = ("base", Value::Text("http://10.0.0.5/core:/stable:/".into()));
         let cx = fixture.step(&[minor(), base]);
-        let Check::Needs { undo_state: before, .. } = PackageRepository.check(&cx).await.unwrap() else {
-            panic!()
-        };
-        PackageRepository.start(&cx, &before).await.unwrap();
+        let Check::Needs { undo_state: before, .. } = VERB.check(&cx).await.unwrap() else { panic!() };
+        VERB.start(&cx, &before).await.unwrap();
         let new = OLD.replacen(
             "https://pkgs.k8s.io/core:/stable:/v1.33/",
             "http://10.0.0.5/core:/stable:/v1.34/",
             1,
         );
         assert_eq!(fixture.content(PATH).unwrap(), new);
-        assert!(matches!(PackageRepository.check(&cx).await, Ok(Check::Done(_))));
-        PackageRepository.undo(&cx, &before).await.unwrap();
+        assert!(matches!(VERB.check(&cx).await, Ok(Check::Done(_))));
+        VERB.undo(&cx, &before).await.unwrap();
         assert_eq!(fixture.content(PATH).unwrap(), OLD);
         let wrong = ("base", Value::Text("https://mirror.example/debian".into()));
-        let failure = PackageRepository.check(&fixture.step(&[minor(), wrong])).await.unwrap_err();
+        let failure = VERB.check(&fixture.step(&[minor(), wrong])).await.unwrap_err();
         assert!(failure.hint.contains("such as https://mirror.example/core:/stable:"), "{failure:?}");
     }
 
@@ -180,13 +194,13 @@ mod tests {
     async fn downloads_an_expired_key_before_it_reads_the_index() {
         let fixture = with_key(OVER, RENEWED);
         // The test clock is set to 2026.
-        perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap();
+        perform(&VERB, &fixture.step(&[minor(), fetch()])).await.unwrap();
         let sent = fixture.sent();
         assert!(
             sent.find(FETCH) < sent.find(UPDATE) && sent.contains(&format!("write {KEYRING} 644")),
             "{sent}"
         );
-        let again = PackageRepository.check(&fixture.step(&[minor(), fetch()])).await;
+        let again = VERB.check(&fixture.step(&[minor(), fetch()])).await;
         assert!(matches!(again, Ok(Check::Done(_))), "{again:?}");
     }
 
@@ -194,7 +208,7 @@ mod tests {
     async fn rejects_an_expired_or_invalid_key() {
         for (new, said) in [(OVER, "has expired, too"), ("<html>", "there is no key at https://")] {
             let fixture = with_key(OVER, new);
-            let failure = perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap_err();
+            let failure = perform(&VERB, &fixture.step(&[minor(), fetch()])).await.unwrap_err();
             assert!(failure.message.contains(said), "{failure:?}");
             assert_eq!(fixture.content(KEYRING).unwrap(), OVER);
         }
@@ -203,7 +217,7 @@ mod tests {
     #[tokio::test]
     async fn keeps_a_valid_key_if_the_repository_serves_its_expired_copy() {
         let fixture = with_key(RENEWED, OVER);
-        perform(&PackageRepository, &fixture.step(&[minor(), fetch()])).await.unwrap();
+        perform(&VERB, &fixture.step(&[minor(), fetch()])).await.unwrap();
         assert_eq!(fixture.content(KEYRING).unwrap(), RENEWED);
     }
 
@@ -214,8 +228,8 @@ mod tests {
             .file("/tmp/kup-key-v1.37", RENEWED);
         let mut cx = fixture.step(&[minor(), fetch()]);
         std::sync::Arc::make_mut(&mut cx.inventory).releases.releases = vec!["v1.37.3".parse().unwrap()];
-        perform(&PackageRepository, &cx).await.unwrap();
-        let again = PackageRepository.check(&cx).await;
+        perform(&VERB, &cx).await.unwrap();
+        let again = VERB.check(&cx).await;
         assert!(matches!(again, Ok(Check::Done(_))), "{again:?}");
     }
 
@@ -225,7 +239,7 @@ mod tests {
         for (new, taken) in [(RENEWED, true), (OTHER, false)] {
             let fixture = with_key(OVER, new).says(&plain, "");
             let base = ("base", Value::Text("http://mirror/core:/stable:".into()));
-            let done = perform(&PackageRepository, &fixture.step(&[minor(), base, fetch()])).await;
+            let done = perform(&VERB, &fixture.step(&[minor(), base, fetch()])).await;
             assert_eq!(done.is_ok(), taken, "{done:?}");
             assert_eq!(fixture.sent().contains(&format!("write {KEYRING}")), taken);
         }
@@ -233,7 +247,7 @@ mod tests {
 
     #[tokio::test]
     async fn reports_a_node_without_a_repository_file() {
-        let failure = PackageRepository.check(&Fixture::default().step(&[minor()])).await.unwrap_err();
+        let failure = VERB.check(&Fixture::default().step(&[minor()])).await.unwrap_err();
         assert_eq!(failure.class, Class::Final);
     }
 
@@ -243,15 +257,15 @@ mod tests {
         let fixture = Fixture::default().file(PATH, &old).says(LIST, NEW).says(UPDATE, "");
         let fixture = fixture.says(&format!("stat -L -c %a {PATH}"), "640\n");
         let cx = fixture.step(&[minor(), ("base", Value::Text("http://mirror/core:/stable:".into()))]);
-        let Check::Needs { undo_state, .. } = PackageRepository.check(&cx).await.unwrap() else { panic!() };
+        let Check::Needs { undo_state, .. } = VERB.check(&cx).await.unwrap() else { panic!() };
         assert!(!undo_state.to_string().contains("hunter2"), "{undo_state}");
         // An undo can come before the first change, and a step can start twice.
-        PackageRepository.undo(&cx, &undo_state).await.unwrap();
+        VERB.undo(&cx, &undo_state).await.unwrap();
         for _ in 0..2 {
-            PackageRepository.start(&cx, &undo_state).await.unwrap();
+            VERB.start(&cx, &undo_state).await.unwrap();
             assert!(fixture.content(PATH).unwrap().contains("] http://mirror/core:/stable:/v1.34/"));
         }
-        PackageRepository.undo(&cx, &undo_state).await.unwrap();
+        VERB.undo(&cx, &undo_state).await.unwrap();
         assert_eq!(fixture.content(PATH).unwrap(), old);
         let sent = fixture.sent();
         assert!(sent.contains(&format!("write {PATH} 640")) && !sent.contains(" 644"), "{sent}");

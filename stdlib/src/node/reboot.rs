@@ -8,17 +8,11 @@ use runtime::port::ShellError;
 
 use crate::health;
 use crate::host::FOLDER;
-use crate::packages::numbers;
+use crate::packages::needs_reboot;
 use crate::verb::*;
 
 /// The file with the ID of the current boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-
-/// The file with the version of the running kernel.
-const RELEASE: &str = "/proc/sys/kernel/osrelease";
-
-/// The file that Debian packages create when they need a reboot.
-const REBOOT_REQUIRED: &str = "/var/run/reboot-required";
 
 /// How often the node is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
@@ -34,7 +28,7 @@ impl Action for Reboot {
         if asked.as_deref().is_some_and(|before| before.trim() != boot) {
             return Ok(done(format!("{} was rebooted", host.name)));
         }
-        if asked.is_none() && !args::is_true(cx, "always") && !is_wanted(&host).await? {
+        if asked.is_none() && !args::is_true(cx, "always") && !needs_reboot(&host).await? {
             let name = &host.name;
             return Ok(done(format!("nothing on {name} asks for a reboot; `always=true` reboots it anyway")));
         }
@@ -83,52 +77,6 @@ impl Action for Reboot {
     }
 }
 
-/// Returns whether the installed packages need a reboot.
-pub(crate) async fn is_wanted(host: &Host) -> Result<bool> {
-    if host.packages() != Some(PackageManager::Dnf) {
-        let asks = host.run(Command::read(["test", "-e", REBOOT_REQUIRED])).await?.ok();
-        return Ok(asks || has_newer_kernel(host, |_, _| true).await?);
-    }
-    let mut output = host.run(Command::read(["needs-restarting", "-r"]).as_root()).await?;
-    if failure::is_missing(&output) {
-        // dnf5 has only the command, and accepts `-r` too.
-        output = host.run(Command::read(["dnf", "needs-restarting", "-r"]).as_root()).await?;
-    }
-    match output.code {
-        // Its list of packages does not have all kernels, for example `kernel6.12` of Amazon Linux.
-        0 => has_newer_kernel(host, is_same_series).await,
-        // sudo and dnf also end with 1 after an error.
-        1 if output.stdout.contains("Reboot is required") => Ok(true),
-        _ => {
-            let failure = failure::classify("needs-restarting -r", &output);
-            let hint = "install dnf-utils on the node (with dnf5: dnf5-plugins), or say `always=true`";
-            Err(if failure.hint.is_empty() { failure.with_hint(hint) } else { failure })
-        }
-    }
-}
-
-/// Returns whether two kernels have the same minor version and variant. With dnf, a node does not boot another series only because
-/// it is installed, so it would be rebooted in every run.
-fn is_same_series(one: &str, other: &str) -> bool {
-    let series = |kernel: &str| {
-        let letters: String = kernel.chars().filter(char::is_ascii_alphabetic).collect();
-        (numbers(kernel).into_iter().take(2).collect::<Vec<u64>>(), letters)
-    };
-    series(one) == series(other)
-}
-
-/// Returns whether /boot has a newer kernel than the running one. Debian packages themselves do not
-/// report this: only unattended-upgrades and Ubuntu's notifier do. `replaces` says whether a kernel replaces another one.
-async fn has_newer_kernel(host: &Host, replaces: fn(&str, &str) -> bool) -> Result<bool> {
-    let running = host.read(RELEASE).await?.unwrap_or_default();
-    let boot = host.run(Command::read(["ls", "-A", "/boot"])).await?.stdout;
-    let mut kernels = boot.lines().filter_map(|file| file.strip_prefix("vmlinuz-"));
-    // A container runs the kernel of its host, regardless of the kernels that are installed in it.
-    let is_its_own = kernels.clone().any(|kernel| kernel == running.trim());
-    let is_newer = |kernel| replaces(kernel, running.trim()) && numbers(kernel) > numbers(running.trim());
-    Ok(is_its_own && kernels.any(is_newer))
-}
-
 async fn boot_id(host: &Host) -> Result<String> {
     let text = host.read(BOOT_ID).await?;
     text.map(|text| text.trim().to_string())
@@ -142,6 +90,7 @@ fn marker(cx: &Context) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::packages::kernels::RELEASE;
     use crate::testing::fixture::{self, Fixture, perform};
 
     const MARKER: &str = "/var/lib/kup/r1-a2906e1d50.boot";

@@ -1,12 +1,29 @@
 //! Lists the available updates for the operating system of a node. It lists Kubernetes packages
-//! separately, because only `install` may change their version.
+//! separately, because only `install` may change their version. So it does with a new minor version of the container runtime, which can
+//! need other steps before it, or another configuration (containerd/containerd#12727).
 
-use crate::packages::{KUBERNETES, Packages, is_rancher, numbers, words_of};
+use crate::finding::RUNTIME;
+use crate::packages::{KUBERNETES, Package, Packages, dnf, is_rancher};
 use crate::verb::*;
 
-/// The names of kernel packages on distributions with dnf.
-const RPM_KERNELS: [&str; 6] =
-    ["kernel", "kernel-core", "kernel-rt", "kernel-rt-core", "kernel-uek", "kernel-uek-core"];
+/// The names of kernel packages on distributions with rpm.
+const RPM_KERNELS: [&str; 9] = [
+    "kernel",
+    "kernel-azure",
+    "kernel-core",
+    "kernel-default",
+    "kernel-default-base",
+    "kernel-rt",
+    "kernel-rt-core",
+    "kernel-uek",
+    "kernel-uek-core",
+];
+
+const RUNTIMES: [&str; 4] = ["containerd.io", "containerd", "cri-o", "docker-ce"];
+
+fn is_runtime(name: &str) -> bool {
+    RUNTIMES.contains(&name)
+}
 
 /// Returns whether a node has Amazon Linux, whose repositories are locked to one release.
 /// <https://docs.aws.amazon.com/linux/al2023/ug/deterministic-upgrades-usage.html>
@@ -27,11 +44,7 @@ pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Fi
     if !is_locked(host) || args::optional_text(cx, "release").is_some() {
         return Ok(None);
     }
-    // It prints a command for each newer release.
-    let output = host.run(Command::read(["dnf", "check-release-update"]).as_root()).await?;
-    let words = output.stdout.split_whitespace().chain(output.stderr.split_whitespace());
-    let newest = words.filter_map(|word| word.strip_prefix("--releasever=")).max_by_key(|one| numbers(one));
-    Ok(newest.map(|newest| {
+    Ok(dnf::newer_amazon_release(host).await?.map(|newest| {
         let text = format!(
             "{} is locked to its release of Amazon Linux, and does not get the updates of {newest}",
             host.name
@@ -47,35 +60,46 @@ pub(crate) struct Updates {
     pub(crate) own: Vec<String>,
     /// Kubernetes packages that are not held.
     pub(crate) kubernetes: Vec<String>,
+    /// The packages of runtimes whose update has another minor version.
+    pub(crate) runtimes: Vec<NewMinor>,
+}
+
+/// An update that would change the minor version of a container runtime.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct NewMinor {
+    pub(crate) installed: Package,
+    update: Package,
+}
+
+impl NewMinor {
+    /// Returns the versions for a message: `containerd.io from 1.7.27 to 2.2.0`.
+    pub(super) fn text(&self) -> String {
+        let to = if self.update.version.is_empty() { "an unknown version" } else { self.update.release() };
+        format!("{} from {} to {}", self.installed.name, self.installed.release(), failure::printable(to))
+    }
+
+    /// Returns the warning that an upgrade of the system leaves it out.
+    pub(super) fn left_out(&self, node: &str) -> Finding {
+        let text = format!("kup leaves out the update of {}, which is another minor version", self.text());
+        let hint = "upgrade the runtime separately with std/containerd, or with the setting `container_runtime` of an upgrade of Kubernetes";
+        RUNTIME.on(node, text).with_hint(hint)
+    }
 }
 
 impl Updates {
     /// Lists the available updates, according to the node's package index.
     pub(crate) async fn of(packages: &Packages<'_>) -> Result<Updates> {
-        let host = packages.host;
-        let mut names: Vec<String> = match packages.manager {
-            // The same options as in `os upgrade`: it may install new packages, such as a kernel, but never removes any.
-            PackageManager::Apt => {
-                let argv = ["apt-get", "-s", "-q", "--with-new-pkgs", "upgrade", "-o", "APT::Color=0"];
-                host.ask(Command::read(argv).as_root()).await?.lines().filter_map(to_install).collect()
-            }
-            // `check-update` wraps long lines and prints more than names.
-            PackageManager::Dnf => {
-                let argv = ["dnf", "-q", "repoquery", "--upgrades", "--qf", "%{name}\\n"];
-                let argv = argv.into_iter().chain(packages.options.iter().map(String::as_str));
-                words_of(&host.ask(Command::read(argv).as_root()).await?)
-            }
-        };
-        if packages.manager == PackageManager::Dnf && !names.is_empty() {
-            // Versionlock applies to upgrades, but not to queries (dnf-versionlock(8)).
-            let locks = packages.locks().await?;
-            names.retain(|name| locks.iter().all(|lock| lock.name != *name));
-        }
+        let all = packages.updates().await?;
+        let mut names: Vec<String> = all.iter().map(|update| update.name.clone()).collect();
         names.sort();
         names.dedup();
+
+        let runtimes = new_minors(packages, &names, &all).await?;
+        names.retain(|name| runtimes.iter().all(|runtime| runtime.installed.name != *name));
+
         let is_kubernetes = |name: &String| KUBERNETES.contains(&name.as_str()) || is_rancher(name);
         let (kubernetes, own) = names.into_iter().partition(is_kubernetes);
-        Ok(Updates { own, kubernetes })
+        Ok(Updates { own, kubernetes, runtimes })
     }
 
     /// Returns whether there is a kernel update.
@@ -94,10 +118,21 @@ impl Updates {
     }
 }
 
-/// Parses a line such as `Inst openssl [3.0.15-1] (3.0.17-1 Debian-Security:12/stable-security
-/// [amd64])`. A package of another architecture has a name such as `libc6:i386`.
-fn to_install(line: &str) -> Option<String> {
-    line.strip_prefix("Inst ")?.split([' ', ':']).next().map(str::to_string)
+/// Returns the updates of runtimes that do not certainly keep the minor version. `updates` has the newest ones first.
+async fn new_minors(packages: &Packages<'_>, names: &[String], updates: &[Package]) -> Result<Vec<NewMinor>> {
+    let runtimes: Vec<String> = names.iter().filter(|name| is_runtime(name)).cloned().collect();
+    let mut found = Vec::new();
+    if runtimes.is_empty() {
+        return Ok(found);
+    }
+
+    for installed in packages.installed(&runtimes).await? {
+        let Some(update) = updates.iter().find(|update| update.name == installed.name) else { continue };
+        if update.minor().is_none() || update.minor() != installed.minor() {
+            found.push(NewMinor { installed, update: update.clone() });
+        }
+    }
+    Ok(found)
 }
 
 #[cfg(test)]
@@ -133,7 +168,7 @@ mod tests {
             ("", vec![], false),
         ] {
             let fixture = Fixture::default()
-                .says("dnf -q repoquery --upgrades --qf %{name}\\n", said)
+                .says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", said)
                 .says("dnf -q versionlock list --disablerepo=*", "kernel-0:5.14.0-503.el9.*\n");
             let mut cx = fixture.step(&[]);
             fixture::node(&mut cx).packages = Some(PackageManager::Dnf);

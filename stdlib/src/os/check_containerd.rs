@@ -121,7 +121,7 @@ fn release_of(package: &Package) -> &str {
 }
 
 async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obstacle>> {
-    let mut packages = Packages::of(&host).await?;
+    let packages = Packages::of(&host).await?;
     let names = [package.to_string()];
     let Some(installed) = packages.installed(&names).await?.pop() else {
         return Ok(Some(Obstacle::NoPackage));
@@ -131,19 +131,15 @@ async fn obstacle(host: Host, package: &str, release: &str) -> Result<Option<Obs
         return Ok(None);
     }
     if !packages.held(&names).await?.is_empty() {
-        return Ok(Some(Obstacle::Held(match packages.manager {
-            PackageManager::Apt => "apt-mark unhold",
-            PackageManager::Dnf => "dnf versionlock delete",
-        })));
+        return Ok(Some(Obstacle::Held("apt-mark unhold")));
     }
     let has_it = |all: &[Package]| all.iter().any(|one| release_of(one) == release);
     let mut available = packages.available(&names).await?;
-    if !has_it(&available) && packages.manager == PackageManager::Dnf {
-        packages.options.push("--refresh".to_string());
-        available = packages.available(&names).await?;
+    if !has_it(&available) {
+        available = packages.available_fresh(&names).await?;
     }
     if has_it(&available) {
-        let is_older = packages.manager == PackageManager::Apt && numbers(release) < numbers(now);
+        let is_older = packages.format() == "deb" && numbers(release) < numbers(now);
         return Ok(is_older.then(|| Obstacle::Newer(now.to_string())));
     }
     let mut known: Vec<String> = available.iter().map(|one| release_of(one).to_string()).collect();

@@ -1,36 +1,43 @@
-//! Finds the packages of Kubernetes that an upgrade of the operating system would change, because nothing holds them. An unplanned
-//! update of a kubelet may violate the version skew policy and break the node.
+//! Finds the packages that an upgrade of the operating system must not change, and that nothing holds. An unplanned update of a
+//! kubelet may violate the version skew policy and break the node, and so may a new minor version of its runtime.
 
 use crate::finding::UNHELD_PACKAGES;
-use crate::host::rancher;
 use crate::os::available_updates::{self, Updates};
-use crate::packages::{KUBERNETES, Packages, is_rancher, offered, words_of};
+use crate::packages::{KUBERNETES, Packages, is_rancher};
 use crate::verb::*;
 
-/// Returns the packages of Kubernetes with updates: those that the command can leave out, and the others.
-pub(super) async fn with_updates(
+/// Returns the packages that the command of the upgrade must leave out, or the finding that prevents it. kup cannot tell a script
+/// to leave out a package.
+pub(super) fn to_leave_out(
     cx: &Context,
     packages: &Packages<'_>,
-) -> Result<(Vec<String>, Vec<String>)> {
-    // dnf can exclude packages for a single command. apt has no such option, and neither has a script.
-    let can_except = packages.manager == PackageManager::Dnf && args::optional_text(cx, "script").is_none();
-    let kubernetes = Updates::of(packages).await?.kubernetes;
-    Ok(kubernetes.into_iter().partition(|name| can_except && is_rancher(name)))
+    updates: &Updates,
+) -> Result<Vec<String>, Box<Finding>> {
+    let has_script = args::optional_text(cx, "script").is_some();
+    let (mut except, loose): (Vec<String>, Vec<String>) =
+        updates.kubernetes.iter().cloned().partition(|name| !has_script && is_rancher(name));
+    if !loose.is_empty() {
+        return Err(Box::new(would_change(packages, &loose)));
+    }
+
+    for runtime in &updates.runtimes {
+        let name = runtime.installed.name.clone();
+        if has_script {
+            let text = format!("the script could bring {}, which is another minor version", runtime.text());
+            return Err(Box::new(
+                UNHELD_PACKAGES.on(&packages.host.name, text).with_hint(packages.how_to_hold(&[name])),
+            ));
+        }
+        except.push(name);
+    }
+    Ok(except)
 }
 
-/// Returns the finding for packages that would change.
-pub(super) fn would_change(node: &str, manager: PackageManager, loose: &[String]) -> Finding {
+/// Returns the finding for packages of Kubernetes that would change.
+fn would_change(packages: &Packages<'_>, loose: &[String]) -> Finding {
     let text =
         format!("it would bring {} to another version, too, because nothing holds them", loose.join(", "));
-    UNHELD_PACKAGES.on(node, text).with_hint(hint(manager, loose))
-}
-
-fn hint(manager: PackageManager, loose: &[String]) -> String {
-    let names = loose.join(" ");
-    match manager {
-        PackageManager::Apt => format!("hold them there: apt-mark hold {names}"),
-        PackageManager::Dnf => format!("exclude them in the file of their repository there: exclude={names}"),
-    }
+    UNHELD_PACKAGES.on(&packages.host.name, text).with_hint(packages.how_to_hold(loose))
 }
 
 /// Checks a node before the run. `cx` has the arguments of its `os upgrade`. With `changes_repository`, the node has the packages of
@@ -42,40 +49,29 @@ pub(crate) async fn check(cx: &Context, node: &Node, changes_repository: bool) -
     }
     let host = Host::named(cx, node);
     let packages = available_updates::packages(cx, &host).await?;
-    let unheld = unheld(&packages).await?;
-    if unheld.is_empty() && rancher::distribution(node).is_none() {
+    let installed = packages.installed(&KUBERNETES.map(String::from)).await?;
+    let unheld = packages.unprotected(installed.into_iter().map(|package| package.name).collect()).await?;
+    if changes_repository && !unheld.is_empty() {
+        findings.refuse(would_change(&packages, &unheld));
         return Ok(findings);
     }
 
-    let loose = if changes_repository { unheld.clone() } else { with_updates(cx, &packages).await?.1 };
-    if !loose.is_empty() {
-        findings.refuse(would_change(&node.name, packages.manager, &loose));
-    } else if !unheld.is_empty() {
+    let updates = Updates::of(&packages).await?;
+    if let Err(finding) = to_leave_out(cx, &packages, &updates) {
+        findings.refuse(*finding);
+        return Ok(findings);
+    }
+
+    for runtime in &updates.runtimes {
+        findings.warn(runtime.left_out(&node.name));
+    }
+    if !unheld.is_empty() {
         // The run reads the package index again.
         let text = format!(
             "nothing holds {}, so it stops after the drain if they have an update",
             unheld.join(", ")
         );
-        findings.warn(UNHELD_PACKAGES.on(&node.name, text).with_hint(hint(packages.manager, &unheld)));
+        findings.warn(UNHELD_PACKAGES.on(&node.name, text).with_hint(packages.how_to_hold(&unheld)));
     }
     Ok(findings)
-}
-
-/// Returns the installed packages of Kubernetes that are neither held nor excluded.
-async fn unheld(packages: &Packages<'_>) -> Result<Vec<String>> {
-    let installed = packages.installed(&KUBERNETES.map(String::from)).await?;
-    let mut names: Vec<String> = installed.into_iter().map(|package| package.name).collect();
-    if names.is_empty() {
-        return Ok(names);
-    }
-    let held = packages.held(&names).await?;
-    names.retain(|name| !held.contains(name));
-
-    if packages.manager == PackageManager::Dnf && !names.is_empty() {
-        // dnf offers no version of an excluded package, in whichever file the exclude is.
-        let list = Command::read([words_of("dnf -q list --showduplicates"), names.clone()].concat());
-        let said = packages.host.run(list.as_root()).await?.stdout;
-        names.retain(|name| offered(&said).any(|(other, _)| other == name));
-    }
-    Ok(names)
 }

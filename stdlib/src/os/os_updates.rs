@@ -1,7 +1,7 @@
 //! `os updates`: returns how many operating system packages of a node have updates, and whether it needs a reboot.
 
-use crate::node::reboot;
 use crate::os::available_updates::{self, Updates};
+use crate::packages::needs_reboot;
 use crate::verb::*;
 
 pub(crate) struct OsUpdates;
@@ -17,7 +17,7 @@ impl Action for OsUpdates {
         let packages = available_updates::packages(cx, &host).await?;
         packages.update_all().await?;
         let updates = Updates::of(&packages).await?;
-        let reboot = reboot::is_wanted(&host).await?;
+        let reboot = needs_reboot(&host).await?;
         let wanted = Value::Bool(reboot || !updates.own.is_empty());
         let more = [("reboot", Value::Bool(reboot)), ("wanted", wanted)];
         Ok(Progress::Done(with_fields(&updates.record(), more)))

@@ -1,10 +1,10 @@
-//! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages.
+//! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages, and no runtime to another
+//! minor version.
 
 use crate::commands::run_script;
-use crate::node::reboot;
 use crate::os::available_updates::{self, Updates};
 use crate::os::holds;
-use crate::packages::Packages;
+use crate::packages::{Packages, needs_reboot};
 use crate::verb::*;
 
 const WHAT: &str = "the upgrade";
@@ -16,19 +16,22 @@ impl Action for OsUpgrade {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let updates = Updates::of(&available_updates::packages(cx, &host).await?).await?;
-        let locked = available_updates::newer_release(cx, &host).await?;
+        let mut warnings = Vec::from_iter(available_updates::newer_release(cx, &host).await?);
+        warnings.extend(updates.runtimes.iter().map(|runtime| runtime.left_out(&host.name)));
         if updates.own.is_empty() {
-            let mut findings = Findings::default();
-            findings.warnings.extend(locked);
+            let findings = Findings { warnings, ..Findings::default() };
             let summary = format!("no package of {} waits for an update", host.name);
             return findings.conclude(summary, "").map(Check::Done);
         }
         if args::optional_text(cx, "script").is_some() {
             run_script::read(cx, "script").await?;
         }
-        // A step with work has no warnings, so the plan shows this one with the change.
-        let but = locked.map(|locked| format!(", but {}. To do: {}", locked.text, locked.hint));
-        let desired = format!("up to date{}", but.unwrap_or_default());
+
+        // A step with work has no warnings, so the plan shows them with the change.
+        let mut desired = "up to date".to_string();
+        for warning in warnings {
+            desired += &format!(", but {}. To do: {}", warning.text, warning.hint);
+        }
         Ok(needs_with(count(updates.own.len(), "old package"), desired, updates.record()))
     }
 
@@ -39,14 +42,15 @@ impl Action for OsUpgrade {
             return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
         }
         let script = args::optional_text(cx, "script");
-        let (except, loose) = holds::with_updates(cx, &packages).await?;
-        if !loose.is_empty() {
-            let Finding { text, hint, .. } = holds::would_change(&host.name, packages.manager, &loose);
-            return Err(Failure::last(text).with_hint(hint));
-        }
+        let updates = Updates::of(&packages).await?;
+        let except = match holds::to_leave_out(cx, &packages, &updates) {
+            Ok(except) => except,
+            Err(finding) => return Err(Failure::last(finding.text.clone()).with_hint(finding.hint.clone())),
+        };
+
         let command = match script {
             Some(_) => Command::change(run_script::bring(cx, &host, "script").await?),
-            None => packages.upgrade(&except),
+            None => packages.upgrade(&except).await?,
         };
         if cx.long {
             let unit = background::begin(cx, &host, &host.with_proxies(command).await?).await?;
@@ -76,12 +80,11 @@ pub(super) async fn check_script(cx: &Context) -> Result<String> {
 
 /// Evaluates an upgrade that has ended.
 async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Result<Progress> {
-    if !output.ok() {
-        return Err(packages.failed(WHAT, output).await?);
-    }
+    packages.expect(WHAT, output).await?;
+
     // A new kernel needs a reboot, even if nothing on the node reports it.
     let kernel = before.get("kernel") == Some(&Value::Bool(true));
-    let reboot = kernel || reboot::is_wanted(packages.host).await?;
+    let reboot = kernel || needs_reboot(packages.host).await?;
     Ok(Progress::Done(with_fields(before, [("reboot", Value::Bool(reboot))])))
 }
 
@@ -138,7 +141,8 @@ mod tests {
     async fn does_nothing_without_updates() {
         let check = OsUpgrade.check(&Fixture::default().says(ASK, "").step(&[])).await;
         assert_eq!(check, Ok(Check::Done("no package of n1 waits for an update".into())));
-        let mut cx = Fixture::default().says("dnf -q repoquery --upgrades --qf %{name}\\n", "").step(&[]);
+        let mut cx =
+            Fixture::default().says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", "").step(&[]);
         fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
         assert!(matches!(OsUpgrade.check(&cx).await, Ok(Check::Done(_))));
     }
@@ -155,7 +159,7 @@ mod tests {
         );
         assert_eq!(failure.hint, "hold them there: apt-mark hold kubelet");
         assert!(!fixture.sent().contains(UPGRADE));
-        let asks = "dnf -q repoquery --upgrades --qf %{name}\\n";
+        let asks = "dnf -q repoquery --upgrades --qf %{name} %{version}\\n";
         let locks = "dnf -q versionlock list --disablerepo=*";
         let mut cx = Fixture::default().says(asks, "kubelet\nopenssl\n").says(locks, "").step(&[]);
         fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
@@ -168,7 +172,7 @@ mod tests {
         let said = "openssl\nrke2-agent\nrke2-common\nk3s-selinux\n";
         let upgrade = "dnf -y upgrade --exclude=k3s-selinux --exclude=rke2-agent --exclude=rke2-common";
         let fixture = Fixture::default()
-            .says("dnf -q repoquery --upgrades --qf %{name}\\n", said)
+            .says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", said)
             .says("dnf -q versionlock list --disablerepo=*", "")
             .says(upgrade, "Complete!\n")
             .ends("needs-restarting -r", 0, "", "");
@@ -177,8 +181,11 @@ mod tests {
         let given = perform(&OsUpgrade, &cx).await.unwrap();
         assert_eq!(given.get("packages"), Some(&Value::Number(1)));
         let apt = Fixture::default().says(ASK, &format!("{OPENSSL}Inst k3s [1] (2 x [amd64])\n"));
-        let failure = perform(&OsUpgrade, &apt.step(&[])).await.unwrap_err();
-        assert_eq!(failure.hint, "hold them there: apt-mark hold k3s");
+        let query = r"dpkg-query -W -f=${Package} ${Version} ${db:Status-Status}\n k3s";
+        let upgrade = format!("{UPGRADE} k3s=1");
+        let apt = apt.says(query, "k3s 1 installed\n").says(&upgrade, "").says(REBOOT, "");
+        perform(&OsUpgrade, &apt.step(&[])).await.unwrap();
+        assert!(apt.sent().contains(&upgrade));
     }
 
     #[tokio::test]
@@ -240,7 +247,7 @@ mod tests {
 
     #[tokio::test]
     async fn amazon_linux_gets_its_updates_from_the_release_that_the_step_names() {
-        let asks = "dnf -q repoquery --upgrades --qf %{name}\\n";
+        let asks = "dnf -q repoquery --upgrades --qf %{name} %{version}\\n";
         let upgrade = "dnf -y upgrade --releasever=latest";
         let newer = "dnf upgrade --releasever=2023.9.20251208\n  dnf upgrade --releasever=2023.12.20261012\n";
         let fixture = Fixture::default()
@@ -271,7 +278,7 @@ mod tests {
     #[tokio::test]
     async fn a_locked_release_is_reported_although_other_updates_wait() {
         let fixture = Fixture::default()
-            .says("dnf -q repoquery --upgrades --qf %{name}\\n", "openssl\n")
+            .says("dnf -q repoquery --upgrades --qf %{name} %{version}\\n", "openssl\n")
             .says("dnf -q versionlock list --disablerepo=*", "")
             .ends("dnf check-release-update", 100, "", "dnf upgrade --releasever=2023.12.20261012\n");
         let mut cx = fixture.step(&[]);

@@ -11,9 +11,9 @@ unpack() {
     *.rpm)
       # apt keeps only verified packages in its cache, but dnf also keeps one with a bad signature.
       rpm --define '_pkgverify_level signature' --checksig "$file" >&2 || return
-      # Minimal installations have cpio, and no tar.
+      # Minimal installations have cpio, and no tar. SUSE has containerd in /usr/sbin.
       if command -v cpio > /dev/null; then
-        rpm2cpio "$file" | cpio -i --quiet --to-stdout "./usr/bin/$name"
+        rpm2cpio "$file" | cpio -i --quiet --to-stdout "./usr/bin/$name" "./usr/sbin/$name"
       else
         rpm2archive - < "$file" | tar -xzO "./usr/bin/$name"
       fi

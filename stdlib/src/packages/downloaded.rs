@@ -2,11 +2,8 @@
 //! tables, also if it is newer than they are.
 
 use crate::host::binary;
-use crate::packages::{Packages, files};
+use crate::packages::{Package, Packages, files};
 use crate::verb::*;
-
-/// The folders in which package managers store downloads: apt, dnf and dnf5.
-const CACHES: [&str; 3] = ["/var/cache/apt/archives", "/var/cache/dnf", "/var/cache/libdnf5"];
 
 /// The packages of one version in the cache of a package manager.
 pub(crate) struct Cache {
@@ -17,14 +14,17 @@ pub(crate) struct Cache {
 
 impl Cache {
     pub(crate) async fn read(packages: &Packages<'_>, version: &Version) -> Result<Cache> {
-        let between = match packages.manager {
-            PackageManager::Apt => '_',
-            PackageManager::Dnf => '-',
-        };
-        let after_name = format!("{between}{}-", version.bare().replace('-', "~"));
-        let pattern = format!("kube*{after_name}*");
+        Cache::search(packages, "kube*", &format!("{}-", version.bare().replace('-', "~"))).await
+    }
+
+    /// Finds the packages whose names match a pattern, and whose versions begin with `version`.
+    async fn search(packages: &Packages<'_>, names: &str, version: &str) -> Result<Cache> {
+        let conventions = packages.tool.conventions();
+        let after_name = conventions.format.in_file_name(version);
+        let pattern = format!("{names}{after_name}*");
+
         // `find` reports an error for caches that do not exist on this node, and still lists the others.
-        let find = ["find"].into_iter().chain(CACHES).chain(["-name", &pattern]);
+        let find = [&["find"][..], conventions.caches, &["-name", pattern.as_str()]].concat();
         let paths = packages.host.run(Command::read(find)).await?.stdout;
         Ok(Cache { paths, after_name })
     }
@@ -35,6 +35,12 @@ impl Cache {
         let mut complete = self.paths.lines().filter(|path| !path.contains("/partial/"));
         complete.find(|path| path.contains(&begins) && (path.ends_with(".deb") || path.ends_with(".rpm")))
     }
+}
+
+/// Returns the file of a package in the cache, if its download is complete.
+pub(crate) async fn file_of(packages: &Packages<'_>, package: &Package) -> Result<Option<String>> {
+    let cache = Cache::search(packages, &package.name, &package.version).await?;
+    Ok(cache.path(&package.name).map(str::to_string))
 }
 
 /// A program that a node has downloaded or installed.
@@ -55,6 +61,11 @@ pub(crate) enum Answer {
 }
 
 impl Downloaded {
+    /// Returns the program in the file of a package, or in a file of its own.
+    pub(crate) fn in_file(name: &'static str, file: impl Into<String>) -> Downloaded {
+        Downloaded { name, file: file.into() }
+    }
+
     /// Returns the program that other steps run on the node, in any version.
     pub(crate) fn installed(host: &Host, name: &'static str) -> Downloaded {
         let file = host.program(name).map_or_else(|| name.to_string(), |program| program.path.clone());
@@ -76,7 +87,7 @@ impl Downloaded {
             return Ok(None);
         }
         let Some(manager) = host.packages() else { return Ok(None) };
-        let packages = Packages { host, manager, options: Vec::new() };
+        let packages = Packages::with(host, manager);
         if let Some(path) = Cache::read(&packages, version).await?.path(name) {
             return Ok(Some(Downloaded { name, file: path.to_string() }));
         }

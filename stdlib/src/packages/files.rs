@@ -7,8 +7,7 @@
 //! install              PATH, PATH.previous     one rename replaces the program, and the old one stays for the way back
 //! ```
 
-use super::KUBERNETES;
-use super::repository::core;
+use super::{KUBERNETES, Project, unowned};
 use crate::host::binary::{self, Binary, RELEASES, version_of};
 use crate::verb::*;
 
@@ -65,7 +64,7 @@ fn given(cx: &Context) -> Result<Option<String>> {
         return Err(Failure::last("the address of the mirror contains a login").with_hint(hint));
     }
     let is_url = ["https://", "http://", "file:///"].iter().any(|scheme| address.starts_with(scheme));
-    if is_url && core(base).is_none() && !base.contains(char::is_whitespace) {
+    if is_url && Project::Kubernetes.end_in(base).is_none() && !base.contains(char::is_whitespace) {
         return Ok(Some(address.trim_end_matches('/').to_string()));
     }
     let hint = "this cluster has no packages of Kubernetes: write the part before /v1.34.2/bin/linux, such as \
@@ -148,7 +147,7 @@ async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
 pub(crate) async fn check(cx: &Context, host: &Host) -> Result<()> {
     let hint = "name another version, or a mirror or a folder on each node: `--set mirror=https://mirror.example/release`";
     for binary in missing(cx, host).await? {
-        binary::unowned(host, &binary.path).await?;
+        unowned(host, &binary.path).await?;
         for address in [&binary.address, &binary.hashes] {
             binary::reaches(host, address, "kubernetes").await.map_err(|failure| failure.with_hint(hint))?;
         }

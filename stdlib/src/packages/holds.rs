@@ -1,7 +1,7 @@
 //! The notes of released holds. Before `install` releases a hold, it writes the names of the packages to a file on the node,
 //! `RUN-STEP.held`. So each such file names holds that kup must restore, whichever run has written it.
 
-use super::{KUBERNETES, Packages};
+use super::Packages;
 use crate::host::FOLDER;
 use crate::verb::*;
 
@@ -25,10 +25,16 @@ pub(crate) async fn read(host: &Host, files: &[String]) -> Result<Vec<HoldNote>>
         let path = format!("{FOLDER}/{file}");
         let Some(text) = host.read(&path).await? else { continue };
         // A file on a node must not choose other words for a command.
-        let packages = text.lines().filter(|name| KUBERNETES.contains(name)).map(str::to_string).collect();
+        let packages = text.lines().filter(|name| is_name(name)).map(str::to_string).collect();
         notes.push(HoldNote { path, packages });
     }
     Ok(notes)
+}
+
+/// Returns whether a text is the name of a package, and neither an option nor a pattern.
+fn is_name(text: &str) -> bool {
+    let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+' | '_');
+    text.starts_with(|c: char| c.is_ascii_alphanumeric()) && text.chars().all(is_allowed)
 }
 
 /// Writes a note. Deletes it if it has no packages.

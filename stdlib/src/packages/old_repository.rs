@@ -1,6 +1,7 @@
 //! Keeps the old repository file of a node for an undo. The journal has its `path` and its `content`. If it may have a login,
 //! it stays on the node instead, and the journal has the path of this `copy` and the old `minors`.
 
+use super::Project;
 use super::repository::Repository;
 use crate::host::{FOLDER, hash};
 use crate::verb::*;
@@ -22,29 +23,30 @@ pub(crate) fn minors(file: &Repository) -> String {
 /// Makes the copy if the state needs one, and returns the old file. `is_new` recognizes the work of an earlier attempt.
 pub(crate) async fn keep(
     host: &Host,
+    project: Project,
     state: &Value,
     is_new: impl Fn(&Repository) -> bool,
 ) -> Result<Repository> {
     if let Ok(copy) = field(state, "copy") {
-        let now = current(host, state).await?;
+        let now = current(host, project, state).await?;
         if !is_new(&now) || host.read(copy).await?.is_none() {
             host.write_private(copy, &now.content).await?;
         }
     }
-    read(host, state).await
+    read(host, project, state).await
 }
 
 /// Returns the old file.
-pub(crate) async fn read(host: &Host, state: &Value) -> Result<Repository> {
+pub(crate) async fn read(host: &Host, project: Project, state: &Value) -> Result<Repository> {
     let path = field(state, "path")?.to_string();
     let Ok(copy) = field(state, "copy") else {
-        return Ok(Repository { path, content: field(state, "content")?.to_string() });
+        return Ok(Repository { project, path, content: field(state, "content")?.to_string() });
     };
     if let Some(content) = host.read(copy).await? {
-        return Ok(Repository { path, content });
+        return Ok(Repository { project, path, content });
     }
     // The step can have stopped before it made the copy.
-    let now = current(host, state).await?;
+    let now = current(host, project, state).await?;
     let old = field(state, "minors")?;
     if minors(&now) == old {
         return Ok(now);
@@ -53,11 +55,11 @@ pub(crate) async fn read(host: &Host, state: &Value) -> Result<Repository> {
         .with_hint(format!("change the address in {path} to {old} yourself")))
 }
 
-async fn current(host: &Host, state: &Value) -> Result<Repository> {
+async fn current(host: &Host, project: Project, state: &Value) -> Result<Repository> {
     let path = field(state, "path")?.to_string();
     let content =
         host.read(&path).await?.ok_or_else(|| Failure::last(format!("{} has no {path}", host.name)))?;
-    Ok(Repository { path, content })
+    Ok(Repository { project, path, content })
 }
 
 fn field<'v>(state: &'v Value, name: &str) -> Result<&'v str> {

@@ -1,12 +1,12 @@
-//! Recognizes a failure of apt or dnf that comes from the repository of another vendor. The advice for the repository of Kubernetes,
+//! Recognizes a failure of a package manager that comes from the repository of another vendor. The advice for the repository of Kubernetes,
 //! such as `key=fetch`, cannot help there.
 
-use crate::packages::repository;
+use super::Project;
 use crate::verb::*;
 
-/// The beginnings of the lines in which apt and dnf name the address of a repository that has failed.
-const ERRORS: [&str; 6] =
-    ["E: ", "W: ", "Err:", "- Status code", "- Curl error", "GPG Keys are configured as"];
+/// The beginnings of the lines in which apt, dnf and zypper name the address of a repository that has failed.
+const ERRORS: [&str; 7] =
+    ["E: ", "W: ", "Err:", "- Status code", "- Curl error", "GPG Keys are configured as", "["];
 
 /// The known failures whose hints are about the repository of Kubernetes, each with the advice for another one.
 const ADVICE: [(&str, &str); 3] = [
@@ -15,26 +15,29 @@ const ADVICE: [(&str, &str); 3] = [
     ("repository-gone", "correct its address"),
 ];
 
-/// Names the repository in a failure, unless it can be that of Kubernetes. `said` is the output of the command.
-pub(super) fn explain(failure: Failure, said: &str) -> Failure {
-    let Some((known, place)) = failure::known(said).zip(culprit(said)) else { return failure };
+/// Names the repository in a failure, unless it can be that of the project. `said` is the output of the command.
+pub(super) fn explain(project: Project, failure: Failure, said: &str) -> Failure {
+    // Without a project, the advice for Kubernetes is still only right for its repository.
+    let project = if project == Project::Other { Project::Kubernetes } else { project };
+    let Some((known, place)) = failure::known(said).zip(culprit(project, said)) else { return failure };
     let Some((_, advice)) = ADVICE.iter().find(|(name, _)| *name == known.name) else { return failure };
 
     let place = failure::printable(place);
-    let message = format!("{}: {place}, which is not the repository of Kubernetes", failure.message);
-    let hint =
-        format!("{advice}, or turn this repository off in /etc/apt/sources.list.d or /etc/yum.repos.d");
+    let message = format!("{}: {place}, which is not the repository of {}", failure.message, project.name());
+    let hint = format!(
+        "{advice}, or turn this repository off in /etc/apt/sources.list.d, /etc/yum.repos.d or /etc/zypp/repos.d"
+    );
     Failure { message, hint, ..failure }
 }
 
-/// Returns whether `apt-get update` has failed only for the repositories of others. It has then read that of Kubernetes.
-pub(super) fn explains_all(said: &str) -> bool {
+/// Returns whether `apt-get update` has failed only for the repositories of others. It has then read that of the project.
+pub(super) fn explains_all(project: Project, said: &str) -> bool {
     let is_explained = |line: &str| address(line).is_some() || line.starts_with("E: Some index files failed");
-    culprit(said).is_some() && said.lines().filter(|line| line.starts_with("E: ")).all(is_explained)
+    culprit(project, said).is_some() && said.lines().filter(|line| line.starts_with("E: ")).all(is_explained)
 }
 
-/// Returns the address of the first repository that has failed, unless one of them can be that of Kubernetes.
-fn culprit(said: &str) -> Option<&str> {
+/// Returns the address of the first repository that has failed, unless one of them can be that of the project.
+fn culprit(project: Project, said: &str) -> Option<&str> {
     let errors =
         said.lines().map(str::trim).filter(|line| ERRORS.iter().any(|start| line.starts_with(start)));
     // apt warns of many things that are no errors, such as the old place of a key.
@@ -44,12 +47,17 @@ fn culprit(said: &str) -> Option<&str> {
 
     // pkgs.k8s.io also has the packages of CRI-O.
     let is_own = |address: &&str| {
-        repository::core(address).is_some() || (address.contains("pkgs.k8s.io") && !address.contains("cri-o"))
+        let is_on_its_server = address.contains("pkgs.k8s.io") && !address.contains("cri-o");
+        project.end_in(address).is_some() || (project == Project::Kubernetes && is_on_its_server)
     };
     if addresses.iter().any(is_own) { None } else { addresses.first().copied() }
 }
 
 /// Returns the address of a server in a line. The path of a key on the node does not show whose key it is.
 fn address(line: &str) -> Option<&str> {
-    line.split([' ', '\'', ',']).find(|word| word.starts_with("http://") || word.starts_with("https://"))
+    let mut words = line.split([' ', '\'', ',', '|']);
+    // zypper writes `[ID|ADDRESS]`.
+    words
+        .find(|word| word.starts_with("http://") || word.starts_with("https://"))
+        .map(|word| word.trim_end_matches(']'))
 }

@@ -1,16 +1,19 @@
-//! Finds and edits the file on a node that configures the Kubernetes package repository. kup finds the repository by
+//! Finds and edits the file on a node that configures the package repository of a project. kup finds the repository by
 //! its URL, regardless of the file name. It understands the one-line and the deb822 format of apt (sources.list(5)),
-//! and the repository files of dnf (dnf.conf(5)).
+//! and the repository files of dnf (dnf.conf(5)) and zypper.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use super::tool::Conventions;
+use super::{Packages, Project};
 use crate::host::{try_together, words};
 use crate::verb::*;
 
-/// The file that configures the Kubernetes repository.
+/// The file that configures the repository of a project.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Repository {
+    pub(crate) project: Project,
     /// The path of the file.
     pub(crate) path: String,
     /// The whole content of the file.
@@ -18,10 +21,11 @@ pub(crate) struct Repository {
 }
 
 impl Repository {
-    /// Finds the Kubernetes repository that a node uses, or returns `None` if there is none. Fails
+    /// Finds the repository that a node uses, or returns `None` if there is none. Fails
     /// if several are enabled, because the next version could come from any of them.
-    pub(crate) async fn find(host: &Host, manager: PackageManager) -> Result<Option<Repository>> {
-        let files = files(host, manager).await?;
+    pub(super) async fn find(packages: &Packages<'_>) -> Result<Option<Repository>> {
+        let project = packages.project.name();
+        let files = files(packages).await?;
         let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
             files.iter().flat_map(|file| file.places(wanted)).collect()
         };
@@ -30,16 +34,16 @@ impl Repository {
         let (problem, hint) = match used.len() {
             0 if off.is_empty() => return Ok(None),
             0 => (
-                format!("has the package repository of Kubernetes switched off, in {}", off.join(" and ")),
+                format!("has the package repository of {project} switched off, in {}", off.join(" and ")),
                 "switch it on there; an upgrade of the operating system may have switched it off",
             ),
             1 => return Ok(files.into_iter().find(|file| !file.used().is_empty())),
             many => (
-                format!("names {many} package repositories of Kubernetes, in {}", used.join(" and ")),
+                format!("names {many} package repositories of {project}, in {}", used.join(" and ")),
                 "keep one of them and remove the others: kup points it at each minor in its turn",
             ),
         };
-        Err(Failure::last(format!("{} {problem}", host.name)).with_hint(hint))
+        Err(Failure::last(format!("{} {problem}", packages.host.name)).with_hint(hint))
     }
 
     /// Returns the path and the line of some entries, for messages.
@@ -49,18 +53,19 @@ impl Repository {
     }
 
     /// Finds the repository. Fails if there is none.
-    pub(crate) async fn expect(host: &Host, manager: PackageManager) -> Result<Repository> {
-        let Some(found) = Repository::find(host, manager).await? else {
-            let folder = folder(manager);
-            let text = format!("{} has no package repository of Kubernetes in {folder}", host.name);
-            let hint = "kup looks for addresses such as https://pkgs.k8s.io/core:/stable:/v1.34/deb/; set it up: kubernetes.io, \
-                 tasks/administer-cluster/kubeadm/change-package-repository";
+    pub(crate) async fn expect(packages: &Packages<'_>) -> Result<Repository> {
+        let name = &packages.host.name;
+        let (example, page) = packages.project.setup();
+        let Some(found) = packages.repository().await? else {
+            let folder = packages.tool.conventions().folder;
+            let text = format!("{name} has no package repository of {} in {folder}", packages.project.name());
+            let hint = format!("kup looks for addresses such as {example}; set it up: {page}");
             return Err(Failure::last(text).with_hint(hint));
         };
+
         if found.address().is_none() {
-            let text = format!("{} on {} names no minor release", found.path, host.name);
-            return Err(Failure::last(text)
-                .with_hint("kup edits addresses such as https://pkgs.k8s.io/core:/stable:/v1.34/deb/"));
+            let text = format!("{} on {name} names no minor release", found.path);
+            return Err(Failure::last(text).with_hint(format!("kup edits addresses such as {example}")));
         }
         Ok(found)
     }
@@ -85,22 +90,23 @@ impl Repository {
     /// Returns the address of the key in dnf's `gpgkey` up to the minor release, if it has one.
     pub(crate) fn key_base(&self) -> Option<&str> {
         let lines = self.used().lines().filter(|line| line.contains("gpgkey"));
-        lines.filter_map(UrlInLine::of).map(|address| address.base).next()
+        lines.filter_map(|line| UrlInLine::of(self.project, line)).map(|address| address.base).next()
     }
 
     /// Returns the URL of the repository up to the minor release, and the minor release: `https://pkgs.k8s.io/core:/stable:` and `v1.33`.
     pub(crate) fn address(&self) -> Option<(&str, Minor)> {
-        let address = self.used().lines().filter(|line| !line.contains("gpgkey")).find_map(UrlInLine::of)?;
+        let mut lines = self.used().lines().filter(|line| !line.contains("gpgkey"));
+        let address = lines.find_map(|line| UrlInLine::of(self.project, line))?;
         Some((address.base, address.minor))
     }
 
     /// Returns the minor releases in the URLs.
     pub(crate) fn minors(&self) -> Vec<Minor> {
-        let minors = self.used().lines().filter_map(|line| Some(UrlInLine::of(line)?.minor));
+        let minors = self.used().lines().filter_map(|line| Some(UrlInLine::of(self.project, line)?.minor));
         minors.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    /// Returns dnf's ID of the repository.
+    /// Returns the ID of the repository for dnf and zypper.
     pub(crate) fn id(&self) -> Option<&str> {
         self.used().lines().find_map(|line| line.trim().strip_prefix('[')?.split(']').next())
     }
@@ -125,7 +131,8 @@ impl Repository {
         let mut content = String::with_capacity(self.content.len() + 8);
         let mut at = 0;
         for line in self.content.split_inclusive('\n') {
-            let address = UrlInLine::of(line).filter(|_| used.iter().any(|range| range.contains(&at)));
+            let address =
+                UrlInLine::of(self.project, line).filter(|_| used.iter().any(|range| range.contains(&at)));
             content += &match address {
                 Some(UrlInLine { base: old, begins, ends, .. }) => {
                     format!("{}{}/{minor}{}", &line[..begins], base.unwrap_or(old), &line[ends..])
@@ -134,7 +141,7 @@ impl Repository {
             };
             at += line.len();
         }
-        Repository { path: self.path.clone(), content }
+        Repository { project: self.project, path: self.path.clone(), content }
     }
 
     /// Returns only the text of the enabled entry, for use in another file.
@@ -143,7 +150,7 @@ impl Repository {
         entry.map_or("", |entry| &self.content[entry.range])
     }
 
-    /// Returns the entries of the file that configure Kubernetes packages.
+    /// Returns the entries of the file that configure the packages of the project.
     fn entries(&self) -> Vec<Entry> {
         let form = Form::at(&self.path);
         let mut starts = vec![(0, 1)];
@@ -159,8 +166,10 @@ impl Repository {
         let ends = starts.iter().skip(1).map(|(at, _)| *at).chain([self.content.len()]);
         let entry = |((at, line), end): (&(usize, usize), usize)| {
             let text = &self.content[*at..end];
-            let mut named =
-                text.lines().filter(|line| core(line).is_some() && !line.contains("gpgkey")).peekable();
+            let mut named = text
+                .lines()
+                .filter(|line| self.project.end_in(line).is_some() && !line.contains("gpgkey"))
+                .peekable();
             named.peek()?;
             Some(Entry {
                 line: *line,
@@ -173,7 +182,7 @@ impl Repository {
     }
 }
 
-/// An entry that configures Kubernetes packages: a line, a deb822 stanza or a section.
+/// An entry that configures the packages of the project: a line, a deb822 stanza or a section.
 struct Entry {
     /// The number of its first line, starting at 1.
     line: usize,
@@ -191,7 +200,7 @@ enum Form {
     Lines,
     /// apt's deb822 format, with empty lines between the stanzas.
     Stanzas,
-    /// dnf's format, with a section for each repository.
+    /// The format of dnf and zypper, with a section for each repository.
     Sections,
 }
 
@@ -238,21 +247,11 @@ impl Form {
     }
 }
 
-/// Returns the folder with the repository files of a package manager.
-fn folder(manager: PackageManager) -> &'static str {
-    match manager {
-        PackageManager::Apt => "/etc/apt/sources.list.d",
-        PackageManager::Dnf => "/etc/yum.repos.d",
-    }
-}
-
 /// Reads all repository files of a package manager, in the order in which it reads them.
-async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>> {
-    let folder = folder(manager);
-    let (first, endings): (&[&str], &[&str]) = match manager {
-        PackageManager::Apt => (&["/etc/apt/sources.list"], &[".list", ".sources"]),
-        PackageManager::Dnf => (&[], &[".repo"]),
-    };
+async fn files(packages: &Packages<'_>) -> Result<Vec<Repository>> {
+    let host = packages.host;
+    let project = packages.project;
+    let Conventions { folder, endings, main_file, .. } = *packages.tool.conventions();
     let command = Command::read(["ls", "-A", folder]);
     let listed = host.run(command.clone()).await?;
     if !listed.ok() && !listed.stderr.contains("No such file") {
@@ -260,15 +259,15 @@ async fn files(host: &Host, manager: PackageManager) -> Result<Vec<Repository>> 
     }
     let is_read = |name: &&str| endings.iter().any(|ending| name.ends_with(ending)) && !name.starts_with('.');
     let names = listed.stdout.lines().filter(is_read).map(|name| format!("{folder}/{name}"));
-    let paths = first.iter().map(ToString::to_string).chain(names);
+    let paths = main_file.map(str::to_string).into_iter().chain(names);
     let reads = paths.map(|path| async move {
         let content = host.read(&path).await?;
-        Ok(content.map(|content| Repository { path, content }))
+        Ok(content.map(|content| Repository { project, path, content }))
     });
     Ok(try_together(reads.collect()).await?.into_iter().flatten().collect())
 }
 
-/// The URL of a Kubernetes repository in a line. `https://pkgs.k8s.io/core:/stable:/v1.33/deb/` has
+/// The URL of a repository in a line. `https://pkgs.k8s.io/core:/stable:/v1.33/deb/` has
 /// the base `https://pkgs.k8s.io/core:/stable:` and the minor release `v1.33`.
 struct UrlInLine<'a> {
     /// The part before the minor release, without a slash at its end.
@@ -281,11 +280,11 @@ struct UrlInLine<'a> {
 }
 
 impl<'a> UrlInLine<'a> {
-    fn of(line: &'a str) -> Option<UrlInLine<'a>> {
+    fn of(project: Project, line: &'a str) -> Option<UrlInLine<'a>> {
         if is_comment(line) {
             return None;
         }
-        let start = core(line)?;
+        let start = project.end_in(line)?;
         let length = line[start..].strip_prefix('/')?.find('/')? + 1;
         let minor = line[start + 1..start + length].strip_prefix('v')?.parse().ok()?;
         // A password can contain `=`, so the search begins at the scheme.
@@ -297,13 +296,6 @@ impl<'a> UrlInLine<'a> {
 
 fn is_comment(line: &str) -> bool {
     line.trim_start().starts_with(['#', ';'])
-}
-
-/// Returns the position after the part of a URL that identifies Kubernetes packages. A minor
-/// release alone is not enough, because other projects such as CRI-O also have it in their URLs.
-pub(crate) fn core(line: &str) -> Option<usize> {
-    const CORE: [&str; 4] = ["core:/stable:", "core:/prerelease:", "core/stable", "core/prerelease"];
-    CORE.iter().find_map(|core| Some(line.find(core)? + core.len()))
 }
 
 #[cfg(test)]
@@ -322,7 +314,8 @@ mod tests {
             files.iter().fold(Fixture::default(), |fixture, (path, content)| fixture.file(path, content));
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).packages = Some(manager);
-        Repository::find(&Host::of(&cx).unwrap(), manager).await
+        let host = Host::of(&cx).unwrap();
+        Packages::of(&host).await?.repository().await
     }
 
     #[tokio::test]

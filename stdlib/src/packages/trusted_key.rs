@@ -1,17 +1,16 @@
-//! The signing key that a node trusts for the Kubernetes packages: finds it, and replaces it before it expires. apt has it in a
-//! file. dnf imports it once into the database of rpm, and does not import a renewed copy (kubernetes/release#3840).
+//! The signing key that a node trusts for the packages of a project: finds it, and replaces it before it expires. apt has it in a
+//! file. dnf and zypper have it in the database of rpm, and dnf does not import a renewed copy (kubernetes/release#3840).
 
+use super::format::Format;
 use super::repository::Repository;
 use super::signing_key::Keyring;
-use super::{apt_login, numbers};
+use super::tool::Conventions;
+use super::{Packages, Project, apt, numbers};
 use crate::host::FOLDER;
 use crate::verb::*;
 
 /// How long before its expiry a key is reported and replaced. This is enough time for every node of a large cluster.
 pub(crate) const SOON: Duration = Duration::from_secs(30 * 24 * 3600);
-
-/// The name in the key of pkgs.k8s.io. rpm does not record which repository a key is from.
-const OWNER: &str = "isv:kubernetes ";
 
 /// The first rpm that verifies with Sequoia by default, which refuses an expired key. Older ones usually ignore the date.
 const STRICT_RPM: [u64; 2] = [4, 19];
@@ -23,6 +22,7 @@ pub(crate) struct TrustedKey<'a> {
     store: Store<'a>,
     /// `None` if the file is missing or cannot be parsed.
     keyring: Option<Keyring>,
+    imports_keys: bool,
 }
 
 enum Store<'a> {
@@ -40,28 +40,29 @@ struct Download {
 }
 
 impl<'a> TrustedKey<'a> {
-    /// Finds the keys. Returns `None` if the source of apt names no keyring, or if dnf has not imported the key yet.
+    /// Finds the keys. Returns `None` if the source of apt names no keyring, or if the package manager will import the key itself.
     pub(crate) async fn find(
-        host: &'a Host,
-        manager: PackageManager,
+        packages: &Packages<'a>,
         repository: &'a Repository,
     ) -> Result<Option<TrustedKey<'a>>> {
-        let (store, keyring) = match manager {
-            PackageManager::Apt => {
+        let host = packages.host;
+        let Conventions { format, imports_keys, .. } = *packages.tool.conventions();
+        let (store, keyring) = match format {
+            Format::Deb => {
                 let Some(path) = repository.keyring() else { return Ok(None) };
                 let bytes = host.shell.read(path).await.map_err(|error| failure::shell(&error))?;
                 (Store::File(path), bytes.as_deref().and_then(Keyring::read))
             }
-            PackageManager::Dnf => {
-                let keys = imported(host).await?;
+            Format::Rpm => {
+                let keys = imported(host, owner(repository)).await?;
                 let last = keys.iter().map(|(_, key)| key.clone()).max_by_key(end_of);
-                if last.is_none() {
+                if last.is_none() && imports_keys {
                     return Ok(None);
                 }
                 (Store::Rpm(keys), last)
             }
         };
-        Ok(Some(TrustedKey { host, repository, store, keyring }))
+        Ok(Some(TrustedKey { host, repository, store, keyring, imports_keys }))
     }
 
     /// Returns where the node has the keys, for messages.
@@ -95,7 +96,7 @@ impl<'a> TrustedKey<'a> {
     /// Downloads the key of the repository, and lets the node trust it.
     pub(crate) async fn fetch(&self, cx: &Context) -> Result<()> {
         // dnf itself imports the other key of a new repository.
-        if matches!(self.store, Store::Rpm(_)) && !self.is_old(cx) {
+        if self.imports_keys && !self.is_old(cx) {
             return Ok(());
         }
         match self.better_key(cx).await {
@@ -141,10 +142,11 @@ impl<'a> TrustedKey<'a> {
         }
         if !url.starts_with("https://") && !is_known {
             let place = self.place();
+            let origin = self.repository.project.origin();
             let text =
                 format!("the key at {url} differs from the one in {place}, and was downloaded without TLS");
             return Err(Failure::last(text)
-                .with_hint("compare it with https://pkgs.k8s.io, and copy it to the node yourself"));
+                .with_hint(format!("compare it with {origin}, and copy it to the node yourself")));
         }
         Ok(Some(new))
     }
@@ -154,7 +156,7 @@ impl<'a> TrustedKey<'a> {
         let (url, content) = match self.store {
             Store::File(_) => {
                 let url = format!("{base}/{minor}/deb/Release.key");
-                let content = apt_login::download(self.host, &url, &format!("kup-key-{minor}")).await?;
+                let content = apt::download(self.host, &url, &format!("kup-key-{minor}")).await?;
                 (url, content.map_err(|output| failure::classify("apt-helper download-file", &output)))
             }
             Store::Rpm(_) => {
@@ -184,7 +186,8 @@ impl<'a> TrustedKey<'a> {
             Store::Rpm(keys) => {
                 let file = format!("{FOLDER}/signing-key.asc");
                 host.write_private(&file, &String::from_utf8_lossy(&new.content)).await?;
-                // rpm ignores a key whose ID it has. If kup stops between the two commands, dnf imports the key itself.
+                // rpm ignores a key whose ID it has. If kup stops between the two commands, dnf imports the key itself, and
+                // for zypper the next attempt downloads it again.
                 for (name, _) in keys.iter().filter(|(_, key)| key.is_within(&new.keyring)) {
                     host.change(&["rpm", "--erase", "--allmatches", name]).await?;
                 }
@@ -195,13 +198,20 @@ impl<'a> TrustedKey<'a> {
     }
 }
 
-/// Returns the keys of Kubernetes in the database of rpm, with the names of their packages.
-async fn imported(host: &Host) -> Result<Vec<(String, Keyring)>> {
+/// Returns the name in the key of a repository, because rpm does not record which repository a key is from. The packages of CRI-O
+/// had the key of Kubernetes while they were on pkgs.k8s.io.
+fn owner(repository: &Repository) -> &'static str {
+    let is_of_crio = repository.project == Project::CriO && !repository.used().contains("/addons");
+    if is_of_crio { "isv:cri-o " } else { "isv:kubernetes " }
+}
+
+/// Returns the keys of an owner in the database of rpm, with the names of their packages.
+async fn imported(host: &Host, owner: &str) -> Result<Vec<(String, Keyring)>> {
     let format = r"\n%{NAME}-%{VERSION}-%{RELEASE} %{SUMMARY}\n%{DESCRIPTION}";
     // Without any key, rpm exits with 1.
     let said = host.run(Command::read(["rpm", "-q", "gpg-pubkey", "--qf", format])).await?.stdout;
     let key = |text: &str| {
-        let (id, rest) = text.split_once(' ').filter(|(_, rest)| rest.contains(OWNER))?;
+        let (id, rest) = text.split_once(' ').filter(|(_, rest)| rest.contains(owner))?;
         Some((format!("gpg-pubkey-{id}"), Keyring::read(rest.as_bytes())?))
     };
     Ok(said.split("gpg-pubkey-").filter_map(key).collect())

@@ -12,9 +12,7 @@ use crate::host::{binary, rancher, together};
 use crate::node::package_repository;
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::{SOON, TrustedKey};
-use crate::packages::{
-    KUBERNETES, Packages, apt_login, files, kubernetes, lifted, madison, offered, other_channel, words_of,
-};
+use crate::packages::{KUBERNETES, Package, Packages, Search, files, kubernetes, other_channel, unowned};
 use crate::release::Weight;
 use crate::verb::*;
 
@@ -100,7 +98,7 @@ async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -
 async fn unpackaged(host: &Host) -> Option<String> {
     let path = binary::of_unit(host, "kubelet", "kubelet").await.ok();
     if let Some(path) = path.filter(|path| path != "/usr/bin/kubelet")
-        && binary::unowned(host, &path).await.is_ok()
+        && unowned(host, &path).await.is_ok()
     {
         return Some(format!("the kubelet is {path}, which belongs to no package"));
     }
@@ -112,16 +110,20 @@ async fn unpackaged(host: &Host) -> Option<String> {
 /// Checks that the repository of a node has the version, and that its key is valid.
 async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Option<&str>) -> Result<Verdict> {
     let missing = |why: String| Some((Weight::Refuse, NO_PACKAGES.on(&host.name, why)));
-    let Some(manager) = host.packages() else {
+    if host.packages().is_none() {
         let os = host.node.as_ref().map_or("", |node| &node.os);
         return Ok(missing(format!("kup knows no package manager of {os:?}")));
-    };
-    let repository = Repository::find(host, manager).await?;
+    }
+
+    let packages = Packages::of(host).await?;
+    let repository = packages.repository().await?;
     let repository = repository.as_ref();
-    let offered = match manager {
-        PackageManager::Dnf => dnf(host, repository, version, base).await,
-        PackageManager::Apt => apt(host, repository, version, base).await,
-    };
+    let names = KUBERNETES.map(String::from);
+    let is_enough = |found: &[Package]| OfferedVersions::of(found).has(version);
+    let search =
+        Search { own: repository, names: &names, minor: version.minor(), base, is_enough: &is_enough };
+    let offered = packages.search(&search).await.map(|found| OfferedVersions::of(&found));
+
     let used = base.or(repository.and_then(Repository::address).map(|(own, _)| own));
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
         let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
@@ -136,14 +138,14 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
             Weight::Refuse,
             NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
         ))),
-        (None, Some(repository)) => key(cx, host, manager, repository).await,
+        (None, Some(repository)) => key(cx, &packages, repository).await,
         (None, None) => Ok(None),
     }
 }
 
 /// Checks when the signing keys of the repository expire. Ignores a keyring that cannot be read.
-async fn key(cx: &Context, host: &Host, manager: PackageManager, repository: &Repository) -> Result<Verdict> {
-    let Some(key) = TrustedKey::find(host, manager, repository).await? else { return Ok(None) };
+async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> Result<Verdict> {
+    let Some(key) = TrustedKey::find(packages, repository).await? else { return Ok(None) };
     let now = cx.ports.clock.wall();
     let Some(ends) = key.ends().filter(|ends| *ends <= now + SOON && !package_repository::fetches(cx)) else {
         return Ok(None);
@@ -152,7 +154,7 @@ async fn key(cx: &Context, host: &Host, manager: PackageManager, repository: &Re
     let verb = if ends <= now { "ended" } else { "ends" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));
-    Ok(Some((weight, EXPIRED_KEY.on(&host.name, text).with_hint(FETCH_KEY))))
+    Ok(Some((weight, EXPIRED_KEY.on(&packages.host.name, text).with_hint(FETCH_KEY))))
 }
 
 /// The available versions of each package in a repository.
@@ -160,12 +162,11 @@ async fn key(cx: &Context, host: &Host, manager: PackageManager, repository: &Re
 struct OfferedVersions(BTreeMap<String, Vec<Version>>);
 
 impl OfferedVersions {
-    /// Keeps the packages of Kubernetes from pairs of a name and a version.
-    fn of<'t>(packages: impl Iterator<Item = (&'t str, &'t str)>) -> OfferedVersions {
+    fn of(packages: &[Package]) -> OfferedVersions {
         let mut offer = OfferedVersions::default();
-        for (name, version) in packages.filter(|(name, _)| KUBERNETES.contains(name)) {
-            let Some(version) = kubernetes(version).as_ref().map(Version::release) else { continue };
-            offer.0.entry(name.to_string()).or_default().push(version);
+        for package in packages {
+            let Some(version) = kubernetes(&package.version).as_ref().map(Version::release) else { continue };
+            offer.0.entry(package.name.clone()).or_default().push(version);
         }
         offer
     }
@@ -187,94 +188,6 @@ impl OfferedVersions {
             None => format!("no packages of {}", version.minor()),
         })
     }
-}
-
-async fn apt(
-    host: &Host,
-    repository: Option<&Repository>,
-    version: &Version,
-    base: Option<&str>,
-) -> Result<OfferedVersions> {
-    if let Some(base) = base {
-        return index(host, base, version).await;
-    }
-    let address = repository.and_then(Repository::address);
-    let mut known = OfferedVersions::default();
-    if address.is_none_or(|(_, minor)| minor == version.minor()) {
-        let said = host.ask(Command::read(["apt-cache", "madison"].into_iter().chain(KUBERNETES))).await?;
-        known = OfferedVersions::of(madison(&said));
-    }
-    let Some((base, _)) = address.filter(|_| !known.has(version)) else { return Ok(known) };
-    // apt's package lists may be outdated or for another minor release, so the index itself decides.
-    index(host, base, version)
-        .await
-        .or_else(|failure| if known.0.is_empty() { Err(failure) } else { Ok(known) })
-}
-
-/// Reads the index of a repository without adding the repository to the node.
-async fn index(host: &Host, base: &str, version: &Version) -> Result<OfferedVersions> {
-    let from = format!("{base}/{}/deb/Packages", version.minor());
-    let content = apt_login::download(host, &from, &format!("kup-packages-{}", version.minor())).await?;
-    let content = content.map_err(|output| not_fetched(&from, &output))?;
-    Ok(OfferedVersions::of(entries(&String::from_utf8_lossy(&content))))
-}
-
-/// Returns the failure of a download. With status 404 or 403, the repository does not have this
-/// minor release. Other errors may be temporary.
-fn not_fetched(url: &str, output: &Output) -> Failure {
-    let said = failure::classify("apt-helper download-file", output);
-    let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
-    let class = if absent.is_some() { Class::Final } else { Class::Transient };
-    let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
-    let status = absent.map(|status| format!(": the server answers with status {status}"));
-    let why = status.or(why.map(|known| format!(": {}", known.message))).unwrap_or_default();
-    Failure { class, message: format!("cannot read {url}{why}"), ..said }
-}
-
-async fn dnf(
-    host: &Host,
-    repository: Option<&Repository>,
-    version: &Version,
-    base: Option<&str>,
-) -> Result<OfferedVersions> {
-    let other = repository.and_then(Repository::address).filter(|(_, minor)| *minor != version.minor());
-    let mut argv = words_of("dnf -q list --showduplicates");
-    match base.or(other.map(|(base, _)| base)) {
-        Some(base) => {
-            argv.extend(words_of("kubeadm --setopt=disable_excludes=main --disablerepo=*"));
-            argv.push(format!("--repofrompath=kup,{base}/{}/rpm/", version.minor()));
-            // Without the last option, dnf may succeed even if the repository does not answer.
-            argv.extend(words_of("--enablerepo=kup --setopt=kup.skip_if_unavailable=False"));
-        }
-        None => argv.extend(KUBERNETES.map(String::from).into_iter().chain([lifted(repository)])),
-    }
-    let offer = dnf_list(host, argv.clone()).await?;
-    if offer.has(version) {
-        return Ok(offer);
-    }
-    // dnf keeps an index for 48 hours (dnf.conf(5), metadata_expire), so the release can be newer.
-    dnf_list(host, [argv, vec!["--refresh".to_string()]].concat()).await
-}
-
-async fn dnf_list(host: &Host, argv: Vec<String>) -> Result<OfferedVersions> {
-    let output = host.run(Command::read(argv).as_root()).await?;
-    if output.ok() {
-        return Ok(OfferedVersions::of(offered(&output.stdout)));
-    }
-    // dnf exits with 1 if nothing matches, but also if a repository does not answer.
-    if output.stderr.contains("No matching") {
-        return Ok(OfferedVersions::default());
-    }
-    Err(failure::classify("dnf list", &output))
-}
-
-/// Parses the entries of a `Packages` file.
-fn entries(text: &str) -> impl Iterator<Item = (&str, &str)> {
-    let mut name = "";
-    text.lines().filter_map(move |line| {
-        name = line.strip_prefix("Package:").map_or(name, str::trim);
-        Some((name, line.strip_prefix("Version:")?.trim()))
-    })
 }
 
 #[cfg(test)]
@@ -390,7 +303,7 @@ mod tests {
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", std::slice::from_ref(&base)).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
         assert_eq!(fixture.sent().lines().nth(1).unwrap(), format!("n1: {helper}"));
-        let line = "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,http://10.0.0.5/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
+        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,http://10.0.0.5/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
         let listed = "Available Packages\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
         let fixture = Fixture::default().on("n1").says(line, listed);
         let text = check_with(&fixture, PackageManager::Dnf, "v1.34.4", &[base]).await;
@@ -415,7 +328,7 @@ mod tests {
     #[tokio::test]
     async fn lists_the_repository_of_the_next_minor_with_dnf() {
         let repository = "[kubernetes]\nbaseurl=https://pkgs.example/core:/stable:/v1.33/rpm/\n";
-        let line = "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,https://pkgs.example/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
+        let line = "dnf -q list --showduplicates kubeadm kubelet kubectl --setopt=disable_excludes=main --disablerepo=* --repofrompath=kup,https://pkgs.example/core:/stable:/v1.34/rpm/ --enablerepo=kup --setopt=kup.skip_if_unavailable=False";
         let listed = "Installed Packages\nkubeadm.x86_64  1.34.9-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64  1.34.3-150500.1.1  kup\nkubeadm.x86_64  1.34.4-150500.1.1  kup\n";
         let fixture =
             Fixture::default().on("n1").file("/etc/yum.repos.d/company.repo", repository).says(line, listed);

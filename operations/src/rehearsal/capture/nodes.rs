@@ -45,7 +45,7 @@ struct Kind {
     taints: Vec<String>,
     gpu: u64,
     is_windows: bool,
-    has_dnf: bool,
+    packages: PackageManager,
     cpu: u64,
     /// In GiB, because equal machines can report slightly different values.
     memory: u64,
@@ -80,7 +80,7 @@ pub(crate) fn shape(
             differences.add("these nodes are not ready, and healthy in the copy", &node.name);
         }
         if managed.is_none() && !node.windows && package_manager(&node.os).is_none() {
-            differences.add("these nodes have neither apt nor dnf, and apt in the copy", &node.name);
+            differences.add("these nodes have an unknown package manager, and apt in the copy", &node.name);
         }
     }
     let is_upstream = managed.is_none() && version.vendor.is_empty();
@@ -159,13 +159,13 @@ fn text(version: &Version) -> String {
     if is_rancher { format!("{release}+{vendor}") } else { release.to_string() }
 }
 
-/// Returns the package manager of an operating system, or `None` if it has neither apt nor dnf.
+/// Returns the package manager of an operating system, or `None` if kup does not know it.
 fn package_manager(os: &str) -> Option<PackageManager> {
-    const APT: [&str; 2] = ["Debian", "Ubuntu"];
-    const DNF: [&str; 7] =
-        ["Red Hat", "CentOS", "Rocky", "AlmaLinux", "Fedora", "Oracle Linux", "Amazon Linux"];
-    let is_one = |names: &[&str]| names.iter().any(|name| os.contains(name));
-    if is_one(&APT) { Some(PackageManager::Apt) } else { is_one(&DNF).then_some(PackageManager::Dnf) }
+    Some(match stdlib::packages::manager_of_system(os)? {
+        engine::inventory::PackageManager::Apt => PackageManager::Apt,
+        engine::inventory::PackageManager::Dnf => PackageManager::Dnf,
+        engine::inventory::PackageManager::Zypper => PackageManager::Zypper,
+    })
 }
 
 /// Returns the names of some nodes, or nothing if they are the default names `PREFIX1`, `PREFIX2`, ...
@@ -195,7 +195,7 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
             labels: common_labels(&nodes).collect(),
             taints: kind.taints,
             gpu: kind.gpu,
-            packages: if kind.has_dnf { PackageManager::Dnf } else { PackageManager::Apt },
+            packages: kind.packages,
             os: if kind.is_windows { sim::System::Windows } else { sim::System::Linux },
             version: kind.version,
             zones: zones(&nodes),
@@ -225,7 +225,7 @@ fn by_kind<'a>(version: &str, workers: &[&'a Node], objects: &Nodes) -> BTreeMap
             taints: taints.map(|taint| taint.replace("=:", ":")).collect(),
             gpu: node.gpu,
             is_windows: node.windows,
-            has_dnf: package_manager(&node.os) == Some(PackageManager::Dnf),
+            packages: package_manager(&node.os).unwrap_or_default(),
             cpu: allocatable(objects, node, "cpu"),
             memory: allocatable(objects, node, "memory") / MIB / 1024,
             pods: allocatable(objects, node, "pods") / 1000,

@@ -38,7 +38,7 @@ pub(super) async fn get(process: &Process, all: &[&str]) -> ToolResult {
             process.busy(600, 1500).await?;
             Ok(process.on(|node| success(system_upgrade::preview_apt(node))))
         }
-        ["upgrade"] => upgrade(process, &args).await,
+        ["upgrade", kept @ ..] => upgrade(process, kept, &args).await,
         _ => Err(unsupported("apt-get", all)),
     }
 }
@@ -113,13 +113,19 @@ fn confirm(args: &Args<'_>, text: String) -> Printed {
     if args.has(&["-y", "--yes", "--assume-yes"]) { Ok(text) } else { Err(exit(1, text, "Abort.\n")) }
 }
 
-async fn upgrade(process: &Process, args: &Args<'_>) -> ToolResult {
+async fn upgrade(process: &Process, kept: &[&str], args: &Args<'_>) -> ToolResult {
     let text = confirm(args, wait_for_lock(process, args).await?)?;
     // If the node goes down during the upgrade, dpkg stays interrupted.
     process.on(|node| node.packages.broken = !node.packages.updates.is_empty());
     system_upgrade::wait_for_upgrade(process).await?;
     process.on(|node| node.packages.broken = false);
-    Ok(success(text + &process.on(system_upgrade::upgrade_apt)))
+
+    // A package that the command names with its installed version stays.
+    let is_installed =
+        |word: &&str| word.contains('=') && process.on(|node| node.packages.other(word).is_some());
+    let kept: Vec<&str> =
+        kept.iter().copied().filter(is_installed).filter_map(|word| word.split('=').next()).collect();
+    Ok(success(text + &process.on(|node| system_upgrade::upgrade_apt(node, &kept))))
 }
 
 /// Installs or removes packages that the simulation does not know.

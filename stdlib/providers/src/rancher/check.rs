@@ -21,7 +21,7 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
     plans(cx, distribution).await?;
     let nodes = everywhere(cx, |host| async move {
         let path = distribution.binary(&host).await?;
-        binary::unowned(&host, &path).await?;
+        stdlib::packages::unowned(&host, &path).await?;
         agent(&host).await?;
         let release = distribution.release(from, version, &host);
         binary::reaches(&host, &release.binary, distribution.name).await?;

@@ -1,0 +1,254 @@
+//! apt, on Debian and Ubuntu.
+
+use super::format::Format;
+use super::repository::Repository;
+use super::tool::{Conventions, Search, Tool};
+use super::{CACHE, InstallMode, Package, Packages, Project, kernels, other_repository, query, words_of};
+use crate::verb::*;
+
+const UPDATE: &str = "apt-get update -q -o APT::Update::Error-Mode=any -o APT::Color=0";
+
+/// The options with which apt waits for its lock, and keeps the configuration files of the user.
+const OPTIONS: &str = "-o DPkg::Lock::Timeout=300 -o Dpkg::Options::=--force-confdef \
+    -o Dpkg::Options::=--force-confold -o APT::Color=0";
+
+/// The file that Debian packages create when they need a reboot.
+const REBOOT_REQUIRED: &str = "/var/run/reboot-required";
+
+pub(super) struct Apt;
+
+#[async_trait]
+impl Tool for Apt {
+    fn conventions(&self) -> &'static Conventions {
+        &Conventions {
+            format: Format::Deb,
+            folder: "/etc/apt/sources.list.d",
+            endings: &[".list", ".sources"],
+            main_file: Some("/etc/apt/sources.list"),
+            caches: &["/var/cache/apt/archives"],
+            imports_keys: false,
+        }
+    }
+
+    async fn repair(&self, packages: &Packages<'_>, output: &Output) -> Result<()> {
+        if failure::known(&failure::said(output)).is_some_and(|known| known.name == "dpkg-interrupted") {
+            packages.change("dpkg --configure -a", &[]).await?;
+        }
+        Ok(())
+    }
+
+    async fn options_for(&self, host: &Host, other: &Repository) -> Result<Vec<String>> {
+        host.change(&["mkdir", "-p", "-m", "0755", CACHE]).await?;
+        let ending = other.path.rsplit('.').next().unwrap_or("list");
+        let path = format!("{CACHE}/{}.{ending}", other.project.id());
+        host.write(&path, other.used(), other.mode_of_new_file()).await?;
+
+        // Keep the existing indexes. The package caches are disabled, because they only cover the node's own repositories.
+        let sources = format!("-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList={path}");
+        let caches = "-o APT::Get::List-Cleanup=0 -o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=";
+        Ok([words_of(&sources), words_of(caches)].concat())
+    }
+
+    /// apt takes one list and one folder of sources, and the other repository needs one of these places. So kup tries both.
+    async fn fit_with_own_sources(&self, packages: &Packages<'_>, exact: &[Package]) -> Result<bool> {
+        let with_own_folder = "-o Dir::Etc::SourceParts=sources.list.d".to_string();
+        let with_own_list = format!("-o Dir::Etc::SourceList=sources.list -o Dir::Etc::SourceParts={CACHE}");
+        for sources in [with_own_folder, with_own_list] {
+            let mut command = self.install(packages, exact, InstallMode::DownloadOnly).await?;
+            command.argv.extend(words_of(&format!("--simulate {sources}")));
+            if packages.host.run(command).await?.ok() {
+                return Ok(true);
+            }
+        }
+        Ok(false)
+    }
+
+    async fn update(&self, packages: &Packages<'_>) -> Result<()> {
+        let command = Command::change([words_of(UPDATE), packages.options.clone()].concat());
+        let output = packages.host.run(command.clone()).await?;
+
+        // apt reads all repositories. A broken one of another vendor must not stop an upgrade halfway.
+        let is_of_others =
+            !output.ok() && other_repository::explains_all(packages.project, &failure::said(&output));
+        if is_of_others && packages.repository().await?.is_some() {
+            return Ok(());
+        }
+        packages.answer(&command, &output).await
+    }
+
+    async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
+        packages.change(UPDATE, &packages.options).await
+    }
+
+    async fn available(&self, packages: &Packages<'_>, names: &[String], _: bool) -> Result<Vec<Package>> {
+        let command = Command::read([&words_of("apt-cache madison"), names, &packages.options].concat());
+        let expected = ["Unable to locate package", "No matching"];
+
+        // apt silently leaves out a source that only root can read.
+        let output = match query(packages.host, command.clone().as_root(), expected).await {
+            // A sudoers file that lists the programs of an older kup lacks apt-cache.
+            Err(failure) if failure.class == Class::Final => query(packages.host, command, expected).await?,
+            result => result?,
+        };
+        Ok(madison(&output.stdout))
+    }
+
+    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
+        let host = packages.host;
+        if let Some(base) = search.base {
+            return index(host, base, search).await;
+        }
+
+        let address = search.own.and_then(Repository::address);
+        let mut known = Vec::new();
+        if address.is_none_or(|(_, minor)| minor == search.minor) {
+            let command = Command::read([&words_of("apt-cache madison"), search.names].concat());
+            known = madison(&host.ask(command).await?);
+        }
+        let Some((base, _)) = address else { return Ok(known) };
+        if (search.is_enough)(&known) {
+            return Ok(known);
+        }
+
+        // apt's package lists may be outdated or for another minor release, so the index itself decides.
+        match index(host, base, search).await {
+            Err(_) if !known.is_empty() => Ok(known),
+            result => result,
+        }
+    }
+
+    async fn install(
+        &self,
+        packages: &Packages<'_>,
+        exact: &[Package],
+        mode: InstallMode,
+    ) -> Result<Command> {
+        let mode = match mode {
+            InstallMode::Upgrade => "",
+            InstallMode::Downgrade => "--allow-downgrades",
+            InstallMode::DownloadOnly => "--download-only --allow-change-held-packages",
+        };
+        let rest = [words_of(mode), packages.options.clone(), Package::join(exact, '=')].concat();
+        Ok(apt_get("install -y -q --no-install-recommends", rest))
+    }
+
+    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
+        let argv = ["apt-get", "-s", "-q", "--with-new-pkgs", "upgrade", "-o", "APT::Color=0"];
+        let said = packages.host.ask(Command::read(argv).as_root()).await?;
+        Ok(said.lines().filter_map(to_install).collect())
+    }
+
+    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command> {
+        // A package that the command names with its installed version stays, and so does what needs a newer one.
+        let kept = if except.is_empty() { Vec::new() } else { packages.installed(except).await? };
+        Ok(apt_get("upgrade -y -q --with-new-pkgs", Package::join(&kept, '=')))
+    }
+
+    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
+        Ok(words_of(&packages.host.ask(Command::read(["apt-mark", "showhold"])).await?))
+    }
+
+    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+        packages.change("apt-mark hold", names).await
+    }
+
+    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+        packages.change("apt-mark unhold", names).await
+    }
+
+    fn how_to_hold(&self, names: &str) -> String {
+        format!("hold them there: apt-mark hold {names}")
+    }
+
+    async fn needs_reboot(&self, host: &Host) -> Result<bool> {
+        let asks = host.run(Command::read(["test", "-e", REBOOT_REQUIRED])).await?.ok();
+        // The package of a kernel does not create the file: only unattended-upgrades and Ubuntu's notifier do.
+        Ok(asks || kernels::has_newer(host, |_, _| true).await?)
+    }
+}
+
+/// Returns a command that asks no questions. needrestart only lists services, because by default it would restart the kubelet
+/// and containerd.
+fn apt_get(verb: &str, rest: Vec<String>) -> Command {
+    let command = Command::change([words_of(&format!("apt-get {verb} {OPTIONS}")), rest].concat());
+    command.with_env("DEBIAN_FRONTEND", "noninteractive").with_env("NEEDRESTART_MODE", "l")
+}
+
+/// Returns the packages in the output of `apt-cache madison`, from lines such as
+/// ` kubeadm | 1.34.4-1.1 | https://pkgs.k8s.io/core:/stable:/v1.34/deb  Packages`.
+fn madison(said: &str) -> Vec<Package> {
+    let package = |line: &str| {
+        let mut columns = line.split('|').map(str::trim);
+        Package::new((columns.next()?, columns.next()?))
+    };
+    said.lines().filter_map(package).collect()
+}
+
+/// Parses a line such as `Inst openssl [3.0.15-1] (3.0.17-1 Debian-Security:12/stable-security [amd64])`. A package of another
+/// architecture has a name such as `libc6:i386`.
+fn to_install(line: &str) -> Option<Package> {
+    let name = line.strip_prefix("Inst ")?.split([' ', ':']).next()?;
+    let version = line.split_once('(').and_then(|(_, rest)| rest.split(' ').next());
+    Some(Package { name: name.to_string(), version: version.unwrap_or_default().to_string() })
+}
+
+/// Reads the index of a repository without adding the repository to the node.
+async fn index(host: &Host, base: &str, search: &Search<'_>) -> Result<Vec<Package>> {
+    let minor = search.minor;
+    let from = format!("{base}/{minor}/deb/Packages");
+    // Checks of one node run at the same time, so each project has its own file.
+    let file = match search.own.map(|own| own.project) {
+        Some(Project::CriO) => format!("kup-cri-o-{minor}"),
+        Some(Project::Kubernetes | Project::Other) | None => format!("kup-packages-{minor}"),
+    };
+    let content = download(host, &from, &file).await?.map_err(|output| not_fetched(&from, &output))?;
+
+    let text = String::from_utf8_lossy(&content);
+    let mut found = Vec::new();
+    let mut name = "";
+    for line in text.lines() {
+        name = line.strip_prefix("Package:").map_or(name, str::trim);
+        if let Some(version) = line.strip_prefix("Version:") {
+            found.extend(Package::new((name, version.trim())));
+        }
+    }
+    found.retain(|package| search.names.contains(&package.name));
+    Ok(found)
+}
+
+/// Returns the failure of a download. With status 404 or 403, the repository does not have this
+/// minor release. Other errors may be temporary.
+fn not_fetched(url: &str, output: &Output) -> Failure {
+    let said = failure::classify("apt-helper download-file", output);
+    let absent = [404, 403].into_iter().find(|status| output.stderr.contains(&format!(" {status} ")));
+    let class = if absent.is_some() { Class::Final } else { Class::Transient };
+
+    let why = failure::known(&failure::said(output)).filter(|_| said.is_busy());
+    let status = absent.map(|status| format!(": the server answers with status {status}"));
+    let why = status.or(why.map(|known| format!(": {}", known.message))).unwrap_or_default();
+    Failure { class, message: format!("cannot read {url}{why}"), ..said }
+}
+
+/// Downloads a file with the proxy and the login of apt. Returns its content, or the output of the failed download. `name` is
+/// that of a temporary file. kup asks without sudo first, but usually only root can read a login.
+pub(super) async fn download(host: &Host, url: &str, name: &str) -> Result<Result<Vec<u8>, Output>> {
+    match download_to(host, url, &format!("/tmp/{name}"), false).await? {
+        Err(output) if output.stderr.contains(" 401 ") => {
+            // In /tmp, another user could put a link in the place of the file.
+            download_to(host, url, &format!("/var/lib/apt/lists/partial/{name}"), true).await
+        }
+        result => Ok(result),
+    }
+}
+
+async fn download_to(host: &Host, url: &str, file: &str, root: bool) -> Result<Result<Vec<u8>, Output>> {
+    let helper = Command::read(["/usr/lib/apt/apt-helper", "download-file", url, file]);
+    let output = host.run(Command { root, ..helper }).await?;
+    let content = if output.ok() { host.shell.read(file).await } else { Ok(None) };
+    host.run(Command { root, ..Command::read(["rm", "-f", file]) }).await?;
+    match content.map_err(|error| failure::shell(&error))? {
+        Some(content) => Ok(Ok(content)),
+        None if output.ok() => Err(Failure::transient(format!("apt-helper left no {file}"))),
+        None => Ok(Err(output)),
+    }
+}

@@ -1,0 +1,382 @@
+//! dnf 4 and dnf5, on Fedora, RHEL and similar systems. A hold is an entry of versionlock. An `exclude` is not a hold: kup
+//! disables it for single commands, so it is never lost.
+
+use super::format::Format;
+use super::repository::Repository;
+use super::tool::{Conventions, Search, Tool};
+use super::{InstallMode, Package, Packages, Project, kernels, numbers, query, words_of};
+use crate::verb::*;
+
+/// Without `--refresh`, dnf skips metadata that has not expired (dnf(8), makecache).
+const UPDATE: &str = "dnf -q makecache --refresh";
+
+const LIST: &str = "dnf -q list --showduplicates";
+
+/// Prevents dnf from reading any repository.
+const NO_REPOSITORY: &str = "--disablerepo=*";
+
+pub(super) struct Dnf;
+
+#[async_trait]
+impl Tool for Dnf {
+    fn conventions(&self) -> &'static Conventions {
+        &Conventions {
+            format: Format::Rpm,
+            folder: "/etc/yum.repos.d",
+            endings: &[".repo"],
+            main_file: None,
+            caches: &["/var/cache/dnf", "/var/cache/libdnf5"],
+            imports_keys: true,
+        }
+    }
+
+    async fn options_for(&self, _: &Host, other: &Repository) -> Result<Vec<String>> {
+        let id = id(other.project, Some(other));
+        let mut options = Vec::new();
+        for (name, value) in other.used().lines().filter_map(|line| line.split_once('=')) {
+            if matches!(name.trim(), "baseurl" | "gpgkey") {
+                options.push(format!("--setopt={id}.{}={}", name.trim(), value.trim()));
+            }
+        }
+        Ok(options)
+    }
+
+    async fn update(&self, packages: &Packages<'_>) -> Result<()> {
+        let repository = packages.repository().await?;
+        let id = id(packages.project, repository.as_ref());
+        // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
+        let only = vec![format!("--enablerepo={id}"), format!("--setopt={id}.skip_if_unavailable=False")];
+        packages
+            .change(&format!("{UPDATE} {NO_REPOSITORY}"), &[only, packages.options.clone()].concat())
+            .await
+    }
+
+    async fn update_all(&self, packages: &Packages<'_>) -> Result<()> {
+        packages.change(UPDATE, &packages.options).await
+    }
+
+    async fn available(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Package>> {
+        let mut rest = [names, &packages.options].concat();
+        if is_fresh {
+            rest.push("--refresh".to_string());
+        }
+        rest.push(lifted(packages.project, packages.repository().await?.as_ref()));
+
+        // Each user has a separate cache, and `update` refreshes that of root.
+        let command = Command::read([words_of(LIST), rest].concat()).as_root();
+        Ok(listed(&query(packages.host, command, ["Unable to locate package", "No matching"]).await?.stdout))
+    }
+
+    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>> {
+        let other = search.own.and_then(Repository::address).filter(|(_, minor)| *minor != search.minor);
+        let mut argv = [&words_of(LIST), search.names].concat();
+        match search.base.or(other.map(|(base, _)| base)) {
+            Some(base) => {
+                argv.extend(words_of("--setopt=disable_excludes=main --disablerepo=*"));
+                argv.push(format!("--repofrompath=kup,{base}/{}/rpm/", search.minor));
+                // Without the last option, dnf may succeed even if the repository does not answer.
+                argv.extend(words_of("--enablerepo=kup --setopt=kup.skip_if_unavailable=False"));
+            }
+            None => argv.push(lifted(packages.project, search.own)),
+        }
+
+        let found = list(packages.host, argv.clone()).await?;
+        if (search.is_enough)(&found) {
+            return Ok(found);
+        }
+        // dnf keeps an index for 48 hours (dnf.conf(5), metadata_expire), so the release can be newer.
+        argv.push("--refresh".to_string());
+        list(packages.host, argv).await
+    }
+
+    async fn install(
+        &self,
+        packages: &Packages<'_>,
+        exact: &[Package],
+        mode: InstallMode,
+    ) -> Result<Command> {
+        let line = match mode {
+            InstallMode::Upgrade => "dnf -y install",
+            InstallMode::Downgrade => "dnf -y downgrade",
+            // A lock would hide other versions. Without `keepcache`, dnf would delete the
+            // downloaded packages after the next installation.
+            InstallMode::DownloadOnly => {
+                "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock"
+            }
+        };
+
+        let mut lifted = lifted(packages.project, packages.repository().await?.as_ref());
+        // In dnf5, versionlock is not a plugin, and only `*` disables it. dnf 4 takes `*` for the ID of a repository.
+        if mode == InstallMode::DownloadOnly && !lifted.ends_with('*') {
+            lifted += ",*";
+        }
+        let exact = Package::join(exact, '-');
+        Ok(Command::change([words_of(line), packages.options.clone(), exact, vec![lifted]].concat()))
+    }
+
+    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
+        // `check-update` wraps long lines and prints more than packages.
+        let argv = ["dnf", "-q", "repoquery", "--upgrades", "--qf", "%{name} %{version}\\n"];
+        let argv = argv.into_iter().chain(packages.options.iter().map(String::as_str));
+        let said = packages.host.ask(Command::read(argv).as_root()).await?;
+
+        let mut updates = Vec::new();
+        for line in said.lines().map(str::trim).filter(|line| !line.is_empty()) {
+            let (name, version) = line.split_once(' ').unwrap_or((line, ""));
+            updates.push(Package { name: name.to_string(), version: version.to_string() });
+        }
+        if !updates.is_empty() {
+            // Versionlock applies to upgrades, but not to queries (dnf-versionlock(8)).
+            let locked = self.held(packages).await?;
+            updates.retain(|update| !locked.contains(&update.name));
+        }
+        Ok(updates)
+    }
+
+    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command> {
+        let except = except.iter().map(|name| format!("--exclude={name}")).collect();
+        Ok(Command::change([words_of("dnf -y upgrade"), except, packages.options.clone()].concat()))
+    }
+
+    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>> {
+        Ok(locks(packages.host).await?.into_iter().map(|lock| lock.name).collect())
+    }
+
+    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+        // An existing lock is for the previous version, and dnf would not replace it. The lock needs the exact
+        // version: if a single version of a package is excluded, dnf reports a lock by name alone as already excluded.
+        self.unhold(packages, names).await?;
+        let exact = Package::join(&packages.installed(names).await?, '-');
+        versionlock(packages, "add", exact).await
+    }
+
+    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()> {
+        // dnf needs the exact entries. A name alone would also remove exclusions.
+        let locks = locks(packages.host).await?.into_iter().filter(|lock| names.contains(&lock.name));
+        let entries: Vec<String> = locks.map(|lock| lock.entry).collect();
+        if entries.is_empty() { Ok(()) } else { versionlock(packages, "delete", entries).await }
+    }
+
+    async fn without_excluded(&self, packages: &Packages<'_>, mut names: Vec<String>) -> Result<Vec<String>> {
+        // dnf offers no version of an excluded package, in whichever file the exclude is.
+        let command = Command::read([words_of(LIST), names.clone()].concat()).as_root();
+        let offered = listed(&packages.host.run(command).await?.stdout);
+        names.retain(|name| offered.iter().any(|package| package.name == *name));
+        Ok(names)
+    }
+
+    fn how_to_hold(&self, names: &str) -> String {
+        format!("exclude them in the file of their repository there: exclude={names}")
+    }
+
+    async fn needs_reboot(&self, host: &Host) -> Result<bool> {
+        let mut output = host.run(Command::read(["needs-restarting", "-r"]).as_root()).await?;
+        if failure::is_missing(&output) {
+            // dnf5 has only the command, and accepts `-r` too.
+            output = host.run(Command::read(["dnf", "needs-restarting", "-r"]).as_root()).await?;
+        }
+
+        match output.code {
+            // Its list of packages does not have all kernels, for example `kernel6.12` of Amazon Linux.
+            0 => kernels::has_newer(host, kernels::is_same_series).await,
+            // sudo and dnf also end with 1 after an error.
+            1 if output.stdout.contains("Reboot is required") => Ok(true),
+            _ => {
+                let failure = failure::classify("needs-restarting -r", &output);
+                let hint = "install dnf-utils on the node (with dnf5: dnf5-plugins), or say `always=true`";
+                Err(if failure.hint.is_empty() { failure.with_hint(hint) } else { failure })
+            }
+        }
+    }
+}
+
+/// Returns the newest release of Amazon Linux, if it is newer than that of a node.
+pub(crate) async fn newer_amazon_release(host: &Host) -> Result<Option<String>> {
+    // It prints a command for each newer release.
+    let output = host.run(Command::read(["dnf", "check-release-update"]).as_root()).await?;
+    let words = output.stdout.split_whitespace().chain(output.stderr.split_whitespace());
+    let releases = words.filter_map(|word| word.strip_prefix("--releasever="));
+    Ok(releases.max_by_key(|release| numbers(release)).map(str::to_string))
+}
+
+async fn list(host: &Host, argv: Vec<String>) -> Result<Vec<Package>> {
+    let output = host.run(Command::read(argv).as_root()).await?;
+    if output.ok() {
+        return Ok(listed(&output.stdout));
+    }
+    // dnf exits with 1 if nothing matches, but also if a repository does not answer.
+    if output.stderr.contains("No matching") {
+        return Ok(Vec::new());
+    }
+    Err(failure::classify("dnf list", &output))
+}
+
+/// Returns the available packages in the output of `dnf list`, from lines such as `kubeadm.x86_64  1.34.4-150500.1.1  kubernetes`.
+/// Installed packages come first, even if no repository has them: dnf marks them with `@kubernetes`, dnf5 only with a heading.
+fn listed(said: &str) -> Vec<Package> {
+    let mut found = Vec::new();
+    let mut is_installed = false;
+    for line in said.lines() {
+        let mut columns = line.split_whitespace();
+        let (Some(name), Some(version), Some(from)) = (columns.next(), columns.next(), columns.next()) else {
+            is_installed = line.starts_with("Installed");
+            continue;
+        };
+
+        let name = name.rsplit_once('.').map_or(name, |(name, _architecture)| name);
+        if !is_installed && !from.starts_with('@') {
+            found.extend(Package::new((name, version)));
+        }
+    }
+    found
+}
+
+/// Returns the ID of the repository of a project.
+fn id(project: Project, repository: Option<&Repository>) -> &str {
+    repository.and_then(Repository::id).unwrap_or(project.id())
+}
+
+/// Returns the option that disables the excludes of dnf.conf and of the repository file for one command. dnf 4 also has
+/// `--disableexcludes=kubernetes`, but dnf5 does not (kubernetes.io: setup/production-environment/tools/kubeadm/install-kubeadm).
+fn lifted(project: Project, repository: Option<&Repository>) -> String {
+    match project {
+        Project::Kubernetes | Project::CriO => {
+            format!("--setopt=disable_excludes=main,{}", id(project, repository))
+        }
+        // The package can be in any repository. The first word is for dnf 4, the second for dnf5.
+        Project::Other => "--setopt=disable_excludes=all,*".to_string(),
+    }
+}
+
+async fn versionlock(packages: &Packages<'_>, verb: &str, mut entries: Vec<String>) -> Result<()> {
+    entries.push(NO_REPOSITORY.to_string());
+    packages.change(&format!("dnf -q versionlock {verb}"), &entries).await
+}
+
+/// Returns the locks in versionlock; empty if the plugin is not installed.
+async fn locks(host: &Host) -> Result<Vec<Lock>> {
+    let command = Command::read(["dnf", "-q", "versionlock", "list", NO_REPOSITORY]).as_root();
+    // The first message is from dnf, the second from dnf5.
+    let output = query(host, command, ["No such command", "Unknown argument"]).await?;
+    Ok(output.stdout.lines().filter(|_| output.ok()).filter_map(Lock::read).collect())
+}
+
+/// An entry of versionlock that keeps a package at a version.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Lock {
+    /// The name of the package.
+    name: String,
+    /// The exact text of the entry.
+    entry: String,
+}
+
+impl Lock {
+    /// Parses an entry: `kubelet-0:1.34.4-150500.1.1.*` from dnf, or `Package name: kubelet` from
+    /// dnf5. `!kubelet-0:1.34.4-1.1.*` is not a lock, but excludes this version.
+    fn read(line: &str) -> Option<Lock> {
+        let line = line.trim();
+        if let Some(name) = line.strip_prefix("Package name: ") {
+            return Some(Lock { name: name.to_string(), entry: name.to_string() });
+        }
+        let digits = |at: usize| line[at + 1..].trim_start_matches(|c: char| c.is_ascii_digit());
+        let begins = |at: &usize| line[at + 1..].starts_with(|c: char| c.is_ascii_digit());
+        let places = || line.match_indices('-').map(|(at, _)| at).filter(begins);
+        // The version starts at the epoch. An entry that a user wrote manually may have no epoch.
+        let at = places().find(|at| digits(*at).starts_with(':')).or_else(|| places().next())?;
+        let name = line[..at].to_string();
+        let plain =
+            name.starts_with(|c: char| c.is_ascii_alphanumeric()) && !name.contains(char::is_whitespace);
+        plain.then(|| Lock { name, entry: line.to_string() })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixture::{self, Fixture};
+
+    #[test]
+    fn installed_packages_are_not_available_ones() {
+        let dnf = "Installed Packages\nkubeadm.x86_64 1.33.4-1.1 @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-1.1 kubernetes\n";
+        assert_eq!(Package::join(&listed(dnf), ' '), ["kubeadm 1.34.4-1.1"]);
+        let dnf5 = "Installed packages\nkubeadm.x86_64 1.33.4-1.1 kubernetes\n\nAvailable packages\nkubeadm.x86_64 1.34.4-1.1 kubernetes\n";
+        assert_eq!(Package::join(&listed(dnf5), ' '), ["kubeadm 1.34.4-1.1"]);
+    }
+
+    #[test]
+    fn reads_locks_but_no_exclusions() {
+        let name = |line: &str| Lock::read(line).map(|lock| lock.name);
+        assert_eq!(name("kubelet-0:1.33.4-150500.1.1.*").as_deref(), Some("kubelet"));
+        assert_eq!(name("kernel-core-0:5.14.0-503.el9.*").as_deref(), Some("kernel-core"));
+        assert_eq!(name("kubelet-1.33*").as_deref(), Some("kubelet"));
+        assert_eq!(name("java-21-openjdk-1:21.0.5.0.11-2.el9.*").as_deref(), Some("java-21-openjdk"));
+        assert_eq!(name("Package name: kubelet").as_deref(), Some("kubelet"));
+        assert_eq!(name("!kubelet-0:1.34.4-150500.1.1.*"), None);
+        assert_eq!(name("evr = 1.33.4-150500.1.1"), None);
+        assert_eq!(name("# Added by 'versionlock add' command on 2026-11-29 10:00:00"), None);
+    }
+
+    #[tokio::test]
+    async fn replaces_locks_by_their_exact_entries() {
+        let list = "dnf -q versionlock list --disablerepo=*";
+        let delete = "dnf -q versionlock delete kubelet-0:1.33.4-150500.1.1.* --disablerepo=*";
+        let query = r"rpm -q --qf %{NAME} %{VERSION}-%{RELEASE}\n kubelet";
+        let add = "dnf -q versionlock add kubelet-1.34.4-150500.1.1 --disablerepo=*";
+        let old = "kubelet-0:1.33.4-150500.1.1.*\n!kubelet-0:1.34.3-150500.1.1.*\ncri-tools-0:1.33.0-1.1.*\n";
+        let fixture = Fixture::default().says(list, old).says(delete, "").says(add, "");
+        let fixture = fixture.says(query, "kubelet 1.34.4-150500.1.1\n");
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
+        let host = Host::of(&cx).unwrap();
+        let packages = Packages::of(&host).await.unwrap();
+        let names = ["kubelet", "kubectl"].map(str::to_string);
+        assert_eq!(packages.held(&names).await.unwrap(), ["kubelet"]);
+        packages.hold(&names[..1]).await.unwrap();
+        assert_eq!(fixture.sent(), format!("{list}\n{list}\n{delete}\n{query}\n{add}\n"));
+    }
+
+    #[tokio::test]
+    async fn a_missing_versionlock_plugin_has_no_locks() {
+        for (code, said) in [
+            (1, "No such command: versionlock. Please use /usr/bin/dnf --help"),
+            (2, "Unknown argument \"versionlock\" for command \"dnf5\"."),
+        ] {
+            let fixture = Fixture::default().ends("dnf -q versionlock list --disablerepo=*", code, "", said);
+            let mut cx = fixture.step(&[]);
+            fixture::node(&mut cx).packages = Some(PackageManager::Dnf);
+            let host = Host::of(&cx).unwrap();
+            let packages = Packages::of(&host).await.unwrap();
+            assert_eq!(packages.held(&["kubelet".to_string()]).await, Ok(Vec::new()));
+        }
+    }
+
+    #[tokio::test]
+    async fn detects_dnf_from_os_release() {
+        let fixture = Fixture::default()
+            .says("cat /etc/machine-id /etc/os-release", "abc\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n")
+            .says(
+                "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main,kubernetes",
+                "Installed Packages\nkubeadm.x86_64  1.33.4-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-150500.1.1 kubernetes\n",
+            );
+        let mut cx = fixture.step(&[]);
+        fixture::node(&mut cx).packages = None;
+        let host = Host::of(&cx).unwrap();
+        let packages = Packages::of(&host).await.unwrap();
+        let found =
+            packages.resolve(&["kubeadm".into()], &"v1.34.4".parse().unwrap()).await.unwrap().unwrap();
+        assert_eq!(
+            packages.install(&found, InstallMode::Upgrade).await.unwrap().argv.join(" "),
+            "dnf -y install kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes"
+        );
+        assert_eq!(
+            packages.install(&found, InstallMode::DownloadOnly).await.unwrap().argv.join(" "),
+            "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock \
+             kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes,*"
+        );
+    }
+}

@@ -1,0 +1,76 @@
+//! Asks dpkg or rpm what is installed. Several package managers share one of them.
+
+use super::{Package, query};
+use crate::verb::*;
+
+/// The format of packages.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Format {
+    Deb,
+    Rpm,
+}
+
+impl Format {
+    /// Returns the ending of a package file. It is also the last folder in the address of a repository.
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Format::Deb => "deb",
+            Format::Rpm => "rpm",
+        }
+    }
+
+    /// Returns what follows the name of a package in the name of its file.
+    pub(super) fn in_file_name(self, version: &str) -> String {
+        match self {
+            Format::Deb => format!("_{}", version.replace(':', "%3a")),
+            Format::Rpm => format!("-{}", super::without_epoch(version)),
+        }
+    }
+
+    /// Returns the installed packages among `names`, in the same order.
+    pub(super) async fn installed(self, host: &Host, names: &[String]) -> Result<Vec<Package>> {
+        let words: &[&str] = match self {
+            Format::Deb => &["dpkg-query", "-W", r"-f=${Package} ${Version} ${db:Status-Status}\n"],
+            Format::Rpm => &["rpm", "-q", "--qf", r"%{NAME} %{VERSION}-%{RELEASE}\n"],
+        };
+        let command = Command::read(words.iter().copied().chain(names.iter().map(String::as_str)));
+        // If a package is missing, both commands exit with an error but still list the others.
+        let said = query(host, command, ["no packages found matching", "is not installed"]).await?.stdout;
+
+        let found: Vec<Package> = said.lines().filter_map(installed_package).collect();
+        let last_of = |name: &String| found.iter().rfind(|package| package.name == *name).cloned();
+        Ok(names.iter().filter_map(last_of).collect())
+    }
+
+    /// Returns the package that owns a file. rpm adds its version: `rke2-common-1.33.4~rke2r1-0.el9.x86_64`.
+    pub(super) async fn owner(self, host: &Host, path: &str) -> Result<Option<String>> {
+        let argv = match self {
+            Format::Deb => ["dpkg", "-S", path],
+            Format::Rpm => ["rpm", "-qf", path],
+        };
+        let output = host.run(Command::read(argv)).await?;
+        let said = output.stdout.trim();
+        if !output.ok() || said.is_empty() {
+            return Ok(None);
+        }
+
+        // dpkg prints `kubelet: /usr/bin/kubelet`.
+        Ok(said.split(':').next().map(str::to_string))
+    }
+
+    /// Returns the name of a package in an answer of [`Format::owner`].
+    pub(super) fn name_in(self, owner: &str) -> &str {
+        let parts: Vec<&str> = owner.rsplitn(3, '-').collect();
+        match (self, parts.as_slice()) {
+            (Format::Rpm, &[_, version, name]) if version.starts_with(|c: char| c.is_ascii_digit()) => name,
+            (Format::Deb | Format::Rpm, _) => owner,
+        }
+    }
+}
+
+/// Parses a line of dpkg-query or rpm, if the package is installed. Only dpkg-query prints a status.
+fn installed_package(line: &str) -> Option<Package> {
+    let mut fields = line.split_whitespace();
+    let package = Package::new((fields.next()?, fields.next()?));
+    package.filter(|_| matches!(fields.next(), None | Some("installed")))
+}

@@ -1,0 +1,262 @@
+//! Installs exact versions of packages, and always restores their holds afterwards.
+//!
+//! apt removes the hold of a package when it is installed. kup therefore writes the names of the
+//! held packages to a file on the node first, and deletes the file after it has restored the holds. A step also takes over its
+//! packages from the files of earlier runs.
+
+use super::holds::{self, HoldNote};
+use super::{InstallMode, Package, Packages, Project, kubernetes};
+use crate::host::FOLDER;
+use crate::host::background::Unit;
+use crate::verb::*;
+
+const WHAT: &str = "the installation";
+
+/// The packages of a node before an installation.
+pub(crate) struct Before {
+    pub(crate) installed: Vec<Package>,
+    /// Whether an earlier attempt or run has left holds to restore. Then there is work, also at the right version.
+    pub(crate) has_notes: bool,
+    held: Vec<String>,
+    /// Whether a note is from another step.
+    takes_over: bool,
+}
+
+impl Before {
+    pub(crate) async fn read(cx: &Context, packages: &Packages<'_>, names: &[String]) -> Result<Before> {
+        let installed = packages.installed(names).await?;
+        let notes = notes_of(cx, packages.host, names).await?;
+        Before::with_holds(cx, packages, names, installed, &notes).await
+    }
+
+    /// Does the same, unless all packages are installed, `fit`, and have their holds.
+    pub(crate) async fn read_unless(
+        cx: &Context,
+        packages: &Packages<'_>,
+        names: &[String],
+        fits: impl Fn(&Package) -> bool,
+    ) -> Result<Option<Before>> {
+        let installed = packages.installed(names).await?;
+        let notes = notes_of(cx, packages.host, names).await?;
+        if installed.len() == names.len() && installed.iter().all(fits) && notes.is_empty() {
+            return Ok(None);
+        }
+        Before::with_holds(cx, packages, names, installed, &notes).await.map(Some)
+    }
+
+    async fn with_holds(
+        cx: &Context,
+        packages: &Packages<'_>,
+        names: &[String],
+        installed: Vec<Package>,
+        notes: &[HoldNote],
+    ) -> Result<Before> {
+        let mut held = packages.held(names).await?;
+        for name in notes.iter().flat_map(|note| &note.packages) {
+            if names.contains(name) && !held.contains(name) {
+                held.push(name.clone());
+            }
+        }
+
+        let takes_over = notes.iter().any(|note| note.path != held_file(cx));
+        Ok(Before { installed, has_notes: !notes.is_empty(), held, takes_over })
+    }
+
+    /// Returns the state for [`start`] and [`undo`]. With `is_lower`, the installation goes to an older version.
+    pub(crate) fn state(&self, is_lower: bool) -> Value {
+        let packages = to_value(&self.installed);
+        let state =
+            record([("lower", Value::Bool(is_lower)), ("packages", packages), ("held", texts(&self.held))]);
+        if self.takes_over { with_fields(&state, [("takes_over", Value::Bool(true))]) } else { state }
+    }
+}
+
+/// Starts the installation, or finds that of an earlier attempt.
+pub(crate) async fn start(
+    cx: &Context,
+    packages: &Packages<'_>,
+    exact: &[Package],
+    before: &Value,
+) -> Result<Progress> {
+    let host = packages.host;
+    let held = read_texts(before.get("held"));
+    let started = |unit: Value| {
+        let handle = with_fields(&unit, [("packages", to_value(exact)), ("held", texts(&held))]);
+        Ok(background::started(cx, &handle, host, WHAT))
+    };
+    if let Some(unit) = background::find_if_long(cx, host).await? {
+        return started(unit);
+    }
+
+    if !held.is_empty() {
+        holds::write(host, &held_file(cx), &held).await?;
+    }
+    if before.get("takes_over").is_some() {
+        take_over(cx, host, &held).await?;
+    }
+
+    let command = packages.install(exact, modes(before).0).await?;
+    let command = if cx.long { host.with_proxies(command).await? } else { command };
+    let begun = async {
+        packages.unhold(&held).await?;
+        if cx.long {
+            background::begin(cx, host, &command).await.map(Ok)
+        } else {
+            host.run(command).await.map(Err)
+        }
+    };
+    match begun.await {
+        Ok(Ok(unit)) => started(unit),
+        Ok(Err(output)) => ended(cx, packages, exact, &held, &output).await,
+        Err(failure) => {
+            // If this also fails, the file on the node still has the names of the packages to hold.
+            hold_again(cx, packages, &held).await.ok();
+            Err(failure)
+        }
+    }
+}
+
+pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
+    let host = Host::of(cx)?;
+    let held = read_texts(handle.get("held"));
+    match background::poll(cx, &host, handle, WHAT).await {
+        Ok(Unit::Ended(output)) => {
+            let packages = Packages::of(&host).await?;
+            ended(cx, &packages, &from_value(handle.get("packages")), &held, &output).await
+        }
+        Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
+        Err(failure) => {
+            let packages = Packages::of(&host).await?;
+            hold_again(cx, &packages, &held).await.ok();
+            Err(failure)
+        }
+    }
+}
+
+/// The result of an undo.
+pub(crate) struct Undone {
+    /// The packages from before the installation, which are installed now.
+    pub(crate) old: Vec<Package>,
+    /// Whether they were installed already, for example by an interrupted undo.
+    pub(crate) was_old: bool,
+}
+
+/// Installs the old packages again, with their holds. It restarts nothing.
+pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Value) -> Result<Undone> {
+    let old = from_value(before.get("packages"));
+    let held = read_texts(before.get("held"));
+    let names: Vec<String> = old.iter().map(|package| package.name.clone()).collect();
+    if old.is_empty() {
+        // No package was installed before. An additional package does no harm, so it stays.
+        return Ok(Undone { old, was_old: true });
+    }
+    if packages.installed(&names).await? == old {
+        hold_again(cx, &packages, &held).await?;
+        return Ok(Undone { old, was_old: true });
+    }
+
+    let exact = find_old(&mut packages, &names, &old).await?;
+    let command = packages.install(&exact, modes(before).1).await?;
+    packages.unhold(&held).await?;
+    let installed = packages.ask(command).await;
+    hold_again(cx, &packages, &held).await?;
+    installed?;
+    Ok(Undone { old, was_old: false })
+}
+
+/// Lets `packages` use a repository that has the old packages, and returns them as its index writes them.
+async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]) -> Result<Vec<Package>> {
+    let available = packages.available(names).await?;
+    let in_index = |package: &Package| available.iter().find(|other| other.is_same(package)).cloned();
+    if let Some(exact) = old.iter().map(in_index).collect::<Option<Vec<Package>>>() {
+        return Ok(exact);
+    }
+
+    // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
+    let version = old.first().and_then(|package| kubernetes(&package.version));
+    let mut is_fresh = false;
+    if let Some(version) = version
+        && packages.project != Project::Other
+    {
+        let base = packages.base_for(&version).await?;
+        is_fresh = packages.use_other(version.minor(), base.as_deref()).await?;
+    }
+    if !is_fresh {
+        packages.update().await?;
+    }
+    Ok(old.to_vec())
+}
+
+/// Returns the direction of the installation, and that of its undo.
+fn modes(before: &Value) -> (InstallMode, InstallMode) {
+    match before.get("lower") {
+        Some(Value::Bool(true)) => (InstallMode::Downgrade, InstallMode::Upgrade),
+        _ => (InstallMode::Upgrade, InstallMode::Downgrade),
+    }
+}
+
+/// Evaluates an installation that has ended, and restores the holds.
+async fn ended(
+    cx: &Context,
+    packages: &Packages<'_>,
+    exact: &[Package],
+    held: &[String],
+    output: &Output,
+) -> Result<Progress> {
+    if let Err(failure) = packages.expect(WHAT, output).await {
+        hold_again(cx, packages, held).await.ok();
+        return Err(failure);
+    }
+    hold_again(cx, packages, held).await?;
+
+    let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
+    let installed = packages.installed(&names).await?;
+    if !exact.iter().all(|package| installed.iter().any(|other| other.is_same(package))) {
+        let text = format!("the packages were installed, but {} has others", packages.host.name);
+        return Err(Failure::last(text).with_hint("something else installs packages on this node"));
+    }
+    Ok(Progress::Done(to_value(exact)))
+}
+
+/// Returns the files of all runs that name one of these packages.
+async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
+    // The sudo rules of an older kup may not allow `ls`.
+    let own = || vec![background::step_file(cx, holds::ENDING)];
+    let files = host.files("-A", FOLDER).await.unwrap_or_else(|_| own());
+    let mut notes = holds::read(host, &files).await?;
+    notes.retain(|note| note.packages.iter().any(|name| names.contains(name)));
+    Ok(notes)
+}
+
+/// Removes packages from the files of other steps. The file of this step must have them already.
+async fn take_over(cx: &Context, host: &Host, held: &[String]) -> Result<()> {
+    for mut note in notes_of(cx, host, held).await? {
+        if note.path != held_file(cx) {
+            note.packages.retain(|name| !held.contains(name));
+            holds::write(host, &note.path, &note.packages).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Restores the holds, and deletes the file on the node.
+async fn hold_again(cx: &Context, packages: &Packages<'_>, held: &[String]) -> Result<()> {
+    if held.is_empty() {
+        return Ok(());
+    }
+    packages.hold(held).await?;
+    packages.host.change(&["rm", "-f", &held_file(cx)]).await
+}
+
+/// Returns the path of the file on the node with the packages to hold. It is not in /run, so that it survives a reboot.
+fn held_file(cx: &Context) -> String {
+    format!("{FOLDER}/{}", background::step_file(cx, holds::ENDING))
+}
+
+fn to_value(packages: &[Package]) -> Value {
+    text_fields(packages.iter().map(|package| (&package.name, &package.version)))
+}
+
+fn from_value(value: Option<&Value>) -> Vec<Package> {
+    read_fields(value).map(|(name, version)| Package { name, version }).collect()
+}

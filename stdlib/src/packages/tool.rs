@@ -1,0 +1,129 @@
+//! What kup needs from a package manager, and the list of distributions. `apt.rs`, `dnf.rs` and `zypper.rs` implement it.
+
+use super::format::Format;
+use super::repository::Repository;
+use super::{InstallMode, Package, Packages, apt, dnf, zypper};
+use crate::verb::*;
+
+/// The distributions that kup knows: the ID in /etc/os-release, a part of the name that a node reports, and the package manager.
+/// `suse` is missing, because systems with a read-only root, such as SLE Micro, have this ID too.
+const DISTRIBUTIONS: [(&str, &str, PackageManager); 12] = [
+    ("debian", "Debian", PackageManager::Apt),
+    ("ubuntu", "Ubuntu", PackageManager::Apt),
+    ("almalinux", "AlmaLinux", PackageManager::Dnf),
+    ("amzn", "Amazon Linux", PackageManager::Dnf),
+    ("centos", "CentOS", PackageManager::Dnf),
+    ("fedora", "Fedora", PackageManager::Dnf),
+    ("ol", "Oracle Linux", PackageManager::Dnf),
+    ("rhel", "Red Hat", PackageManager::Dnf),
+    ("rocky", "Rocky", PackageManager::Dnf),
+    ("opensuse-leap", "openSUSE Leap", PackageManager::Zypper),
+    ("sles", "SUSE Linux Enterprise Server", PackageManager::Zypper),
+    ("sles_sap", "SUSE Linux Enterprise Server", PackageManager::Zypper),
+];
+
+/// Returns the package manager of a distribution, by its ID in /etc/os-release.
+pub(crate) fn manager_of(id: &str) -> Option<PackageManager> {
+    DISTRIBUTIONS.iter().find(|(known, _, _)| *known == id).map(|(_, _, manager)| *manager)
+}
+
+/// Returns the package manager of a distribution, by the name that a node reports, such as `Rocky Linux 9.5 (Blue Onyx)`.
+pub fn manager_of_system(name: &str) -> Option<PackageManager> {
+    DISTRIBUTIONS.iter().find(|(_, part, _)| name.contains(part)).map(|(_, _, manager)| *manager)
+}
+
+pub(super) fn of(manager: PackageManager) -> &'static dyn Tool {
+    match manager {
+        PackageManager::Apt => &apt::Apt,
+        PackageManager::Dnf => &dnf::Dnf,
+        PackageManager::Zypper => &zypper::Zypper,
+    }
+}
+
+/// Where a package manager has its files, and in which format.
+pub(super) struct Conventions {
+    pub(super) format: Format,
+    /// The folder with the files of the repositories.
+    pub(super) folder: &'static str,
+    /// The endings of the files that it reads there.
+    pub(super) endings: &'static [&'static str],
+    /// A file with repositories that it reads before the folder.
+    pub(super) main_file: Option<&'static str>,
+    /// The folders in which it stores downloads.
+    pub(super) caches: &'static [&'static str],
+    /// Whether it imports the key of a repository by itself, if it lacks it.
+    pub(super) imports_keys: bool,
+}
+
+/// A question to the repository of a minor release, which need not be the one that the node uses.
+pub(crate) struct Search<'a> {
+    /// The repository of the node.
+    pub(crate) own: Option<&'a Repository>,
+    pub(crate) names: &'a [String],
+    pub(crate) minor: Minor,
+    /// The address of a mirror, up to the minor release.
+    pub(crate) base: Option<&'a str>,
+    /// Whether an index has what the caller needs, so that a newer one does not matter.
+    pub(crate) is_enough: &'a (dyn Fn(&[Package]) -> bool + Sync),
+}
+
+/// A package manager. [`Packages`] has the same methods for other folders, and describes them.
+#[async_trait]
+pub(super) trait Tool: Sync {
+    fn conventions(&self) -> &'static Conventions;
+
+    /// Returns whether a command that changes packages or downloads them has done its work.
+    fn is_success(&self, output: &Output) -> bool {
+        output.ok()
+    }
+
+    /// Repairs what would let the next attempt fail in the same way.
+    async fn repair(&self, _: &Packages<'_>, _: &Output) -> Result<()> {
+        Ok(())
+    }
+
+    /// Returns the options with which commands use this repository instead of that in the node's files.
+    async fn options_for(&self, host: &Host, other: &Repository) -> Result<Vec<String>>;
+
+    async fn fit_with_own_sources(&self, _: &Packages<'_>, _: &[Package]) -> Result<bool> {
+        Ok(false)
+    }
+
+    async fn update(&self, packages: &Packages<'_>) -> Result<()>;
+
+    async fn update_all(&self, packages: &Packages<'_>) -> Result<()>;
+
+    /// With `is_fresh`, reads the index again if a query can do this.
+    async fn available(
+        &self,
+        packages: &Packages<'_>,
+        names: &[String],
+        is_fresh: bool,
+    ) -> Result<Vec<Package>>;
+
+    async fn search(&self, packages: &Packages<'_>, search: &Search<'_>) -> Result<Vec<Package>>;
+
+    async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
+    -> Result<Command>;
+
+    async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>>;
+
+    async fn upgrade(&self, packages: &Packages<'_>, except: &[String]) -> Result<Command>;
+
+    /// Returns all packages with a hold that kup can release and restore.
+    async fn held(&self, packages: &Packages<'_>) -> Result<Vec<String>>;
+
+    async fn hold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()>;
+
+    async fn unhold(&self, packages: &Packages<'_>, names: &[String]) -> Result<()>;
+
+    /// Removes those of `names` that a setting other than a hold protects from upgrades.
+    async fn without_excluded(&self, _: &Packages<'_>, names: Vec<String>) -> Result<Vec<String>> {
+        Ok(names)
+    }
+
+    /// `names` are separated by spaces.
+    fn how_to_hold(&self, names: &str) -> String;
+
+    async fn needs_reboot(&self, host: &Host) -> Result<bool>;
+}
