@@ -140,7 +140,7 @@ fn every_example_in_the_documents_has_the_current_output() {
 /// Runs the examples of a page, and describes those with another output or an unexpected exit code.
 fn wrong_examples(page: &Path) -> Vec<String> {
     // The snapshot is for examples that restore etcd, because a simulated cluster writes no files to this machine.
-    let mut kup = Kup::new().env("NO_COLOR", "1").with("etcd.db", snapshot());
+    let mut kup = Kup::new().env("NO_COLOR", "1").env("LANG", "C.UTF-8").with("etcd.db", snapshot());
     let mut examples: Vec<Example> = Vec::new();
     for (place, language, text) in blocks_of(page) {
         if language != "console" {

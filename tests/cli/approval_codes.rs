@@ -42,7 +42,7 @@ fn each_approval_needs_its_own_code_or_a_terminal() {
     // At a terminal, kup asks, even if the run is named.
     let script = format!("printf 'y\\n' | script -qefc '{} approve {run}' /dev/null", binary());
     let ran = kup.output(Command::new("sh").args(["-c", &script])).exits(0);
-    ran.prints("Approve and continue run").prints("done");
+    ran.prints("Approve and continue run").prints("Done: ");
 }
 
 #[test]

@@ -1,7 +1,8 @@
 //! The live view during a run, in a real terminal. The test compares the screen as text.
 
 use std::fs;
-use std::time::Duration;
+use std::io::{BufRead, BufReader};
+use std::time::{Duration, Instant};
 
 use expect_test::{Expect, expect};
 
@@ -37,9 +38,12 @@ fn command() -> String {
     format!("kup run patch.kup --yes {OPTIONS}")
 }
 
+/// Compares the screen from the first row with a text on. The spinner and the times differ from run to run.
 #[track_caller]
-fn looks_like(screen: &str, expected: Expect) {
-    expected.assert_eq(&timeless(screen));
+fn looks_like(screen: &str, first: &str, expected: Expect) {
+    let start = screen.find(first).unwrap_or_else(|| panic!("no `{first}` in:\n{screen}"));
+    let screen = screen[start..].replace(|c: char| ('⠁'..='⣿').contains(&c), "*");
+    expected.assert_eq(&timeless(&screen));
 }
 
 #[test]
@@ -48,101 +52,100 @@ fn the_live_view_is_below_the_output_and_hidden_during_an_approval() {
     let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c", "d"]) else { return };
     let Some(terminal) = Terminal::open(&kup, (80, 24), &command()) else { return };
     looks_like(
-        &terminal.shows("a .. c (3)"),
+        &terminal.shows("patch c"),
+        "✓ prepare",
         expect![[r#"
-            cluster: hosts.toml, 4 hosts without Kubernetes
-            warning[K1021]: the playbook asks once during the run, and `--yes` does not answ
-            er that
-              --> patch.kup:14:11
-               |
-            14 |   approve "May the GPU host go, too?"
-               |           ^^^^^^^^^^^^^^^^^^^^^^^^^^^ asked during the run
-               |
-               = help: stay at the terminal, or answer a paused run with `kup approve`
+            ✓ prepare    look around TIME
 
-            Patch all hosts
+            * a          patch a TIME
+            * b          patch b TIME
+            * c          patch c TIME
 
-            prepare
-              ✓ -            look around TIME
-
-            hosts
-            goes well  16%  hh:mm:ss  Patch all hosts
-            hosts  0 of 4 nodes done
-              ▸ a .. c (3) TIME  patch *
+            ━━━━──────────────────────  0 of 4 nodes
         "#]],
     );
+
     fs::write(kup.path("go"), "").unwrap();
     let screen = terminal.shows("[y/");
     assert!(screen.ends_with("\nMay the GPU host go, too? [y/N]\n"), "{screen}");
-    assert!(!screen.contains("hosts  "), "the view must be hidden during the approval:\n{screen}");
+    assert!(!screen.contains('─'), "the view must be hidden during the approval:\n{screen}");
     terminal.types("y");
-    let screen = terminal.shows("▸");
-    let view = screen.find("goes well").unwrap_or_default();
-    looks_like(
-        &screen[view..],
-        expect![[r#"
-        goes well  83%  hh:mm:ss  Patch all hosts
-        gpu
-          ▸ TIME  patch the GPU host
-    "#]],
+    let screen = terminal.shows(" patch the GPU host  ");
+    assert!(
+        screen.contains("✓ gpu        approved by tester@") && screen.ends_with("  4 of 4 nodes\n"),
+        "{screen}"
     );
+
     fs::write(kup.path("on"), "").unwrap();
     let screen = terminal.shows("exit 0");
-    assert!(!screen.contains('▸') && !screen.contains("goes well"), "the view must be removed:\n{screen}");
+    assert!(!screen.contains('─'), "the view must be removed:\n{screen}");
     let all = terminal.scrolled();
     for node in ["a", "b", "c", "d"] {
-        let times = all.matches(&format!("patch {node}  ")).count();
-        assert_eq!(times, 1, "each step is printed once, {node}:\n{all}");
+        let times = all.matches(&format!("{node}          patch {node}")).count();
+        assert_eq!(times, 1, "each node has one row, {node}:\n{all}");
     }
     let status = kup.run("status --json").exits(0).json().remove(0);
     assert!(status["spent"]["approval"].as_u64() > Some(0), "the wait for the answer is not work: {status}");
 }
 
 #[test]
-fn a_large_terminal_shows_the_same_view() {
-    let kup = kup();
-    let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c", "d"]) else { return };
-    let Some(terminal) = Terminal::open(&kup, (200, 60), &command()) else { return };
-    looks_like(
-        &terminal.shows("a .. c (3)"),
-        expect![[r#"
-            cluster: hosts.toml, 4 hosts without Kubernetes
-            warning[K1021]: the playbook asks once during the run, and `--yes` does not answer that
-              --> patch.kup:14:11
-               |
-            14 |   approve "May the GPU host go, too?"
-               |           ^^^^^^^^^^^^^^^^^^^^^^^^^^^ asked during the run
-               |
-               = help: stay at the terminal, or answer a paused run with `kup approve`
-
-            Patch all hosts
-
-            prepare
-              ✓ -            look around TIME
-
-            hosts
-            goes well  16%  hh:mm:ss  Patch all hosts
-            hosts  0 of 4 nodes done
-              ▸ a .. c (3) TIME  patch *
-        "#]],
-    );
-}
-
-#[test]
-fn the_live_view_survives_a_change_of_the_terminal_size() {
+fn the_live_view_leaves_nothing_behind_after_a_change_of_the_terminal_size() {
     let kup = kup();
     let Some(_hosts) = Hosts::start(&kup, &["a", "b"]) else { return };
-    let Some(terminal) = Terminal::open(&kup, (80, 24), &command()) else { return };
-    terminal.shows("a, b");
-    for size in [(40, 12), (20, 5), (120, 40)] {
+    let Some(terminal) = Terminal::open(&kup, (100, 24), &command()) else { return };
+    terminal.shows("patch b");
+    for size in [(60, 24), (40, 16), (200, 60), (70, 24)] {
         terminal.resize(size);
         std::thread::sleep(Duration::from_millis(400));
     }
-    terminal.shows("goes well");
+    terminal.shows("0 of 2 nodes");
+
     fs::write(kup.path("go"), "").unwrap();
     terminal.shows("[y/");
     terminal.types("n");
     terminal.shows("exit 3");
+    let all = terminal.scrolled();
+    assert!(!all.contains('─') && all.contains("✓ prepare"), "{all}");
+    assert_eq!(all.matches("a          patch a").count(), 1, "{all}");
+}
+
+#[test]
+fn ctrl_c_ends_with_the_command_that_continues_the_run() {
+    let kup = kup();
+    let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c", "d"]) else { return };
+    let Some(terminal) = Terminal::open(&kup, (60, 24), &format!("trap : INT\n{}", command())) else {
+        return;
+    };
+    terminal.shows("patch c");
+    terminal.presses("C-c");
+    terminal.shows("stopping, 0 of 4 nodes");
+
+    fs::write(kup.path("go"), "").unwrap();
+    let screen = terminal.shows("exit 3");
+    assert!(screen.contains("3 of 4 nodes are done.\nreason: interrupted by Ctrl-C\n"), "{screen}");
+    assert!(screen.contains("continue the run") && screen.contains("kup resume --ssh-config"), "{screen}");
+    assert!(!screen.contains("^C") && !screen.contains('─'), "{screen}");
+}
+
+#[test]
+fn a_log_gets_the_line_of_a_wait_that_lasts_although_no_event_follows() {
+    let playbook =
+        "playbook \"Wait\"\nstage s {\n  each node in nodes { run command \"true\" }\n  soak 15s\n}\n";
+    let kup = with_playbook(Kup::new(), "wait.kup", playbook);
+    let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
+    let mut child = kup.begin(&format!("run wait.kup --yes {OPTIONS}"));
+
+    let mut times = Vec::new();
+    for line in BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap) {
+        if line.contains(" soak 15s") {
+            times.push((line, Instant::now()));
+        }
+    }
+    kup.ended(child).exits(0);
+
+    let [_, (waits, waited), (_, ended)] = &times[..] else { panic!("{times:?}") };
+    assert!(waits.contains(" waits soak 15s: the end of the soak"), "{waits}");
+    assert!(*ended - *waited > Duration::from_secs(1), "the line must not wait for the end: {times:?}");
 }
 
 #[test]
@@ -154,7 +157,7 @@ fn a_small_or_dumb_terminal_has_no_live_view() {
     for (size, line) in [((80, 24), &dumb), ((29, 24), &command())] {
         let Some(terminal) = Terminal::open(&kup, size, line) else { return };
         let screen = terminal.shows("[y/");
-        assert!(!screen.contains("goes well"), "{screen}");
+        assert!(!screen.contains('─'), "{screen}");
         terminal.types("n");
         terminal.shows("exit 3");
     }
@@ -170,7 +173,7 @@ fn a_run_continues_in_the_background_of_a_shell() {
     std::thread::sleep(Duration::from_millis(300));
     fs::write(kup.path("go"), "").unwrap();
     let screen = terminal.shows("exit 3");
-    assert!(!screen.contains("goes well"), "{screen}");
+    assert!(!screen.contains('─'), "{screen}");
 }
 
 #[test]
@@ -189,7 +192,7 @@ on failure { continue failures=1 }
     let kup = with_playbook(Kup::new(), "patch.kup", playbook);
     let Some(_hosts) = Hosts::start(&kup, &["a", "b", "c"]) else { return };
     let Some(terminal) = Terminal::open(&kup, (100, 24), &command()) else { return };
-    terminal.shows("✗ a            its output: no mirror");
+    terminal.shows("✗ a          its output: no mirror");
     fs::write(kup.path("go"), "").unwrap();
     let screen = terminal.shows("exit 3");
     assert!(screen.contains("<- its output: no mirror"), "{screen}");

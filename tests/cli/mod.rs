@@ -80,6 +80,7 @@ mod resume_settings;
 mod rollback;
 mod run_access;
 mod run_key;
+mod run_screen;
 mod safe_steps;
 mod samples;
 mod saved_files;
