@@ -46,6 +46,7 @@ pub mod checks;
 mod dated_table;
 pub mod document;
 pub mod finding;
+pub mod handle;
 pub mod host;
 pub mod hosts;
 pub mod verb;

@@ -3,4 +3,4 @@
 pub use crate::basics::*;
 pub use crate::checks::{Findings, nameless};
 pub use crate::host::{Host, background, failure};
-pub use crate::{api, args, document};
+pub use crate::{api, args, document, handle};

@@ -9,6 +9,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
+use serde::Serialize;
 use stdlib::verb::*;
 
 /// How often an operation is polled. It takes minutes, and providers limit the rate of requests.
@@ -112,9 +113,10 @@ impl<M: Managed> Action for Upgrade<M> {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let id = read_text(handle.get("operation"));
-        let was_found = handle.get(FOUND).is_some();
+        let Handle { operation, was_found, .. } = handle::read(handle)?;
+        let id = operation.as_str();
         let has_ended = was_found && id.is_empty();
+
         match if has_ended { Ok(Operation::Done) } else { self.0.follow(cx, id).await } {
             Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
             Ok(Operation::Failed(failure)) => Err(failure),
@@ -164,12 +166,22 @@ impl<M: Managed> Upgrade<M> {
     }
 }
 
-/// The field of a handle that marks an operation which this attempt has not started.
-const FOUND: &str = "found";
+/// The handle of an upgrade by a provider.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct Handle {
+    /// The ID of the operation.
+    operation: String,
+    /// Whether this attempt has not started the operation.
+    #[serde(rename = "found", skip_serializing_if = "std::ops::Not::not")]
+    was_found: bool,
+    /// Since when the provider does not answer, in seconds since the Unix epoch.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unanswered: Option<u64>,
+}
 
 fn following(id: &str, was_found: bool, reason: &str) -> Progress {
-    let handle = record([("operation", Value::Text(id.to_string()))]);
-    let handle = if was_found { with_fields(&handle, [(FOUND, Value::Bool(true))]) } else { handle };
+    let handle = handle::write(&Handle { operation: id.to_string(), was_found, unanswered: None });
     Progress::Pending { handle, reason: reason.into(), again: POLL_INTERVAL }
 }
 
@@ -182,13 +194,13 @@ fn unanswered(cx: &Context, handle: &Value, failure: Failure) -> Result<Progress
 
 /// Returns the handle with the time at which the errors started, or the failure if they last too long.
 fn note_silence(cx: &Context, handle: &Value, failure: Failure) -> Result<Value> {
-    const SINCE: &str = "unanswered";
-    let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or(i64::MAX);
-    let since = handle.get(SINCE).map_or(now, |since| read_number(Some(since)));
-    if now.saturating_sub(since).unsigned_abs() >= LONGEST_SILENCE.as_secs() {
+    let known: Handle = handle::read(handle)?;
+    let now = cx.ports.clock.wall().as_secs();
+    let since = known.unanswered.unwrap_or(now);
+    if now.abs_diff(since) >= LONGEST_SILENCE.as_secs() {
         return Err(failure);
     }
-    Ok(with_fields(handle, [(SINCE, Value::Number(since))]))
+    Ok(handle::write(&Handle { unanswered: Some(since), ..known }))
 }
 
 /// Returns how long the playbook keeps a way back open. Plans that an older version of kup saved do not have this argument.

@@ -5,8 +5,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Node;
+use serde::Serialize;
 
-use crate::managed::{Managed, PartVersions, Upgrade};
+use crate::managed::{self, Managed, PartVersions, Upgrade};
 use stdlib::verb::*;
 
 const HINT: &str = "run the playbook again: it upgrades what is left";
@@ -85,17 +86,21 @@ impl<G: NodeGroups> EmptyGroups<G> {
     }
 }
 
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The group that is being upgraded.
+    group: String,
+    upgrade: managed::Handle,
+}
+
 /// Adds the name of the group to the handle and the reason.
-fn named(group: &str, progress: Progress) -> Progress {
-    match progress {
-        done @ (Progress::Done(_) | Progress::Noted(_)) => done,
-        Progress::Pending { handle, reason, again } => {
-            let handle = record([("group", Value::Text(group.to_string())), ("upgrade", handle)]);
-            let reason =
-                reason.map(|at, part| if at == 0 { format!("{group}: {part}") } else { part.into() });
-            Progress::Pending { handle, reason, again }
-        }
-    }
+fn named(group: &str, progress: Progress) -> Result<Progress> {
+    let Progress::Pending { handle, reason, again } = progress else { return Ok(progress) };
+
+    let handle = handle::write(&Handle { group: group.to_string(), upgrade: handle::read(&handle)? });
+    let reason = reason.map(|at, part| if at == 0 { format!("{group}: {part}") } else { part.into() });
+    Ok(Progress::Pending { handle, reason, again })
 }
 
 #[async_trait]
@@ -115,15 +120,14 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
             return Ok(Progress::Done(Value::None));
         };
         let started = Upgrade(self.0).start(&Self::of(cx, &group), &Value::None).await?;
-        Ok(named(&group, started))
+        named(&group, started)
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let group = read_text(handle.get("group"));
-        let upgrade = handle.get("upgrade").unwrap_or(&Value::None);
-        match Upgrade(self.0).poll(&Self::of(cx, group), upgrade).await? {
+        let Handle { group, upgrade } = handle::read(handle)?;
+        match Upgrade(self.0).poll(&Self::of(cx, &group), &handle::write(&upgrade)).await? {
             Progress::Done(_) => self.start(cx, &Value::None).await,
-            pending => Ok(named(group, pending)),
+            pending => named(&group, pending),
         }
     }
 }

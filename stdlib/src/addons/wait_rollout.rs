@@ -6,6 +6,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::ResourceExt;
 use kube::core::{Selector, SelectorExt};
+use serde::Serialize;
 
 use crate::addons::helm;
 use crate::addons::manifest::{ObjectName, WORKLOADS, objects, of_file};
@@ -68,8 +69,9 @@ impl Action for WaitRollout {
                 Ok(Some(problem)) => problem,
                 Err(failure) => return Err(failure.because(cause().await.unwrap_or_default())),
             };
-            let since =
-                if read_text(last.get("found")) == problem { read_number(last.get("since")) } else { now };
+
+            let known: Handle = handle::read(last)?;
+            let since = if known.found == problem { known.since } else { now };
             let is_idle = u64::try_from(now - since).unwrap_or_default() >= IDLE_BEFORE_SEARCH.as_secs();
             let cause = if is_idle { cause().await } else { None };
             let reason = Reason::from(problem.as_str()).because(cause.unwrap_or_default());
@@ -151,8 +153,17 @@ fn not_found(name: &ObjectName) -> Failure {
     Failure::last(format!("there is no {}", name.title())).with_hint(hint)
 }
 
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The problem that the last poll has found.
+    found: String,
+    /// Since when it is the same, in seconds since the Unix epoch.
+    since: i64,
+}
+
 fn handle(text: &str, since: i64) -> Value {
-    record([("found", Value::Text(text.to_string())), ("since", Value::Number(since))])
+    handle::write(&Handle { found: text.to_string(), since })
 }
 
 #[cfg(test)]

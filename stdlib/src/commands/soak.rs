@@ -2,6 +2,7 @@
 //! rest.
 
 use runtime::action::LONG_WAIT;
+use serde::Serialize;
 
 use crate::verb::*;
 
@@ -9,6 +10,13 @@ use crate::verb::*;
 const POLL_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(crate) struct Soak;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The end of the soak, in milliseconds since the Unix epoch.
+    until: u64,
+}
 
 #[async_trait]
 impl Action for Soak {
@@ -26,15 +34,17 @@ impl Action for Soak {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let end = cx.ports.clock.wall() + args::duration(cx, "time")?;
-        self.poll(cx, &record([("until", number(end.as_millis()))])).await
+        self.poll(cx, &handle::write(&Handle { until: end.as_millis() as u64 })).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let end = Duration::from_millis(read_unsigned(handle.get("until")));
+        let Handle { until } = handle::read(handle)?;
+        let end = Duration::from_millis(until);
         let left = end.saturating_sub(cx.ports.clock.wall());
         if left.is_zero() {
             return Ok(Progress::Done(Value::Text(String::new())));
         }
+
         let reason = format!("the end of the soak at {}", timestamp(end).strftime("%Y-%m-%d %H:%M UTC"));
         // During a long soak, kup need not run.
         Ok(pending(handle, reason, if left >= LONG_WAIT { left } else { left.min(POLL_INTERVAL) }))

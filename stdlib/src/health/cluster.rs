@@ -38,21 +38,30 @@ const LONGEST_GAP: Duration = Duration::from_secs(60);
 const LONG_ROLLOUT: (i64, Duration) = (500, Duration::from_secs(30));
 
 /// The progress of the system's rollouts at the last check.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
 pub(crate) struct Rollouts {
     /// The sum of the generations of all DaemonSets. It grows with each change.
     pub(crate) changes: i64,
     /// The highest number of updated pods since the last change.
     pub(crate) updated: i64,
     /// How long the number of updated pods has not increased.
+    #[serde(with = "crate::handle::millis")]
     pub(crate) idle: Duration,
     /// The time of the last check, since the Unix epoch.
+    #[serde(with = "crate::handle::millis")]
     pub(crate) at: Duration,
-    /// The number of pods that this check found not updated.
+    /// The number of pods that this check found not updated. Each check counts them again.
+    #[serde(skip)]
     pub(crate) old: i64,
 }
 
 impl Rollouts {
+    /// Returns whether no check has looked at the rollouts.
+    pub(crate) fn is_unknown(&self) -> bool {
+        *self == Rollouts::default()
+    }
+
     fn wait(&mut self, now: Duration) {
         if !self.at.is_zero() {
             self.idle += now.saturating_sub(self.at).min(LONGEST_GAP);

@@ -4,6 +4,7 @@
 use std::collections::HashSet;
 
 use k8s_openapi::api::core::v1::Pod;
+use serde::Serialize;
 
 use crate::node::drain::eviction::{self, EvictionResult, Target};
 use crate::verb::*;
@@ -16,6 +17,15 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POD_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
 pub(crate) struct ReplaceProxyPods;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The node whose pod is being replaced.
+    node: String,
+    /// When this began, in seconds since the Unix epoch.
+    since: u64,
+}
 
 #[async_trait]
 impl Action for ReplaceProxyPods {
@@ -46,12 +56,12 @@ impl Action for ReplaceProxyPods {
         let pods = Pods::read(&kube).await?;
         let now = cx.ports.clock.wall();
 
-        // The handle has the node whose pod is being replaced.
-        let last = read_text(handle.get("node"));
+        let known: Handle = handle::read(handle)?;
+        let last = known.node.as_str();
         let is_replaced =
             |pod: &Pod| api::node_name(pod) == Some(last) && !is_newer(pod, &to) && api::is_ready(pod);
         let node = if pods.nodes.contains(last) && !pods.all.iter().any(is_replaced) {
-            if now.saturating_sub(Duration::from_secs(read_unsigned(handle.get("since")))) > POD_TIMEOUT {
+            if now.saturating_sub(Duration::from_secs(known.since)) > POD_TIMEOUT {
                 let hint = format!(
                     "`kubectl -n kube-system get pods --field-selector spec.nodeName={last}` shows its state"
                 );
@@ -78,7 +88,7 @@ impl Action for ReplaceProxyPods {
             }
         }
 
-        let next = record([("node", Value::Text(node.to_string())), ("since", number(now.as_secs()))]);
+        let next = handle::write(&Handle { node: node.to_string(), since: now.as_secs() });
         Ok(pending(if node == last { handle } else { &next }, reason, next_poll(cx, POLL_INTERVAL)))
     }
 }

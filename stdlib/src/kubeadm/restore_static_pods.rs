@@ -3,6 +3,8 @@
 //! of etcd stays, because an older minor release cannot read its data.
 //! https://kubernetes.io/releases/version-skew-policy/
 
+use serde::Serialize;
+
 use crate::components::configuration::CLUSTER;
 use crate::kubeadm::emulation::{self, Server};
 use crate::kubeadm::manifest::{self, POLL_INTERVAL};
@@ -17,6 +19,13 @@ const BACKUP: &str = "kubeadm-backup-manifests-";
 const COMPONENTS: [&str; 3] = ["kube-scheduler", "kube-controller-manager", "kube-apiserver"];
 
 pub(crate) struct RestoreStaticPods;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// When the last manifest was restored, in seconds since the Unix epoch.
+    since: u64,
+}
 
 #[async_trait]
 impl Action for RestoreStaticPods {
@@ -43,7 +52,8 @@ impl Action for RestoreStaticPods {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        next(cx, Duration::from_secs(read_unsigned(handle.get("since")))).await
+        let Handle { since } = handle::read(handle)?;
+        next(cx, Duration::from_secs(since)).await
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
@@ -97,13 +107,15 @@ async fn next(cx: &Context, since: Duration) -> Result<Progress> {
     let to = args::version(cx, "to")?.release();
     let host = Host::of(cx)?;
     let now = cx.ports.clock.wall();
-    let handle = |since: Duration| record([("since", number(since.as_secs()))]);
+    let handle = |since: Duration| handle::write(&Handle { since: since.as_secs() });
+
     for (name, text) in manifests(&host).await? {
         if image(&text).as_ref() != Some(&to) {
             let old = backup(&host, name, &to).await?.ok_or_else(|| no_backup(&host, &to))?;
             manifest::replace(&host, name, &old).await?;
             return Ok(pending(&handle(now), format!("waiting for {name} of {}", host.name), POLL_INTERVAL));
         }
+
         let wanted = format!("{name} {to}");
         if let Some(reason) = manifest::missing(cx, &host, name, &wanted, |pod| runs(pod, &to)).await {
             if manifest::is_overdue(cx, &host, name, since).await {

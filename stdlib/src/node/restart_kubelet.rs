@@ -7,6 +7,7 @@
 
 use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
+use serde::Serialize;
 
 use crate::api::LiveNode;
 use crate::health::node::LEASES;
@@ -29,12 +30,35 @@ pub const SETTLE: Duration = Duration::from_secs(1);
 const SETTLE_STATIC_PODS: Duration = Duration::from_secs(3);
 /// How long a rollback waits for a kubelet.
 const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(30);
-/// The field of a handle that says that the static pods are stopping, and the new kubelet has not started yet.
-const STOPPING: &str = "stopping";
 /// The number of restarts by systemd after which the step fails.
 const MOST_RESTARTS: u64 = 5;
 
 pub(crate) struct RestartKubelet;
+
+/// The handle of a step that has restarted a kubelet.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The version that the kubelet will have.
+    version: Option<Version>,
+    /// When the old process has last renewed its lease.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lease: Option<Timestamp>,
+    /// Whether the static pods are stopping, and the new kubelet has not started yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stopping: bool,
+    /// How often systemd had restarted the unit before.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restarts: Option<u64>,
+}
+
+impl Handle {
+    fn to_value(&self) -> Value {
+        // The journal has the version with its own type, and not as a text.
+        let version = self.version.clone().map_or(Value::None, Value::Version);
+        with_fields(&handle::write(self), [("version", version)])
+    }
+}
 
 #[async_trait]
 impl Action for RestartKubelet {
@@ -57,9 +81,10 @@ impl Action for RestartKubelet {
         let installed = installed(&host).await?;
         let stops_pods = graceful_stop::is_wanted(cx, &host, &installed).await?;
         let before = before_restart(cx, &host, installed).await?;
+
         host.change(&["systemctl", "daemon-reload"]).await?;
         if stops_pods && graceful_stop::begin(cx, &host).await? {
-            return Ok(stopping(&with_fields(&before.handle(), [(STOPPING, Value::Bool(true))])));
+            return Ok(stopping(&Handle { stopping: true, ..before.handle() }.to_value()));
         }
         systemd::restart(&host, KUBELET, &[]).await?;
         before.after(cx, &host, KUBELET).await
@@ -67,7 +92,7 @@ impl Action for RestartKubelet {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        if handle.get(STOPPING).is_some() {
+        if handle::read::<Handle>(handle)?.stopping {
             return after_stop(cx, &host, handle).await;
         }
         match follow(cx, &host, handle, KUBELET).await {
@@ -86,7 +111,7 @@ async fn after_stop(cx: &Context, host: &Host, handle: &Value) -> Result<Progres
     if graceful_stop::is_running(host).await? {
         return Ok(stopping(handle));
     }
-    let lease = read_text(handle.get("lease")).parse().ok();
+    let Handle { lease, .. } = handle::read(handle)?;
     KubeletState { installed: installed(host).await?, lease }.after(cx, host, KUBELET).await
 }
 
@@ -160,16 +185,12 @@ impl KubeletState {
         // The old process has ended by now, so any later renewal of the lease comes from the new one.
         let after = renewed(cx, &host.name).await.unwrap_or(None);
         let state = KubeletState { lease: after.or(self.lease), ..self };
-        let handle = with_fields(&state.handle(), [("restarts", number(restarts))]);
+        let handle = Handle { restarts: Some(restarts), ..state.handle() }.to_value();
         pending(&handle, "waiting for the kubelet to start", next_poll(cx, POLL_INTERVAL))
     }
 
-    fn handle(&self) -> Value {
-        let handle = record([("version", Value::Version(self.installed.clone()))]);
-        match self.lease {
-            Some(lease) => with_fields(&handle, [("lease", Value::Text(lease.to_string()))]),
-            None => handle,
-        }
+    fn handle(&self) -> Handle {
+        Handle { version: Some(self.installed.clone()), lease: self.lease, ..Handle::default() }
     }
 }
 
@@ -191,30 +212,34 @@ pub async fn settle<F: Future<Output = Result<Problem>>>(
         cx.ports.clock.sleep(pause).await;
         problem = check().await?;
     }
+
     Ok(match problem {
         Some(reason) => pending(handle, reason, next_poll(cx, POLL_INTERVAL)),
-        None => Progress::Done(handle.get("version").cloned().unwrap_or(Value::None)),
+        None => Progress::Done(handle::read::<Handle>(handle)?.version.map_or(Value::None, Value::Version)),
     })
 }
 
 /// Returns what the step still waits for, or `None` if the new kubelet works.
 async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Result<Problem> {
-    let base = read_unsigned(handle.get("restarts"));
+    let base = handle::read::<Handle>(handle)?.restarts.unwrap_or(0);
     let is_active = Command::read(["systemctl", "is-active", name]);
     let active = match host.answered(host.shell.run(&is_active).await)? {
         Ok(output) => output.stdout.trim() == "active",
         Err(reason) => return Ok(Some(reason)),
     };
+
     let unit = Unit::of(host, name).await?;
     if unit.state == "activating (start)" {
         return Ok(Some(format!("waiting for {name} of {} to start", host.name).into()));
     }
+
     // The counter of systemd starts at 0 again if a user restarts the unit.
     let loops = unit.restarts.saturating_sub(base);
     // After `systemctl restart --no-block`, the old process ends first. Its journal says nothing about the new one.
     if loops == 0 && unit.state.starts_with("deactivating") {
         return Ok(Some(format!("waiting for {name} of {} to stop", host.name).into()));
     }
+
     if !active || loops > 0 {
         let looping = format!("the {name} of {} does not stay up: {}", host.name, unit.state);
         let failure = with_journal(host, Failure::transient(looping.clone()), name).await;
@@ -228,6 +253,7 @@ async fn waits_for(cx: &Context, host: &Host, handle: &Value, name: &str) -> Res
             return Ok(Some(looping.into()));
         }
     }
+
     Ok(reports(cx, host, handle).await)
 }
 
@@ -240,17 +266,18 @@ pub async fn reports(cx: &Context, host: &Host, handle: &Value) -> Problem {
 
 async fn unreported(cx: &Context, name: &str, handle: &Value) -> Result<Problem> {
     let Some(kube) = &cx.ports.kube else { return Ok(None) };
+    let known: Handle = handle::read(handle)?;
+
     let node = api::live_node(kube, name).await?;
-    let running = running_version(&node).map(Value::Version);
-    if running.is_none() || running.as_ref() != handle.get("version") {
+    let running = running_version(&node);
+    if running.is_none() || running != known.version {
         let version = running.map_or("no version".to_string(), |version| version.to_string());
         return Ok(Some(format!("the kubelet still reports {version}").into()));
     }
+
     // A node that had no lease is judged by the other signs.
     let renewed = renewed(cx, name).await?;
-    if let Ok(known) = read_text(handle.get("lease")).parse()
-        && renewed <= Some(known)
-    {
+    if known.lease.is_some() && renewed <= known.lease {
         return Ok(Some("the kubelet has not renewed its lease yet".into()));
     }
     Ok((!node.is_ready()).then(|| "the node is not Ready".into()))

@@ -4,6 +4,8 @@
 //! kup does not know what a command, a script or a file of the user does. After one on a control plane node or an etcd host,
 //! the checks are stricter and last longer.
 
+use serde::Serialize;
+
 use crate::api::Source;
 use crate::applications::Watch;
 use crate::health::cluster::Rollouts;
@@ -18,9 +20,6 @@ const STANDSTILL: Duration = Duration::from_secs(15 * 60);
 
 /// The time between two checks after a change by the user.
 const AFTER_CHANGE: Duration = Duration::from_secs(3);
-
-/// The fields of the handle for the progress of the rollouts.
-const ROLLOUT_FIELDS: [&str; 4] = ["changes", "updated", "idle", "at"];
 
 pub(crate) struct WaitHealthy;
 
@@ -97,13 +96,13 @@ impl Action for WaitHealthy {
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let reason = format!("checking the {}", Scope::of(cx)?.name(cx)?);
-        Ok(pending(&History::default().to_value(), reason, Duration::ZERO))
+        Ok(pending(&handle::write(&History::default()), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let scope = Scope::of(cx)?;
         let name = scope.name(cx)?;
-        let mut history = History::from_value(handle);
+        let mut history: History = handle::read(handle)?;
         let (wanted, again) = scope.window(cx);
         let is_last = history.passes + 1 >= wanted;
         let (passes, reason) = match check_once(cx, scope, is_last, &mut history).await {
@@ -118,7 +117,7 @@ impl Action for WaitHealthy {
             return Err(Failure::last(text).waiting_for(&reason));
         }
         let pause = if passes == 0 { history.rollouts.pause() } else { Duration::ZERO };
-        Ok(pending(&History { passes, ..history }.to_value(), reason, next_poll(cx, again).max(pause)))
+        Ok(pending(&handle::write(&History { passes, ..history }), reason, next_poll(cx, again).max(pause)))
     }
 }
 
@@ -229,42 +228,17 @@ async fn check_node(cx: &Context, is_last: bool, history: &mut History) -> Resul
 }
 
 /// The results of the earlier checks of a step. They are its handle.
-#[derive(Default)]
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
 struct History {
     /// The number of successful checks in a row.
     passes: i64,
     starts: PodStarts,
+    #[serde(skip_serializing_if = "Rollouts::is_unknown")]
     rollouts: Rollouts,
     /// Whether the last check has found a problem that the API does not show.
+    #[serde(rename = "down", skip_serializing_if = "std::ops::Not::not")]
     is_down: bool,
-}
-
-impl History {
-    fn to_value(&self) -> Value {
-        let mut handle = record([("passes", number(self.passes)), ("starts", text_fields(&self.starts))]);
-        if self.rollouts != Rollouts::default() {
-            // Each check counts the old pods again.
-            let Rollouts { changes, updated, idle, at, old: _ } = self.rollouts;
-            let numbers =
-                [number(changes), number(updated), number(idle.as_millis()), number(at.as_millis())];
-            let rollouts = ROLLOUT_FIELDS.map(String::from).into_iter().zip(numbers).collect();
-            handle = with_fields(&handle, [("rollouts", Value::Record(rollouts))]);
-        }
-        if self.is_down { with_fields(&handle, [("down", Value::Bool(true))]) } else { handle }
-    }
-
-    /// Reads a handle. Missing values start from the beginning.
-    fn from_value(handle: &Value) -> History {
-        let rollouts = handle.get("rollouts").unwrap_or(&Value::None);
-        let [changes, updated, idle, at] = ROLLOUT_FIELDS.map(|field| read_number(rollouts.get(field)));
-        let [idle, at] = [idle, at].map(|ms| Duration::from_millis(ms.unsigned_abs()));
-        History {
-            passes: read_number(handle.get("passes")),
-            starts: read_fields(handle.get("starts")).collect(),
-            rollouts: Rollouts { changes, updated, idle, at, old: 0 },
-            is_down: handle.get("down").is_some(),
-        }
-    }
 }
 
 #[cfg(test)]

@@ -4,16 +4,14 @@
 //!
 //! This only saves time, so no failure here stops a step.
 
+use serde::Serialize;
+
 use super::has_other_server;
 use crate::components::component::{self, SERVER};
 use crate::components::shutdown;
 use crate::health::probe;
 use crate::host::containers;
 use crate::verb::*;
-
-/// The fields of a handle: the container of the old server, and where it answers.
-const CONTAINER: &str = "old_server";
-const URL: &str = "old_server_url";
 
 /// The time for the requests that were open when the port closed.
 const LAST_REQUESTS: Duration = Duration::from_secs(3);
@@ -24,6 +22,18 @@ const REFUSED: i32 = 7;
 /// The API server that runs before kubeadm starts.
 pub(crate) struct OldServer {
     container: String,
+    url: String,
+}
+
+/// The fields that the old server has in the handle of a step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// Its container, until kup has ended it.
+    #[serde(rename = "old_server")]
+    container: Option<String>,
+    /// Where it answers.
+    #[serde(rename = "old_server_url")]
     url: String,
 }
 
@@ -41,17 +51,17 @@ impl OldServer {
 
     /// Adds the server to the handle of a step.
     pub(crate) fn add_to(self, handle: &Value) -> Value {
-        with_fields(handle, [(CONTAINER, Value::Text(self.container)), (URL, Value::Text(self.url))])
+        handle::add(handle, &Handle { container: Some(self.container), url: self.url })
     }
 }
 
 /// Ends the server in a handle if it has closed its port. Returns the next handle.
 pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> Value {
-    let Some(old) = handle.get(CONTAINER).and_then(Value::as_text) else { return handle.clone() };
-    let url = read_text(handle.get(URL));
-    if !component::http_status(host, url).await.is_ok_and(|output| output.code == REFUSED) {
+    let Ok(Handle { container: Some(old), url }) = handle::read(handle) else { return handle.clone() };
+    if !component::http_status(host, &url).await.is_ok_and(|output| output.code == REFUSED) {
         return handle.clone();
     }
+
     cx.ports.clock.sleep(LAST_REQUESTS).await;
     // A new server does not listen yet either, but it has another container.
     if let Ok(Some(container)) = containers::container(host, SERVER).await
@@ -60,7 +70,7 @@ pub(crate) async fn end_if_closed(cx: &Context, host: &Host, handle: &Value) -> 
     {
         tracing::debug!(host = host.name, failure.message, "the old API server was not ended");
     }
-    with_fields(handle, [(CONTAINER, Value::None)])
+    handle::add(handle, &Handle { container: None, url })
 }
 
 #[cfg(test)]
@@ -78,7 +88,7 @@ mod tests {
         let cx = fixture.step(&[]);
         let old = OldServer { container: "old1".into(), url: "https://127.0.0.1:6443/readyz".into() };
         let handle = end_if_closed(&cx, &Host::of(&cx).unwrap(), &old.add_to(&Value::None)).await;
-        (fixture.sent().contains("crictl stop"), handle.get(CONTAINER) != Some(&Value::None))
+        (fixture.sent().contains("crictl stop"), handle.get("old_server") != Some(&Value::None))
     }
 
     #[tokio::test]
