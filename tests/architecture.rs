@@ -2,6 +2,7 @@
 //! dependencies in the `Cargo.toml` files, the imports within a crate, and some rules for all files.
 
 mod circles;
+mod verbs;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -36,14 +37,6 @@ const FORBIDDEN: &[(&str, &[&str])] = &[
     ("sim/src/", &["runtime::driver", "runtime::real"]),
     // Operations leave the terminal to their caller.
     ("operations/src/", &["IsTerminal", "termios", "rustix::termios", "Stdio::inherit", "\\x1b["]),
-];
-
-/// The files above the engine that need the name of a verb, because no header tells it from others.
-const NAMED_VERBS: [(&str, &str); 2] = [
-    // This check reports a wrong address with its step, so planning does not report it before.
-    ("operations/src/plan/applications.rs", "check addresses"),
-    // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
-    ("src/run/output.rs", "etcd backup"),
 ];
 
 /// The only folder that uses a library, and the library.
@@ -123,20 +116,6 @@ fn the_engine_knows_no_verb_by_name() {
         !file.ends_with("plan/old_plans.rs") && names.iter().any(|name| line.contains(name))
     });
     assert!(lines.is_empty(), "give the verb a `kind` in its header instead: {lines:#?}");
-}
-
-/// Names of one word are left out, because commands of kup and of the nodes have them too: `pause`, `reboot`.
-#[test]
-fn only_the_listed_files_of_the_commands_know_a_verb_by_name() {
-    let actions = operations::library::actions();
-    let verbs: Vec<&str> = actions.names().filter(|verb| verb.contains(' ')).collect();
-    let lines = ["runtime/src/", "operations/src/", "src/"].map(code).concat();
-    let mut found = BTreeSet::new();
-    for (file, _, line) in &lines {
-        let quoted = line.split('"').skip(1).filter(|text| verbs.contains(text));
-        found.extend(quoted.map(|verb| (file.as_str(), verb)));
-    }
-    assert_eq!(found, BTreeSet::from(NAMED_VERBS), "use the header of the verb instead");
 }
 
 #[test]
