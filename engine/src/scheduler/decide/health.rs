@@ -5,7 +5,7 @@ use dsl::value::Value;
 
 use crate::claim::Name;
 use crate::event::{Class, Event, Failure};
-use crate::plan::{StepId, service};
+use crate::plan::{Step, StepId, service};
 use crate::scheduler::{Health, Scheduler};
 
 /// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.
@@ -34,30 +34,25 @@ impl Scheduler {
         }
         let node = service::kept_out(plan.step(drain))?;
         let own = || plan.steps_beside(drain).filter(|id| plan.step(*id).node.as_deref() == Some(node));
-
-        let was_changed = |id: StepId| {
-            let record = self.state.step(id);
-            let has_worked = self.has_found_work(id) || record.round > 0 || record.undo_attempt > 0;
-            has_worked && !plan.takes_out(id) && !plan.brings_back(id) && !plan.step(id).only_downloads()
-        };
-        if !own().any(was_changed) {
+        if !own().any(|id| self.has_changed_its_node(id)) {
             return None;
         }
 
-        let asks_for_health = |id: &StepId| {
-            let step = plan.step(*id);
-            // A wait with a command or a version can expect the very change that was undone.
-            let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
-            let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
-            step.kind == Kind::Wait && is_plain && follows_node
-        };
         let later = own().filter(|id| *id > drain);
-        let wait =
-            later.take_while(|id| service::returned(plan.step(*id)).is_none()).find(asks_for_health)?;
+        let mut before_return = later.take_while(|id| service::returned(plan.step(*id)).is_none());
+        let wait = before_return.find(|id| asks_for_health(plan.step(*id), node))?;
 
         // A user who skips the wait has accepted the node as it is.
         let is_skipped = self.state.step(wait).skipped_by.is_some() && !self.state.is_excluded(node);
         (!is_skipped).then_some(wait)
+    }
+
+    /// Returns whether a step has ever begun to change its node. Downloads, and the way out of service and back, do not count.
+    fn has_changed_its_node(&self, id: StepId) -> bool {
+        let plan = &self.plan;
+        let record = self.state.step(id);
+        let has_worked = self.has_found_work(id) || record.round > 0 || record.undo_attempt > 0;
+        has_worked && !plan.takes_out(id) && !plan.brings_back(id) && !plan.step(id).only_downloads()
     }
 
     /// Handles the undo of a drain whose node is not healthy. The earlier changes of the node can be the cause, so the rollback
@@ -86,4 +81,12 @@ impl Scheduler {
         }
         self.end_undo(drain, Event::UndoFailed { step: drain, failure });
     }
+}
+
+/// Returns whether a step waits for the health of a node after its changes, and for nothing else.
+fn asks_for_health(step: &Step, node: &str) -> bool {
+    // A wait with a command or a version can expect the very change that was undone.
+    let is_plain = step.args.values().all(|value| matches!(value, Value::Word(_) | Value::Node(_)));
+    let follows_node = step.follows.iter().any(|claim| claim.is(Name::Changed, node));
+    step.kind == Kind::Wait && is_plain && follows_node
 }
