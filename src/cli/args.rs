@@ -375,6 +375,9 @@ pub(crate) enum Command {
     },
     /// Starts a server on stdin and stdout with which agents can only read and plan.
     Mcp {
+        /// How ssh reaches the nodes for plans, e.g. `ubuntu@InternalIP`.
+        #[arg(long, value_name = "DESTINATION", conflicts_with = "no_cluster")]
+        ssh: Option<String>,
         /// The hosts file for plans; see `kup doc hosts`.
         #[arg(long, value_name = "FILE")]
         hosts: Option<PathBuf>,

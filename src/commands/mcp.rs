@@ -11,13 +11,20 @@ use crate::mcp;
 use crate::mcp::tools::{Tools, global_options, option};
 
 /// Answers an agent until it closes stdin. The options choose the cluster for plans.
-pub(crate) fn mcp(cli: &Cli, hosts: Option<&Path>, no_cluster: bool, libraries: &[PathBuf]) -> Result<Exit> {
+pub(crate) fn mcp(
+    cli: &Cli,
+    ssh: Option<&str>,
+    hosts: Option<&Path>,
+    no_cluster: bool,
+    libraries: &[PathBuf],
+) -> Result<Exit> {
     if std::io::stdin().is_terminal() {
         return Err(Error::usage("`kup mcp` is started by an agent, and not in a terminal")
             .hint("`kup doc run-in-a-job` shows how to set up an agent"));
     }
     let kup = std::env::current_exe().map_err(|e| Error::cannot("find the program kup", &e))?;
     let mut plan: Vec<OsString> = hosts.map(|file| option("--hosts", file)).into_iter().collect();
+    plan.extend(ssh.map(|destination| OsString::from(format!("--ssh={destination}"))));
     plan.extend(no_cluster.then(|| OsString::from("--no-cluster")));
     let libraries = libraries.iter().map(|folder| option("--path", folder)).collect();
     let tools = Tools { kup, global: global_options(&cli.context.global), libraries, plan };

@@ -85,6 +85,8 @@ pub(crate) fn perform(cli: &Cli, command: Command) -> Result<Exit> {
         Command::Completion { shell } => completion::completion(cli.console, shell),
         Command::Man { folder } => man::man(&folder),
         Command::Lsp { stdio: _ } => lsp::lsp(),
-        Command::Mcp { hosts, no_cluster, path } => mcp::mcp(cli, hosts.as_deref(), no_cluster, &path),
+        Command::Mcp { ssh, hosts, no_cluster, path } => {
+            mcp::mcp(cli, ssh.as_deref(), hosts.as_deref(), no_cluster, &path)
+        }
     }
 }
