@@ -6,6 +6,7 @@ mod applications;
 mod architecture;
 mod attachments;
 mod cli;
+mod container_runtime;
 mod contract;
 mod control_plane;
 mod crash;

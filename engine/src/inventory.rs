@@ -90,6 +90,9 @@ pub struct Node {
     /// The socket of the container runtime, if kubeadm has noted it in an annotation of the node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cri_socket: Option<String>,
+    /// The socket that the kubelet uses, unless it is the usual one of containerd.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runtime_socket: Option<String>,
     /// The cgroup version, `v1` or `v2`; empty until it was read from the node.
     #[serde(default)]
     pub cgroup: String,

@@ -37,7 +37,7 @@ macro_rules! docs {
 static PAGES: &[Page] = docs![
     "access" "commands" "compatibility" "concepts" "findings" "first-upgrade" "guides/air-gap" "guides/applications" "guides/control-plane"
     "guides/change-request" "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
-    "guides/run-in-a-job" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json"
+    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json"
     "security" "troubleshooting" "tutorial"
 ];
 

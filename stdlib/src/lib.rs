@@ -16,6 +16,7 @@ pub mod tables;
 mod addons;
 mod binaries;
 mod commands;
+mod container_runtime;
 pub mod drain_forecast;
 pub mod etcd;
 mod kubeadm;
@@ -71,6 +72,7 @@ pub fn actions() -> Actions {
         addons::verbs(),
         etcd::verbs(),
         kubeadm::verbs(),
+        container_runtime::verbs(),
         os::verbs(),
         binaries::verbs(),
     ];
@@ -97,6 +99,7 @@ pub const MODULES: &[(&str, &str)] = &[
     ("std/replace", include_str!("kubeadm/replace.kup")),
     ("std/rollback", include_str!("kubeadm/rollback.kup")),
     ("std/run", include_str!("commands/run.kup")),
+    ("std/runtime", include_str!("container_runtime/runtime.kup")),
     ("std/schedule", include_str!("schedule.kup")),
     ("std/validate", include_str!("validate/validate.kup")),
 ];

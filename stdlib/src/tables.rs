@@ -19,6 +19,7 @@ static ALL: &[&dyn AnyTable] = &[
     &applications::gates::TABLE,
     &etcd::releases::TABLE,
     &host::failure::TABLE,
+    &host::runtimes::TABLE,
     &kubeadm::emulation::TABLE,
     &kubeadm::expected_pod::TABLE,
     &components::installers::TABLE,
@@ -35,6 +36,10 @@ static ALL: &[&dyn AnyTable] = &[
     &release::RELEASES,
     &release::patches::TABLE,
 ];
+
+/// The keys that older versions of kup wrote into other tables. Their rows are in `runtimes.toml` now.
+const MOVED: [(&str, &str); 3] =
+    [("machines.toml", "runtime"), ("settings.toml", "runtime"), ("settings.toml", "broken_setting")];
 
 const EXAMPLES: &str = "`kup tables --write DIR` writes the built-in tables, as examples";
 
@@ -69,7 +74,10 @@ impl TableFile {
         let mistake = |e: toml::de::Error| broken(toml_mistake(&text, e.span(), e.message()));
         let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
         table.check(&text).map_err(mistake)?;
-        let all: toml::Table = toml::from_str(&text).map_err(mistake)?;
+        let mut all: toml::Table = toml::from_str(&text).map_err(mistake)?;
+        for (_, key) in MOVED.iter().filter(|(table, _)| *table == name) {
+            all.remove(*key);
+        }
         let given = keys(&all);
         let known = keys(&table.built_in().1.parse().unwrap_or_default());
         // The parser would skip a key with a typo, or one that only a newer kup understands.

@@ -20,7 +20,7 @@ fn the_plan_for_43_nodes_fits_on_one_screen() {
           target=v1.36.8 (--set)  soak=10m (--set)
 
         verdict: ready with warnings
-          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x; `std/containerd` upgrades it. To do: repair this soon; the upgrade can run
+          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x. To do: add `--set container_runtime=auto`, which upgrades it in the same drain
 
         impact:
           application          fewest ready pods          in total for  first at

@@ -46,9 +46,10 @@ const JOBS: &[&[Job]] = &[
     &[("rollback-control-plane", &[("to", "v1.33.12"), ("snapshots", "HERE")])],
 ];
 
-/// Modules for clusters that were not set up by kubeadm, and for Windows workers. The cluster of the contract has none of them.
-const ELSEWHERE: [&str; 7] =
-    ["std/aks", "std/binaries", "std/eks", "std/gke", "std/k3s", "std/rke2", "std/windows"];
+/// Modules for clusters that were not set up by kubeadm, and for Windows workers. The cluster of the contract has none of them, and
+/// no second release of its runtime: the lab's row `whole-node` has one.
+const ELSEWHERE: [&str; 8] =
+    ["std/aks", "std/binaries", "std/eks", "std/gke", "std/k3s", "std/rke2", "std/runtime", "std/windows"];
 
 /// Verbs that the contract cannot cover: helm runs on the user's computer, and the only member of an etcd
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.

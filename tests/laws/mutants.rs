@@ -11,10 +11,15 @@ use crate::support::{playbooks, side_by_side};
 const PARAMETERS: &[(&str, Given)] = &[
     ("certs-renew", &[]),
     ("cilium", CHART),
+    ("kubeadm-and-os", WITH_RUNTIME),
+    ("kubeadm-hops", WITH_RUNTIME),
+    ("kubeadm-minor", WITH_RUNTIME),
     // Without its check, this playbook also upgrades to another minor version.
-    ("kubeadm-patch", &[("target", "v1.34.2")]),
-    ("workers-only", &[]),
+    ("kubeadm-patch", WITH_RUNTIME),
+    ("workers-only", &[("container_runtime", "auto")]),
 ];
+
+const WITH_RUNTIME: Given = &[("target", "v1.34.2"), ("container_runtime", "auto")];
 
 /// The playbooks that get other clusters than in their table, mostly with more nodes.
 const SHAPES: &[(&str, &str)] = &[
@@ -59,16 +64,20 @@ const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
 
 /// Steps that change something but cannot break a law at any place. They and all steps that only read are not mutated.
-const HARMLESS: [(&str, &str); 24] = [
+const HARMLESS: [(&str, &str); 28] = [
     ("apply manifest", "the laws are not about add-ons"),
+    ("crio repository", "a repository changes nothing that runs"),
     ("delete node", "the node was drained and reset before"),
+    ("download crictl", "a download changes nothing that runs"),
     ("download images", "a download changes nothing that runs"),
     ("download packages", "a download changes nothing that runs"),
+    ("download runtime", "a download changes nothing that runs"),
     ("eks upgrade addon", "EKS chooses a release for the version of the cluster"),
     ("etcd backup", "it changes nothing in the cluster"),
     ("etcd move leader", "each healthy member can lead"),
     ("etcd remove member", "it fails if the other members would lose their quorum"),
     ("helm upgrade", "the laws are not about add-ons"),
+    ("install crictl", "crictl only runs when another step calls it"),
     ("install kubeadm", "kubeadm only runs when another step calls it"),
     ("join node", "a new node has no pods"),
     ("mark old workers", "the scheduler may ignore a soft taint"),
@@ -176,8 +185,12 @@ const SAFE: &[(&str, &str, &str)] = &[
     ("containerd", "without upgrade containerd", OLD_CONTAINERD),
     ("containerd", "control_plane | workers", CONTROL_PLANE_AND_WORKER),
     ("upgrade containerd", "without replace containerd", OLD_CONTAINERD),
-    ("replace containerd", "without run command", OLD_CONTAINERD),
-    ("replace containerd", "run command | run command", "the node is drained during both steps"),
+    ("replace containerd", "without", OLD_CONTAINERD),
+    ("replace containerd", "restart runtime | restart kubelet", "the node is drained during both steps"),
+    ("", "without upgrade runtime", OLD_CONTAINERD),
+    ("upgrade runtime", "without", OLD_CONTAINERD),
+    ("", "install runtime | restart runtime", "the node is drained during both steps"),
+    ("", "upgrade runtime | install kubelet", "the node is drained during both steps"),
     ("cilium", "", TWO_NETWORKS),
     ("migrate node", "without kubectl", TWO_NETWORKS),
     ("migrate node", "drain | kubectl", TWO_NETWORKS),

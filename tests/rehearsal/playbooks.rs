@@ -310,14 +310,14 @@ pub(super) const REHEARSALS: [Rehearsal; 32] = [
     Rehearsal {
         playbook: "containerd",
         own_given: None,
-        shapes: [("1+2@v1.33.4", 15), (DNF_33, 20), (EXTERNAL_GPU, 15)],
+        shapes: [("1+2@v1.33.4", 18), (DNF_33, 24), (EXTERNAL_GPU, 18)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
             ("F40@w1", 0, FaultResult::Succeeds),
             ("F26@w1", 1, FaultResult::Pauses("allows 0 pods to be unavailable")),
             // The kubelet does not start after its restart.
-            ("F53@w1", 0, FaultResult::Pauses("the service kubelet of w1 does not stay up")),
+            ("F53@w1", 0, FaultResult::Pauses("the kubelet of w1 does not stay up")),
         ],
     },
     Rehearsal {

@@ -181,14 +181,20 @@ impl Shell for System {
             | "test"
             | "ls"
             | "stat"
+            | "find"
+            | "df"
+            | "env"
             | "mkdir"
             | "rm" => {}
             // There is no running system.
-            "systemctl" => return Ok(Output::default()),
+            "systemctl" | "journalctl" => return Ok(Output::default()),
+            "crio" => return Ok(Output { stdout: "crio version 1.33.2\n".into(), ..Output::default() }),
             _ => panic!("unexpected command: {:?}", command.argv),
         }
         let mut process = std::process::Command::new(name);
-        process.args(args.iter().map(|arg| if arg.starts_with('/') { self.file(arg) } else { arg.into() }));
+        let in_root = format!("={}", self.file("/var/cache/kup").display());
+        let args = args.iter().map(|arg| arg.replace("=/var/cache/kup", &in_root));
+        process.args(args.map(|arg| if arg.starts_with('/') { self.file(&arg) } else { arg.into() }));
         process.current_dir(self.file("/")).env_clear().env("PATH", "/usr/bin:/bin");
         process.env("APT_CONFIG", self.file("/apt.conf")).env("DPKG_ADMINDIR", self.file("/var/lib/dpkg"));
         if !command.root && rustix::process::geteuid().is_root() {
@@ -342,5 +348,42 @@ fn the_repository_of_cri_o_follows_the_minor_version_and_goes_back() {
         action.undo(&cx, &undo_state).await.unwrap();
         assert_eq!(file(), old);
         assert!(versions().await.contains("1.33.2-1.1"));
+    });
+}
+
+/// The package of CRI-O is an empty stand-in.
+#[test]
+fn cri_o_gets_the_minor_version_of_kubernetes_and_goes_back_with_its_hold() {
+    let Some(system) = System::new() else { return };
+    let kubernetes = system.offers("/core:/stable:/v1.33/deb", &[("kubeadm", "1.33.4-1.1")]);
+    let crio = system.offers("/isv:/cri-o:/stable:/v1.33/deb", &[("cri-o", "1.33.2-1.1")]);
+    system.offers("/isv:/cri-o:/stable:/v1.34/deb", &[("cri-o", "1.34.0-1.1"), ("cri-o", "1.34.1-1.1")]);
+    system.put(LIST, kubernetes + &crio, 0o644);
+
+    sim::runtime().block_on(async {
+        system.installs(&["cri-o"]).await;
+        assert!(system.run(&Command::change(["apt-mark", "hold", "cri-o"])).await.unwrap().ok());
+        let holds = async || system.run(&Command::read(["apt-mark", "showhold"])).await.unwrap().stdout;
+
+        let mut cx = system.step("keep");
+        Arc::make_mut(cx.node.as_mut().unwrap()).runtime = "cri-o://1.33.2".into();
+        let args = Arc::make_mut(&mut cx.args);
+        args.insert("release".into(), Value::Text("auto".into()));
+        args.insert("to".into(), Value::Version("v1.34.2".parse().unwrap()));
+
+        begin(&cx, "download runtime").await.unwrap();
+        assert!(system.file("/var/cache/apt/archives/cri-o_1.34.1-1.1_all.deb").exists());
+        assert_eq!(system.version_of("cri-o").await, "1.33.2-1.1");
+
+        begin(&cx, "crio repository").await.unwrap();
+        let action = operations::library::actions().get("install runtime").unwrap().clone();
+        let Ok(Check::Needs { undo_state, .. }) = action.check(&cx).await else { panic!("it has no work") };
+        action.start(&cx, &undo_state).await.unwrap();
+        assert_eq!(system.version_of("cri-o").await, "1.34.1-1.1");
+        assert_eq!(holds().await, "cri-o\n");
+
+        action.undo(&cx, &undo_state).await.unwrap();
+        assert_eq!(system.version_of("cri-o").await, "1.33.2-1.1");
+        assert_eq!(holds().await, "cri-o\n");
     });
 }

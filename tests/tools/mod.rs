@@ -5,6 +5,7 @@
 mod alertmanager;
 mod apply;
 mod apt;
+mod archive;
 mod collector;
 mod dnf;
 mod downloaded;

@@ -204,7 +204,7 @@ fn completion_proposes_the_names_in_scope() {
 fn completion_at_the_top_level_proposes_items_and_their_parts() {
     expect!["use, playbook, param, stage, task, native task, on failure, test, at, set, hosts"]
         .assert_eq(&completions("playbook \"p\"\n¦"));
-    expect!["std/preflight for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`"]
+    expect!["std/preflight for `std/ku`, std/schedule for `std/ku`, std/kubeadm for `std/ku`, std/windows for `std/ku`, std/addon for `std/ku`, std/os for `std/ku`, std/validate for `std/ku`, std/gate for `std/ku`, std/notify for `std/ku`, std/runtime for `std/ku`"]
         .assert_eq(&completions("playbook \"p\"\nuse std/etcd, std/ku¦"));
     expect!["version, minor, duration, share, number, batch, size, path, string, bool, node, nodes, secret"]
         .assert_eq(&completions("param x: ¦"));
@@ -434,9 +434,9 @@ fn references_include_the_declaration() {
     references(
         &at("install", "ins|tall"),
         expect![[r#"
-            std/node:260:13 `install`
+            std/node:273:13 `install`
             - test.kup:4:46 `install`
-            - std/node:260:13 `install`"#]],
+            - std/node:273:13 `install`"#]],
     );
     references(
         &at("./lib", "./l|ib"),

@@ -20,7 +20,7 @@ use crate::{Checked, check as check_program};
 /// The shipped modules and the files of a test.
 pub(crate) struct Files<'t>(pub(crate) &'t [(&'t str, &'t str)]);
 
-pub(crate) const STD: [(&str, &str); 12] = [
+pub(crate) const STD: [(&str, &str); 13] = [
     ("std/run", include_str!("../../../stdlib/src/commands/run.kup")),
     ("std/node", include_str!("../../../stdlib/src/node/node.kup")),
     ("std/preflight", include_str!("../../../stdlib/src/preflight/preflight.kup")),
@@ -33,6 +33,7 @@ pub(crate) const STD: [(&str, &str); 12] = [
     ("std/validate", include_str!("../../../stdlib/src/validate/validate.kup")),
     ("std/gate", include_str!("../../../stdlib/src/hooks/gate.kup")),
     ("std/notify", include_str!("../../../stdlib/src/hooks/notify.kup")),
+    ("std/runtime", include_str!("../../../stdlib/src/container_runtime/runtime.kup")),
 ];
 
 pub(crate) const PRELUDE: [&str; 2] = ["std/run", "std/node"];

@@ -2,13 +2,14 @@
 
 use crate::node::install::Role;
 use crate::node::static_pods::{first_static_pods, hash};
-use crate::node::{kubespray, self_built, windows};
+use crate::node::{container_runtime, kubespray, self_built, windows};
 use crate::release::Release;
 use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
 use crate::world::etcd::Data;
 use crate::world::layout::Layout;
 use crate::world::manifests::{manifest, manifest_path};
 use crate::world::node::{CRICTL, ETCD_DATA_DIR};
+use crate::world::packages::CRI_TOOLS;
 use crate::world::{Node, Packages, World};
 
 /// Adds the hosts without a cluster, or the control plane, the workers and the hosts of an external etcd.
@@ -96,6 +97,9 @@ fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
     if shape.rpms && shape.distribution() == Distribution::Rke2 {
         node.install_rpms(version);
     }
+    if let Some(release) = &shape.containerd {
+        container_runtime::set_release(node, release);
+    }
     match shape.components {
         _ if node.outside_cluster => {}
         Components::Kubeadm => {}
@@ -106,7 +110,8 @@ fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
         }
     }
     if !shape.crictl {
-        node.files.remove(CRICTL);
+        node.files.remove_files(&[CRICTL, "/usr/local/bin/crictl"]);
+        node.packages.remove_others(&[CRI_TOOLS]);
     }
 }
 

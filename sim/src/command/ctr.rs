@@ -4,7 +4,7 @@
 use runtime::port::Output;
 
 use super::crictl::{container, running, stop};
-use super::etcd;
+use super::{containerd, etcd};
 use crate::cli::{ToolResult, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::static_pods;
@@ -16,9 +16,8 @@ use crate::world::node::COMPONENTS;
 /// containers, runs a program in one, and stops one.
 pub(super) async fn ctr(process: &Process, args: &[&str]) -> ToolResult {
     process.busy(30, 90).await?;
-    // Without deprecated settings, it prints nothing.
     if let ["deprecations", "list", ..] = args {
-        return Ok(success(""));
+        return Ok(process.on(|node| containerd::deprecations(node)));
     }
     let ["-n", "k8s.io", words @ ..] = args else { return Ok(unsupported("ctr", args)) };
     let no_container =

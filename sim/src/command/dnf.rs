@@ -3,8 +3,8 @@
 use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
-use super::installation::{self, Change, hold_lock, locks, offered_other};
-use super::system_upgrade;
+use super::installation::{self, Change, hold_lock, locks};
+use super::{containerd, system_upgrade};
 use crate::cli::{Args, ToolResult, exit, failure, lines, matches_pattern, success, unsupported};
 use crate::node::keyring::{self, IMPORTED, OWNER};
 use crate::node::process::{Killed, Process};
@@ -239,7 +239,11 @@ impl Dnf<'_> {
             if (self.ignores_excludes() || self.additional().is_some()) && NAMES.contains(name) {
                 available.extend(offered.iter().rev().map(|release| line(*release, self.id())));
             }
-            available.extend(offered_other(name).map(|version| format!("{package} {version} docker\n")));
+            available.extend(
+                containerd::offered(name, &offered)
+                    .iter()
+                    .map(|version| format!("{package} {version} docker\n")),
+            );
         }
         let part =
             |title: &str, lines: String| if lines.is_empty() { lines } else { format!("{title}\n{lines}") };

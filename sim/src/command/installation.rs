@@ -73,12 +73,3 @@ pub(super) async fn install(process: &Process, changes: &[Change], time: Duratio
     }
     Ok(())
 }
-
-/// Returns the versions that a repository lists for a package that is not of Kubernetes. Only containerd has such a list. Its
-/// minor versions are real, and the number of patches is invented.
-pub(super) fn offered_other(name: &str) -> impl Iterator<Item = String> {
-    let minors: &[&str] =
-        if name == "containerd.io" { &["1.6", "1.7", "2.0", "2.1", "2.2", "2.3"] } else { &[] };
-    let patches = |minor: &str| if minor.starts_with('1') { 0..40 } else { 0..10 };
-    minors.iter().flat_map(move |minor| patches(minor).map(move |patch| format!("{minor}.{patch}-1")))
-}

@@ -3,6 +3,7 @@
 use indoc::formatdoc;
 use runtime::port::Output;
 
+use super::containerd;
 use super::systemctl::{kubelet_unit, name};
 use crate::cli::{lines, option, success};
 use crate::world::Node;
@@ -11,6 +12,9 @@ use crate::world::Node;
 pub(super) fn journalctl(node: &Node, args: &[&str]) -> Output {
     let count: usize = option(args, "-n").and_then(|n| n.parse().ok()).unwrap_or(10);
     let unit = name(option(args, "-u").unwrap_or_default());
+    if let Some(failure) = node.runtime_failure.as_ref().filter(|_| unit == "containerd") {
+        return success(containerd::journal(failure));
+    }
     let journal = match (node.unit_failures.get(unit), &node.kubelet_failure) {
         (Some(failure), _) => return success(failed_unit_journal(unit, failure)),
         _ if unit != kubelet_unit(node) => return success("-- No entries --\n"),

@@ -3,6 +3,7 @@
 
 mod apt;
 mod by_hand;
+mod containerd;
 mod coreutils;
 mod crictl;
 mod ctr;
@@ -123,6 +124,14 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
         ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
+        ["sh", "-c", _, "kup-ask", file, "containerd", args @ ..] => {
+            process.on(|n| containerd::downloaded(n, file, args))
+        }
+        [program, .., "--version" | "dump"]
+            if program.ends_with("containerd") || program.ends_with("/crictl") =>
+        {
+            process.on(|n| containerd::program(n, argv)).unwrap_or_else(|| not_found(argv))
+        }
         ["sh", "-c", _, "kup-ask", file, name, args @ ..] => {
             process.on(|n| downloaded::ask(n, file, name, args, &command.stdin))
         }
@@ -185,6 +194,18 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
         if let Some(output) = process.world(|w| inspect_binaries(w, &process.node, argv)) {
             return Ok(output);
         }
+        if matches!(program, "apt-get" | "dnf" | "zypper")
+            && !process.is_user
+            && let Some((name, version)) = containerd::named_package(args)
+        {
+            return containerd::change_package(process, args, name, version).await;
+        }
+        if matches!(program, "crictl" | "ctr")
+            && !process.is_user
+            && let Some(error) = process.on(|n| containerd::wrong_socket(n, program, command))
+        {
+            return Err(error);
+        }
         match (program, args) {
             ("apt-get", _) => apt::get(process, args).await,
             ("apt-cache", _) => apt::cache(process, args).await,
@@ -214,6 +235,7 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
             ("bash", ["-c", script, _, server, query]) if dns::is_query(script) => {
                 dns::ask(process, server, query).await
             }
+            ("sh", ["-c", _, "kup-archive", args @ ..]) => containerd::archive(process, args).await,
             ("sh", ["-c", script, _, images @ ..]) if script.contains("crictl pull") => {
                 crictl::pull_all(process, images).await
             }

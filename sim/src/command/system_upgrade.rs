@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::installation::offered_other;
+use super::containerd;
 use super::{apt, dnf};
 use crate::cli::lines;
 use crate::node::power;
@@ -19,7 +19,7 @@ const NEW: &str = "1.0-2";
 
 /// Returns the version of a package before and after its update. The runtime gets the newest one in its repository.
 pub(super) fn versions(node: &Node, name: &str) -> (String, String) {
-    match (node.packages.other(name), offered_other(name).last()) {
+    match (node.packages.other(name), containerd::offered(name, &[]).pop()) {
         (Some((_, installed)), Some(newest)) => (installed.to_string(), newest),
         _ => (OLD.to_string(), NEW.to_string()),
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use indoc::{formatdoc, indoc};
 use runtime::port::Output;
 
-use super::service;
+use super::{containerd, service};
 use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
 use crate::clock;
 use crate::node::kubelet::{self, RESTART_SECONDS};
@@ -24,6 +24,12 @@ const KUBESPRAY_UNIT: &str = indoc! {"
 
 /// Runs `systemctl`.
 pub(super) async fn systemctl(process: &Process, args: &[&str]) -> ToolResult {
+    // A rehearsal does not judge the configuration that a user writes, but such a restart can be a repair.
+    if let ["restart", "containerd" | "containerd.service"] = args
+        && (!process.is_user || process.on(|n| n.runtime_failure.is_some()))
+    {
+        return containerd::restart(process).await;
+    }
     if let Some(output) = user_services(process, &Args::parse(args, &PROPERTY)).await? {
         return Ok(output);
     }
@@ -89,7 +95,8 @@ async fn user_services(process: &Process, args: &Args<'_>) -> KnownResult {
     let Some((units, changes)) = service::named(args) else { return Ok(None) };
     // A command line of the user creates the services that it names.
     for unit in units.iter().filter(|_| process.is_user) {
-        if process.world(|w| properties(w, &process.node, unit)).contains(unit::NOT_FOUND) {
+        let is_new_runtime = *unit == "containerd" && process.on(|n| !n.services.contains_key(*unit));
+        if is_new_runtime || process.world(|w| properties(w, &process.node, unit)).contains(unit::NOT_FOUND) {
             process.on(|n| n.services.insert(unit.to_string(), Service { active: true, enabled: true }));
         }
     }
@@ -118,6 +125,11 @@ pub(super) fn show(process: &Process, args: &[&str]) -> Output {
 /// Returns the properties of any unit, one `KEY=VALUE` in each line.
 fn properties(world: &World, name: &str, unit: &str) -> String {
     let node = &world.nodes[name];
+    if unit == "containerd"
+        && let Some(properties) = containerd::properties(node)
+    {
+        return properties;
+    }
     match node.services.get(unit) {
         Some(service) => service.properties(),
         None if unit == "etcd" => etcd_service::properties(world, name),

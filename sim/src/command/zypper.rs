@@ -3,8 +3,8 @@
 use indoc::formatdoc;
 use runtime::port::Output;
 
-use super::installation::{self, Change, hold_lock, locks, offered_other};
-use super::system_upgrade;
+use super::installation::{self, Change, hold_lock, locks};
+use super::{containerd, system_upgrade};
 use crate::cli::{Args, ToolResult, exit, failure, lines, success, unsupported};
 use crate::node::process::Process;
 use crate::node::symptoms::mirror;
@@ -149,7 +149,7 @@ fn search(process: &Process, args: &Args<'_>, names: &[&str]) -> ToolResult {
         if NAMES.contains(name) {
             found.extend(releases.iter().map(|release| row(release.rpm(), "Kubernetes")));
         }
-        found.extend(offered_other(name).map(|version| row(version, "Main")));
+        found.extend(containerd::offered(name, &releases).into_iter().map(|version| row(version, "Main")));
     }
     if found.is_empty() {
         return Err(exit(NOT_FOUND, xml(""), ""));

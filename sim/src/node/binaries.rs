@@ -16,7 +16,7 @@ pub(super) const BIN: &str = "/usr/local/bin";
 const RELEASE_PAGE: &str = "https://dl.k8s.io/release/";
 
 /// Returns the content of a binary.
-pub(super) fn content(name: &str, version: &str) -> String {
+pub(crate) fn content(name: &str, version: &str) -> String {
     format!("{name} {version}\n")
 }
 

@@ -2,7 +2,7 @@
 
 use indoc::indoc;
 
-use super::{keyring, kubelet, rancher};
+use super::{container_runtime, keyring, kubelet, rancher};
 use crate::random::Random;
 use crate::release::Release;
 use crate::shape::{Distribution, PackageManager};
@@ -128,6 +128,7 @@ impl Node {
         // A version that is not in the table, such as `v1.34.0-rc.1`, still has a minor and a patch version.
         let release = Release::parse_or_default(version);
         self.packages = Packages::new(self.packages.manager, release);
+        container_runtime::set_up(self, release);
         self.files.make_folder("/etc/kubernetes");
         self.use_repository(release.minor);
         keyring::trust(self, &keyring::current_key());

@@ -31,6 +31,10 @@ pub(crate) const KUBEADM_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
 /// The flag that kubeadm writes up to v1.34, and that the kubelet has lost in v1.35.
 pub(crate) const PAUSE_FLAG: &str = "pod-infra-container-image";
 
+/// The error of a kubelet that cannot use its container runtime.
+const NO_RUNTIME: &str = "\"command failed\" err=\"failed to run Kubelet: validate service connection: validate CRI v1 \
+    runtime API for endpoint: rpc error: code = Unimplemented desc = unknown service runtime.v1.RuntimeService\"";
+
 /// Returns the error of a kubelet that does not support one of its flags, as its journal shows it.
 pub(crate) fn unknown_flag(name: &str) -> String {
     format!("\"command failed\" err=\"failed to parse kubelet flag: unknown flag: --{name}\"")
@@ -72,6 +76,9 @@ pub(crate) fn start(world: &mut World, name: &str) -> bool {
 
 /// Returns the error with which the installed kubelet exits before its first report.
 fn start_error(node: &mut Node) -> Option<String> {
+    if node.runtime_failure.is_some() {
+        return Some(NO_RUNTIME.to_string());
+    }
     let has_unknown_flag =
         (changes_minor(node) && node.fault_occurs(FaultKind::KubeletFlag)) || windows::has_unknown_flag(node);
     if has_unknown_flag {

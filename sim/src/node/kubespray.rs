@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use super::binaries;
+use super::{binaries, container_runtime};
 use crate::world::Node;
 use crate::world::node::KUBELET_CONFIG;
 
@@ -15,6 +15,7 @@ pub(crate) fn set_up(node: &mut Node, version: &str) {
     node.kubespray = true;
     let names = ["kubeadm", "kubelet"].into_iter().chain(node.control_plane.then_some("kubectl"));
     binaries::replace_packages(node, names, version);
+    container_runtime::set_up_files(node, version);
     let configuration = node.files.text(KUBELET_CONFIG).unwrap_or_default();
     node.files.write("/etc/kubernetes/kubelet-config.yaml", configuration, 0o600);
     node.files.write("/etc/kubernetes/kubelet.env", KUBELET_SETTINGS, 0o600);

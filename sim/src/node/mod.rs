@@ -2,6 +2,7 @@
 //! Code that changes a host calls `World::nodes_changed`, so that the kubelets and controllers notice.
 
 pub(crate) mod binaries;
+pub(crate) mod container_runtime;
 pub(crate) mod etcd_service;
 pub(crate) mod install;
 pub(crate) mod keyring;
@@ -18,6 +19,7 @@ pub(crate) mod static_pods;
 pub(crate) mod symptoms;
 pub(crate) mod windows;
 
+pub use self::container_runtime::usual_release as usual_containerd;
 pub use self::power::{power_off, reboot};
 pub use self::repair::{needs_repair, repair};
 pub use crate::world::{Gap, GapCause};

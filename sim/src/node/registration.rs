@@ -96,6 +96,7 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
         false => format!("10.244.{}.0/24", index % 256),
     };
     let kernel = host.kernel();
+    let runtime = super::container_runtime::reported(host);
     json!({
         "apiVersion": "v1",
         "kind": "Node",
@@ -133,7 +134,7 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
                 "bootID": boot_id,
                 "kernelVersion": kernel,
                 "osImage": os,
-                "containerRuntimeVersion": "containerd://1.7.27",
+                "containerRuntimeVersion": runtime,
                 "kubeletVersion": kubelet,
                 "kubeProxyVersion": "",
                 "operatingSystem": system,

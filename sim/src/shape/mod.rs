@@ -47,6 +47,9 @@ pub struct Shape {
     /// The control plane nodes without their role label, because a user removed it.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub unlabelled: Vec<String>,
+    /// The release of containerd, such as `1.7.27`. Without it, the nodes have one that fits their version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub containerd: Option<String>,
     /// Whether the nodes have `crictl`. Newer packages of kubeadm do not install it.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub crictl: bool,
@@ -119,6 +122,7 @@ impl Default for Shape {
             control_plane: 0,
             control_plane_nodes: Vec::new(),
             unlabelled: Vec::new(),
+            containerd: None,
             crictl: true,
             virtual_address: None,
             broken_failover: false,

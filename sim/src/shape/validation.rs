@@ -34,6 +34,11 @@ impl Shape {
                 return invalid(format!("`{text}` is not a version: write it like `v1.33.4`"));
             }
         }
+        if let Some(text) = &self.containerd
+            && (text.split('.').count() != 3 || text.split('.').any(|number| number.parse::<u32>().is_err()))
+        {
+            return invalid(format!("`{text}` is not a release of containerd: write it like `1.7.27`"));
+        }
         if let EtcdPlace::Hosts(etcd) = &mut self.etcd
             && let Some(text) = &mut etcd.version
             && let Ok(version) = dsl::written::version(text)

@@ -10,7 +10,7 @@ use super::files::Files;
 use super::heartbeat::Heartbeat;
 use super::layout::Layout;
 use super::manifests::{image, manifest_path};
-use super::packages::Packages;
+use super::packages::{CONTAINERD, CRI_TOOLS, Packages};
 use super::service::Service;
 use super::unit::TransientUnit;
 use crate::random::Random;
@@ -112,6 +112,10 @@ pub struct Node {
     pub files: Files,
     /// The images that the container runtime has pulled.
     pub images: BTreeSet<String>,
+    /// The release of the containerd that runs, unless it comes from a package.
+    pub(crate) runtime_running: String,
+    /// Why containerd does not work.
+    pub(crate) runtime_failure: Option<RuntimeFailure>,
     /// The units that `systemd-run` created.
     pub units: IndexMap<String, TransientUnit>,
     /// The services of the user, as far as a command line has named them.
@@ -122,6 +126,15 @@ pub struct Node {
     pub transcript: Vec<CommandRecord>,
     /// The source of random numbers for this node.
     pub random: Random,
+}
+
+/// The error of a containerd that does not work.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum RuntimeFailure {
+    /// Its process exits at once.
+    Exit(String),
+    /// It runs without its CRI plugin.
+    Plugin(String),
 }
 
 /// A command that ran on a node and could change something.
@@ -151,13 +164,18 @@ impl Node {
         if self.self_built { Distribution::SelfBuilt } else { Distribution::of(&self.kubelet_running) }
     }
 
-    /// Returns the package that owns a file. Only the Kubernetes binaries are known.
+    /// Returns the package that owns a file. Only the programs of Kubernetes, containerd and crictl are known.
     pub(crate) fn owner(&self, path: &str) -> Option<String> {
         if self.rke2_rpm.is_some() && path == "/usr/bin/rke2" {
             return self.rke2_rpm.clone();
         }
         let name = path.strip_prefix("/usr/bin/")?;
-        self.packages.version(name).map(|_| name.to_string())
+        let package = match name {
+            "containerd" => CONTAINERD,
+            "crictl" => CRI_TOOLS,
+            _ => return self.packages.version(name).map(|_| name.to_string()),
+        };
+        self.packages.others.contains_key(package).then(|| package.to_string())
     }
 
     /// Returns whether the programs of Kubernetes are files from a release page.

@@ -20,8 +20,9 @@ const DNF_REPO: &str = "/etc/yum.repos.d/kubernetes.repo";
 const ZYPPER_REPO: &str = "/etc/zypp/repos.d/kubernetes.repo";
 /// The Kubernetes packages, sorted by name.
 pub(crate) const NAMES: [&str; 3] = ["kubeadm", "kubectl", "kubelet"];
-/// The package of the container runtime.
-const CONTAINERD: &str = "containerd.io";
+/// The packages of the container runtime and of crictl.
+pub(crate) const CONTAINERD: &str = "containerd.io";
+pub(crate) const CRI_TOOLS: &str = "cri-tools";
 
 /// The packages of a node.
 #[derive(Clone, Debug, Default)]
@@ -56,14 +57,7 @@ impl Packages {
     pub fn new(manager: PackageManager, release: Release) -> Packages {
         let held = NAMES.iter().filter(|_| manager != PackageManager::Dnf).map(|n| n.to_string()).collect();
         let installed = NAMES.iter().map(|n| (n.to_string(), release)).collect();
-        let others = BTreeMap::from([(CONTAINERD.to_string(), "1.7.27-1".to_string())]);
-        Packages { installed, others, held, index: Some(release.minor), ..Packages::empty(manager) }
-    }
-
-    /// Returns the release of containerd. A command line of the user can install another one.
-    pub(crate) fn containerd(&self) -> &str {
-        let version = self.others.get(CONTAINERD).map_or("1.7.27", String::as_str);
-        version.split('-').next().unwrap_or(version)
+        Packages { installed, held, index: Some(release.minor), ..Packages::empty(manager) }
     }
 
     /// Returns the packages of a node without Kubernetes packages.

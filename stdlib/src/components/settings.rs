@@ -17,18 +17,6 @@ pub(crate) struct Table {
     kubelet: KubeletUnit,
     proxy: ProxyMap,
     place: Vec<Place>,
-    runtime: Vec<Runtime>,
-    #[serde(default)]
-    pub(crate) broken_setting: Vec<BrokenSetting>,
-}
-
-/// A table in the configuration of containerd with which some releases cannot run pods.
-#[derive(Deserialize)]
-pub(crate) struct BrokenSetting {
-    pub(crate) releases: Vec<String>,
-    pub(crate) key: Vec<String>,
-    pub(crate) what: String,
-    pub(crate) hint: String,
 }
 
 #[derive(Deserialize)]
@@ -62,16 +50,6 @@ pub(crate) enum Holds {
     Keys,
     Kubeconfig,
     Data,
-}
-
-/// The configuration of a container runtime.
-#[derive(Deserialize)]
-pub(crate) struct Runtime {
-    name: String,
-    /// The path of its configuration file.
-    pub(crate) file: String,
-    key: Vec<String>,
-    default: String,
 }
 
 pub(crate) static TABLE: DatedTable<Table> = table!("settings.toml" in "../kubeadm");
@@ -331,33 +309,6 @@ pub(crate) async fn proxy(kube: &kube::Client) -> Result<Option<(String, Json)>>
     let document = map.and_then(|map| document::object(map.data?.get(key)?));
     Ok(document.map(|document| (format!("the ConfigMap {}/{config_map}", api::SYSTEM), document)))
 }
-
-impl Runtime {
-    /// Returns the container runtime of a node, if the table has it.
-    pub(crate) fn of(node: &Node) -> Option<&'static Runtime> {
-        Runtime::named(node.runtime.split("://").next()?)
-    }
-
-    /// Returns a container runtime by its name.
-    pub(crate) fn named(name: &str) -> Option<&'static Runtime> {
-        TABLE.runtime.iter().find(|runtime| runtime.name == name)
-    }
-
-    /// Returns the folder of the images. `text` is the configuration file.
-    pub(crate) fn images(&self, text: &str) -> String {
-        let file: Json = toml::from_str(text).unwrap_or_default();
-        let path = self.key.iter().fold(&file, |value, key| &value[key]).as_str();
-        path.filter(|path| !path.is_empty()).unwrap_or(&self.default).to_string()
-    }
-}
-
-/// Runtimes by the names that nodes report, what is in the paths of their sockets, and the usual one.
-/// <https://kubernetes.io/docs/setup/production-environment/tools/kubeadm/install-kubeadm/#installing-runtime>
-pub(crate) const RUNTIMES: [(&str, &str, &str); 3] = [
-    ("containerd", "containerd", "unix:///var/run/containerd/containerd.sock"),
-    ("cri-o", "crio", "unix:///var/run/crio/crio.sock"),
-    ("docker", "docker", "unix:///var/run/cri-dockerd.sock"),
-];
 
 #[cfg(test)]
 pub(crate) mod tests;

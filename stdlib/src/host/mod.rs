@@ -24,9 +24,10 @@ pub(crate) mod pod_log;
 pub(crate) mod pod_volume;
 pub(crate) mod quote;
 pub mod rancher;
-mod search_path;
+pub(crate) mod runtimes;
 mod selinux;
 pub mod systemd;
+mod tool_environment;
 pub(crate) mod unit_log;
 pub mod windows;
 
@@ -98,10 +99,7 @@ impl Host {
     }
 
     fn with_shell(ports: &Ports, node: Arc<Node>) -> Host {
-        let mut shell = ports.shells.on(&node.ssh);
-        if let Some(folder) = node.folder() {
-            shell = Arc::new(search_path::SearchPath { shell, folder: folder.to_string() });
-        }
+        let shell = tool_environment::around(ports.shells.on(&node.ssh), &node);
         Host { name: node.name.clone(), shell, node: Some(node) }
     }
 

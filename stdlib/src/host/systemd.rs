@@ -9,19 +9,6 @@ use crate::host::quote::quoted_if_needed;
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure};
 
-/// The units of container runtimes, by the names that nodes report.
-const RUNTIME_UNITS: [(&str, &[&str]); 3] =
-    [("containerd", &["containerd"]), ("cri-o", &["crio"]), ("docker", &["docker", "cri-docker"])];
-
-/// Returns the units of the container runtime of a node.
-pub(crate) fn runtime_units(node: &Node) -> &'static [&'static str] {
-    let name = node.runtime.split("://").next().unwrap_or_default();
-    match RUNTIME_UNITS.iter().find(|(known, _)| *known == name) {
-        Some((_, units)) => units,
-        None => &[],
-    }
-}
-
 /// Returns the command that prints properties of a unit. Commas separate their names.
 pub fn show(unit: &str, properties: &str) -> Command {
     Command::read(["systemctl", "show", unit, "-p", properties])

@@ -1,7 +1,7 @@
 //! Finds the cause of a failed systemd unit in its journal.
 
 use crate::basics::*;
-use crate::host::{Host, cause, failure, systemd};
+use crate::host::{Host, cause, failure, runtimes};
 
 /// systemd can have started the next process already, and a kubelet prints hundreds of lines at its start.
 const LINES_TO_READ: &str = "1000";
@@ -36,7 +36,14 @@ async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
     let Some(node) = host.node.as_ref().filter(|_| kubelet_error.contains("CRI v1")) else {
         return Reason::default();
     };
-    let Some(unit) = systemd::runtime_units(node).first() else { return Reason::default() };
+    match runtimes::units(node).first() {
+        Some(unit) => start_error(host, unit).await,
+        None => Reason::default(),
+    }
+}
+
+/// Returns the error of the last start of a container runtime; empty if its journal has none.
+pub(crate) async fn start_error(host: &Host, unit: &str) -> Reason {
     let journal = read(host, unit).await.unwrap_or_default();
     let error = error_of_runtime(&journal).map(failure::printable);
     error.map(|error| format!("{unit} says: {error}")).into_iter().collect()
@@ -44,7 +51,8 @@ async fn runtime_error(host: &Host, kubelet_error: &str) -> Reason {
 
 /// Returns the error of the last start of a runtime. containerd continues without a plugin that fails, and only warns.
 fn error_of_runtime(journal: &str) -> Option<&str> {
-    let start = journal.rfind("msg=\"starting containerd\"").unwrap_or(0);
+    // With a higher log level, only systemd reports a start.
+    let start = journal.rfind("msg=\"starting containerd\"").max(journal.rfind("\nStarting ")).unwrap_or(0);
     let is_cause = |line: &&str| {
         let lacks_plugin = line.contains("failed to load plugin") && line.contains("cri");
         lacks_plugin || line.starts_with("containerd: ") || line.contains("level=fatal")

@@ -28,6 +28,7 @@ pub(crate) mod other_tools;
 pub(crate) mod presence;
 mod programs;
 mod roles;
+mod runtime_socket;
 
 pub use crate::api::each as each_object;
 pub use destination::{destinations, hosts_at};

@@ -9,6 +9,7 @@ use runtime::hinted::Hinted;
 use runtime::port::Ports;
 
 use super::error::{self, InventoryError};
+use super::runtime_socket;
 use crate::components::component::{self, CONTROL_PLANE, SERVER};
 use crate::components::installers::Installer;
 use crate::host::{binary, systemd, together};
@@ -83,10 +84,14 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
     Ok(())
 }
 
-/// Records the kubelet if it is a file, and the installer that its unit shows.
+/// Records the socket of the runtime, the kubelet if it is a file, and the installer that its unit shows.
 async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
-    let show = systemd::show("kubelet", "ExecStart,FragmentPath,EnvironmentFiles");
-    let shown = host.run(show).await?.stdout;
+    let show = "systemctl show kubelet -p ExecStart,FragmentPath,EnvironmentFiles";
+    let script = format!("{show}; {}", runtime_socket::query());
+    let answer = host.run(Command::read(["sh", "-c", &script])).await?;
+    node.runtime_socket = runtime_socket::read(host, &answer).await;
+
+    let shown = answer.stdout;
     let Some(path) = binary::program_in(&shown, "kubelet") else { return Ok(()) };
     // Packages put their units below /usr or /lib.
     if path == "/usr/bin/kubelet" && !systemd::property(&shown, "FragmentPath").starts_with("/etc/") {

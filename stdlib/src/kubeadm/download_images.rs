@@ -3,6 +3,7 @@
 
 use crate::api::without_tag;
 use crate::components::configuration::CLUSTER;
+use crate::host::runtimes::{self, Runtime};
 use crate::kubeadm::ask_kubeadm;
 use crate::kubeadm::registry::{self, component, of_control_plane};
 use crate::verb::*;
@@ -13,9 +14,6 @@ const LIST: [&str; 4] = ["crictl", "images", "-o", "json"];
 
 /// A script that pulls the given images one after another.
 const PULL: &str = r#"for image; do echo "pulls $image"; crictl pull "$image" || exit; done"#;
-
-/// The folders in which container runtimes store images: containerd, CRI-O and Docker.
-const STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];
 
 /// The approximate size of the images of a minor release.
 const CONTROL_PLANE_SIZE: u64 = 2 << 30;
@@ -57,7 +55,8 @@ impl Action for DownloadImages {
             Missing::Unknown(failure) => return Err(failure),
         };
         let size = if host.is_control_plane() { CONTROL_PLANE_SIZE } else { WORKER_SIZE };
-        host.expect_room(&STORES, size, &format!("the images of {version}")).await?;
+        let stores: Vec<&str> = runtimes::TABLE.runtime.iter().map(Runtime::usual_images).collect();
+        host.expect_room(&stores, size, &format!("the images of {version}")).await?;
         pull(cx, &host, images).await
     }
 

@@ -7,8 +7,8 @@ use std::net::{IpAddr, SocketAddr};
 use k8s_openapi::api::core::v1 as core;
 
 use crate::components::configuration::{CLUSTER, StoredConfiguration, refuse_other_clusters};
-use crate::components::settings::RUNTIMES;
 use crate::components::yaml::yaml;
+use crate::host::runtimes::Runtime;
 use crate::kubeadm::{options, patches, warnings, write_static_pods};
 use crate::verb::*;
 
@@ -213,8 +213,8 @@ async fn certificate_key(cx: &Context, host: &Host, kept: &StoredConfiguration) 
 /// Returns the socket of the old node's container runtime, if the new machine has it too. Without it, kubeadm stops on a
 /// machine with two runtimes. New releases of kubeadm write no annotation, so the usual socket of the runtime counts too.
 async fn socket(host: &Host, old: &Node) -> Result<Option<String>> {
-    let usual = RUNTIMES.iter().find(|(name, ..)| old.runtime.split("://").next() == Some(name));
-    for socket in old.cri_socket.as_deref().into_iter().chain(usual.map(|(.., socket)| *socket)) {
+    let usual = Runtime::of(old).map(|runtime| runtime.socket.as_str());
+    for socket in [old.runtime_socket.as_deref(), old.cri_socket.as_deref(), usual].into_iter().flatten() {
         let path = socket.trim_start_matches("unix://");
         if host.exists(path).await? {
             return Ok(Some(format!("unix://{path}")));

@@ -3,6 +3,7 @@
 //! need other steps before it, or another configuration (containerd/containerd#12727).
 
 use crate::finding::RUNTIME;
+use crate::host::runtimes;
 use crate::packages::{KUBERNETES, Package, Packages, dnf, is_rancher};
 use crate::verb::*;
 
@@ -18,12 +19,6 @@ const RPM_KERNELS: [&str; 9] = [
     "kernel-uek",
     "kernel-uek-core",
 ];
-
-const RUNTIMES: [&str; 4] = ["containerd.io", "containerd", "cri-o", "docker-ce"];
-
-fn is_runtime(name: &str) -> bool {
-    RUNTIMES.contains(&name)
-}
 
 /// Returns whether a node has Amazon Linux, whose repositories are locked to one release.
 /// <https://docs.aws.amazon.com/linux/al2023/ug/deterministic-upgrades-usage.html>
@@ -120,7 +115,7 @@ impl Updates {
 
 /// Returns the updates of runtimes that do not certainly keep the minor version. `updates` has the newest ones first.
 async fn new_minors(packages: &Packages<'_>, names: &[String], updates: &[Package]) -> Result<Vec<NewMinor>> {
-    let runtimes: Vec<String> = names.iter().filter(|name| is_runtime(name)).cloned().collect();
+    let runtimes: Vec<String> = names.iter().filter(|name| runtimes::is_package(name)).cloned().collect();
     let mut found = Vec::new();
     if runtimes.is_empty() {
         return Ok(found);

@@ -5,7 +5,6 @@ use runtime::action::{Verb, verb};
 use crate::checks::check;
 
 mod available_updates;
-mod check_containerd;
 pub(crate) mod holds;
 mod os_updates;
 mod os_upgrade;
@@ -13,7 +12,6 @@ mod os_upgrade;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
-        check("check containerd", |cx| Box::pin(check_containerd::check(cx))),
         check("check os script", |cx| Box::pin(os_upgrade::check_script(cx))),
         verb("os updates", os_updates::OsUpdates),
         verb("os upgrade", os_upgrade::OsUpgrade),

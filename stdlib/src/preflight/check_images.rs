@@ -8,6 +8,7 @@ use crate::components::settings::{self, Kubelet};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::IMAGE_REGISTRY;
 use crate::host::facts;
+use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::kubeadm::registry::{self, DEFAULT, text};
 use crate::release::{self, Dated};
 use crate::verb::*;
@@ -118,7 +119,7 @@ fn sandbox(kubelet: &Kubelet) -> Option<&str> {
 
 /// Returns the configuration file of containerd.
 fn containerd() -> &'static str {
-    settings::Runtime::named("containerd").map_or("", |runtime| &runtime.file)
+    Runtime::named(CONTAINERD).map_or("", |runtime| &runtime.configuration)
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use runtime::address::Address;
 
 use crate::api::LiveNode;
 use crate::components::configuration::CLUSTER;
-use crate::components::settings::RUNTIMES;
 use crate::finding::{CGROUPS, CHANGED_ADDON, REMOVED_ADDON};
 use crate::host::facts;
+use crate::host::runtimes::{self, Runtime};
 use crate::kubeadm::addons::{self, DNS, PROXY, Spared, pods_of};
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::patches::Patches;
@@ -132,9 +132,10 @@ fn old_cgroups(cx: &Context, to: &Version) -> Option<Finding> {
 /// node. <https://github.com/kubernetes/kubeadm/issues/2870>
 fn wrong_socket(node: &LiveNode) -> Option<Finding> {
     let socket = node.cri_socket.as_deref()?;
-    let (name, _) = node.runtime.split_once("://")?;
-    let (asked, ..) = RUNTIMES.iter().find(|(_, word, _)| socket.contains(word))?;
-    let (_, _, usual) = RUNTIMES.iter().find(|(known, ..)| *known == name && asked != known)?;
+    let (name, _) = runtimes::reported(&node.runtime);
+    let asked = runtimes::TABLE.runtime.iter().find(|runtime| socket.contains(&runtime.socket_word))?;
+    let usual = &Runtime::named(name).filter(|_| asked.name != name)?.socket;
+
     let node = &node.name;
     let text = format!("{node}: its kubelet uses {name}, and kubeadm would ask {socket}");
     let hint = format!(

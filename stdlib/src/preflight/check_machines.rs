@@ -5,16 +5,18 @@
 use std::collections::BTreeMap;
 
 use crate::components::settings::{self, Holds, Kubelet};
+use crate::container_runtime::{cgroup_driver, configuration, releases};
 use crate::dated_table::{DatedTable, table};
-use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, RUNTIME, UNNAMED};
+use crate::finding::{CGROUPS, CLOCK, DISK_INODES, DISK_SPACE, ETCD_COPY, ID_RANGE, UNNAMED};
 use crate::host::facts::{self, Facts, NamedCommand, Query, TIME};
 use crate::host::flags::{self, MANIFESTS};
+use crate::host::runtimes::Runtime;
 use crate::host::try_together;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::preflight::of_plan::boot::SELINUX_NOW;
 use crate::preflight::of_plan::start;
 use crate::preflight::tools;
-use crate::release::{Dated, Weight, numbers};
+use crate::release::{Dated, numbers};
 use crate::verb::*;
 
 /// The command that lists the active swap.
@@ -41,9 +43,13 @@ impl Folders {
     fn of(node: &Node, kubelet: Option<&Kubelet>) -> Folders {
         let text = |name: &str| kubelet.map_or("", |kubelet| kubelet.facts.of(name));
         let usual = || settings::usual("kubelet", Holds::Data).to_string();
+        let images = |runtime: &Runtime| match kubelet {
+            Some(kubelet) => runtime.images(&kubelet.facts),
+            None => runtime.usual_images().to_string(),
+        };
         Folders {
             kubelet: kubelet.map_or_else(usual, |kubelet| kubelet.path(Holds::Data)),
-            images: settings::Runtime::of(node).map(|runtime| runtime.images(text(&runtime.file))),
+            images: Runtime::of(node).map(images),
             etcd: node.stacked().then(|| settings::etcd_data(text("etcd")).on_node),
         }
     }
@@ -83,22 +89,9 @@ const MOST_CLOCK_OFFSET: f64 = 1.0;
 pub(crate) struct Table {
     #[serde(flatten)]
     dated: Dated,
-    runtime: Vec<Runtime>,
     cgroup: Since,
     kernel: Kernel,
     selinux: Option<Since>,
-}
-
-#[derive(Deserialize)]
-struct Runtime {
-    name: String,
-    /// The rule only applies to older versions. Without it, the rule applies to all versions.
-    below: Option<String>,
-    /// The rule only applies to nodes with an older kubelet.
-    kubelet_below: Option<Minor>,
-    from: Minor,
-    weight: Weight,
-    what: String,
 }
 
 /// Returns whether a node has cgroups v1, and kubeadm and the kubelet of a release refuse them by default.
@@ -129,6 +122,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         disks(&kubelet, &folders, &mut findings);
         unreadable_thresholds(&kubelet, &mut findings);
         start::kubelet(&kubelet, &mut findings);
+        // With the setting, `check runtime` judges the release that the node gets.
+        if args::optional_text(cx, "container_runtime").is_none() {
+            releases::check_without_upgrade(&kubelet.facts.node, to, &mut findings);
+        }
+        cgroup_driver::check(&kubelet, &mut findings);
         software(&kubelet, to, &mut findings);
         id_ranges(&kubelet.facts, to, &mut findings);
         selinux(&kubelet.facts, to, &mut findings);
@@ -162,7 +160,7 @@ async fn read(cx: &Context, node: &Node) -> Result<(Kubelet, Folders, Findings)>
     queries.extend(start::queries());
     queries
         .extend(facts::queries(&MANIFESTS).into_iter().filter(|(name, _)| name == "etcd" && node.stacked()));
-    queries.extend(settings::Runtime::of(node).map(|runtime| facts::file(&runtime.file)));
+    queries.extend(configuration::queries(node));
     queries.extend(Folders::of(node, None).queries());
     queries.extend(facts::queries(&ID_RANGES));
     queries.push(facts::file(SELINUX_NOW));
@@ -276,19 +274,6 @@ pub(super) fn has_swap(facts: &Facts) -> bool {
 
 fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
     let node = &kubelet.facts.node;
-    let (name, version) = node.runtime.split_once("://").unwrap_or((&node.runtime, ""));
-    let old = |rule: &&Runtime| {
-        let has_old_kubelet = |below| node.kubelet.as_ref().is_some_and(|kubelet| kubelet.minor() < below);
-        rule.name == name
-            && to >= rule.from
-            && rule.kubelet_below.is_none_or(has_old_kubelet)
-            && rule.below.as_ref().is_none_or(|below| older(version, below))
-    };
-    // The last matching rule is the most serious one.
-    if let Some(rule) = TABLE.runtime.iter().rfind(old) {
-        let text = format!("{name} {version}: {}", rule.what);
-        findings.put(rule.weight == Weight::Refuse, RUNTIME.on(&node.name, text));
-    }
     if has_old_cgroups(node, to) && !kubelet.is_off("fail-cgroupv1", "failCgroupV1") {
         let since = TABLE.cgroup.from;
         let text = format!(
@@ -516,7 +501,15 @@ mod tests {
         assert!(check(&old, "v1.26").await.unwrap_err().contains("CRI v1 only"));
         let warned = check(&WELL, "v1.36").await.unwrap();
         assert!(warned.contains("warning: n1: containerd 1.7.27: v1.35 is the last"), "{warned}");
-        assert!(warned.ends_with("the upgrade can run"), "{warned}");
+        assert!(warned.contains("`--set container_runtime=auto`"), "{warned}");
+        let crio = check(&Machine { runtime: "cri-o://1.35.2", ..WELL }, "v1.36").await.unwrap();
+        assert!(
+            crio.contains("warning: n1: cri-o 1.35.2: v1.36 needs the cri-o of the same minor"),
+            "{crio}"
+        );
+        assert!(
+            !check(&Machine { runtime: "cri-o://1.36.0", ..WELL }, "v1.36").await.unwrap().contains("cri-o")
+        );
         assert!(check(&WELL, "v1.38").await.unwrap().contains("does not report its cgroup driver"));
         assert!(check(&Machine { runtime: "docker://28.5.1", ..WELL }, "v1.34").await.is_ok());
         let first = Machine { cgroup: "v1", ..WELL };

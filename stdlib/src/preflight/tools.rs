@@ -5,6 +5,7 @@
 
 use crate::finding::MISSING_TOOL;
 use crate::host::facts::{self, Facts, Query};
+use crate::host::runtimes::Runtime;
 use crate::host::{quote, rancher};
 use crate::verb::*;
 
@@ -55,8 +56,7 @@ pub(super) fn judge(facts: &Facts, findings: &mut Findings) {
     for tool in ALWAYS.into_iter().chain(node.etcd.then_some("sha256sum")).filter(|tool| lacks(tool)) {
         findings.refuse(missing(tool, "for an upgrade"));
     }
-    // ctr only sees the containers and images of containerd.
-    let has_ctr = !lacks("ctr") && !["cri-o", "docker"].iter().any(|other| node.runtime.starts_with(other));
+    let has_ctr = !lacks("ctr") && Runtime::of(node).is_none_or(|runtime| runtime.has_ctr);
     if lacks("crictl") && !has_ctr {
         findings.refuse(missing("crictl", "to find the containers of the control plane"));
     }

@@ -97,6 +97,7 @@ pub(crate) fn shape(
     Ok(Shape {
         version: text(version),
         downloaded: downloaded(version, &nodes, objects).filter(|_| is_upstream),
+        containerd: first.and_then(|node| containerd(node)).filter(|_| is_upstream),
         managed,
         control_plane: planes.len(),
         control_plane_nodes: names(&planes, "cp"),
@@ -108,6 +109,16 @@ pub(crate) fn shape(
         pools: pools(&text(version), &workers, objects, differences),
         ..Shape::default()
     })
+}
+
+/// Returns the release of a node's containerd, unless a simulated node has it anyway.
+fn containerd(node: &Node) -> Option<String> {
+    let release = node.runtime.strip_prefix("containerd://")?.split(['-', '~', '+']).next()?;
+    let is_release =
+        release.split('.').count() == 3 && release.split('.').all(|part| part.parse::<u32>().is_ok());
+
+    let usual = sim::node::usual_containerd(u16::try_from(node.kubelet.as_ref()?.minor().minor).ok()?);
+    (is_release && release != usual).then(|| release.to_string())
 }
 
 /// Returns the provider of a cluster whose control plane is hidden.

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use runtime::port::Output;
 
-use super::installation::{self, Change, hold_lock, locks, offered_other};
-use super::{dpkg, system_upgrade};
+use super::installation::{self, Change, hold_lock, locks};
+use super::{containerd, dpkg, system_upgrade};
 use crate::cli::{Args, ToolResult, exit, failure, for_each, lines, matches_pattern, success, unsupported};
 use crate::node::keyring;
 use crate::node::process::Process;
@@ -220,7 +220,7 @@ pub(super) async fn cache(process: &Process, all: &[&str]) -> ToolResult {
         }
         let line =
             |version| format!("{name} | {version} | https://download.docker.com/linux/debian  Packages");
-        let text = lines(offered_other(name).map(line));
+        let text = lines(containerd::offered(name, &offered).into_iter().map(line));
         if text.is_empty() { Err(format!("N: Unable to locate package {name}")) } else { Ok(text) }
     });
     Ok(Output { code: 0, ..output })
@@ -251,7 +251,9 @@ fn set_hold(process: &Process, names: &[&str], holds: bool) -> ToolResult {
         let stderr = dpkg::locked(lock.pid) + messages::MARK_FAILED;
         return Err(exit(FAILED, lines(names.iter().map(|name| line(name, true))), stderr));
     }
-    if let Some(name) = names.iter().find(|name| !NAMES.contains(name)) {
+    if let Some(name) =
+        names.iter().find(|name| !NAMES.contains(name) && process.on(|n| n.packages.other(name).is_none()))
+    {
         return Err(failure(FAILED, format!("E: Unable to locate package {name}\nE: No packages found\n")));
     }
     let mark = |name: &str| {

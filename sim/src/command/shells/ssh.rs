@@ -89,7 +89,10 @@ impl SshShell {
 impl Shell for SshShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         // Released versions did not send this query of the inventory. It takes no time, so that their runs repeat exactly.
-        if command.argv.last().is_some_and(|last| last == "ExecStart,FragmentPath,EnvironmentFiles")
+        if command
+            .argv
+            .last()
+            .is_some_and(|last| last.contains(" -p ExecStart,FragmentPath,EnvironmentFiles;"))
             && let Some(process) = Process::begin(&self.shared, &self.node)
         {
             return run_recorded(&process, command).await.map_err(|_| self.lost("the host is down"));

@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 
 use super::renewals::heartbeat_of;
 use super::write_later;
+use crate::node::container_runtime;
+use crate::node::process::Process;
 use crate::node::symptoms::{connection, stale_reports};
 use crate::object;
 use crate::world::{FaultKind, Heartbeat, Node, Shared, World};
@@ -14,6 +16,8 @@ use crate::world::{FaultKind, Heartbeat, Node, Shared, World};
 const NODE_GRACE_PERIOD: Duration = Duration::from_secs(50);
 /// How long a kubelet takes from its start until its first status report.
 const FIRST_REPORT: (Duration, Duration) = (Duration::from_millis(900), Duration::from_millis(2400));
+/// How often a kubelet looks whether its status has changed (`nodeStatusUpdateFrequency`).
+const STATUS_INTERVAL: Duration = Duration::from_secs(10);
 /// How long it takes after the start of the kubelet until the node offers its GPUs again.
 const GPU_PLUGIN: (Duration, Duration) = (Duration::from_secs(20), Duration::from_secs(60));
 
@@ -41,10 +45,24 @@ pub(crate) fn set_version(world: &mut World, name: &str, version: &str) {
     world.store.update("nodes", "", name, show);
 }
 
+/// Lets a kubelet report the release of its runtime with its next status.
+pub(crate) fn report_runtime(process: &Process) {
+    let name = process.node.clone();
+    write_later(&process.shared, STATUS_INTERVAL, move |world| {
+        let Some(host) = world.nodes.get(&name).filter(|host| host.up && host.kubelet_active) else { return };
+        let runtime = container_runtime::reported(host);
+        world.store.update("nodes", "", &name, |node| {
+            node["status"]["nodeInfo"]["containerRuntimeVersion"] = json!(runtime);
+        });
+    });
+}
+
 /// Returns whether the kubelet of a node reports its status.
 pub(super) fn reports(node: &Node) -> bool {
     let is_connected = !connection::is_lost(node) && !stale_reports::is_cut_off(node);
-    node.up && node.kubelet_active && node.kubelet_failure.is_none() && is_connected
+    // A real kubelet without its runtime reports that it is not Ready.
+    let works = node.kubelet_active && node.kubelet_failure.is_none() && node.runtime_failure.is_none();
+    node.up && works && is_connected
 }
 
 /// Detects kubelets that stopped, started or restarted. `accesses` is the number of accesses to nodes at the last call.
@@ -95,7 +113,7 @@ fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat
             info["bootID"] = json!(heartbeat.boot);
             info["machineID"] = json!(host.machine_id);
             info["kernelVersion"] = json!(host.kernel());
-            info["containerRuntimeVersion"] = json!(format!("containerd://{}", host.packages.containerd()));
+            info["containerRuntimeVersion"] = json!(container_runtime::reported(host));
             set_healthy(node, &now);
             gpus = node["status"]["capacity"].get("nvidia.com/gpu").is_some();
             if gpus {

@@ -2,10 +2,11 @@
 //! has changed only in the running system.
 
 use super::start;
-use crate::components::settings::{self, Holds, Runtime};
+use crate::components::settings::{self, Holds};
 use crate::finding::{LOST_AT_BOOT, NOT_ENABLED};
 use crate::host::facts::{self, Facts, Query};
 use crate::host::quote::{quoted, quoted_if_needed};
+use crate::host::runtimes::{self, Runtime};
 use crate::host::{rancher, systemd};
 use crate::verb::*;
 
@@ -110,7 +111,7 @@ fn services(host: &Host, node: &Node) -> Vec<String> {
     let mut units = Vec::new();
     if start::has_own_kubelet(node) {
         units.push(host.unit("kubelet"));
-        units.extend(systemd::runtime_units(node));
+        units.extend(runtimes::units(node));
     } else if rancher::distribution(node).is_some() {
         units.push(rancher::kubelet_unit(host));
     }
@@ -184,7 +185,7 @@ async fn mounts(cx: &Context, facts: &mut Facts, findings: &mut Findings) -> Res
         listed.iter().filter(is_required).filter(|entry| !has(&mounted, &entry.folder)).collect();
 
     let mut data = vec![settings::usual("kubelet", Holds::Data).to_string(), "/etc/kubernetes".to_string()];
-    data.extend(Runtime::of(&facts.node).map(|runtime| runtime.images(facts.of(&runtime.file))));
+    data.extend(Runtime::of(&facts.node).map(|runtime| runtime.images(facts)));
     if facts.node.etcd {
         data.push(settings::usual("etcd", Holds::Data).to_string());
     }

@@ -11,9 +11,9 @@ use indexmap::IndexMap;
 use runtime::session::Session;
 
 use crate::components::settings::Kubelet;
-use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, SWAP, UNHELD_PACKAGES};
-use crate::host::systemd::runtime_units;
-use crate::host::together;
+use crate::container_runtime::{cgroup_driver, configuration};
+use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
+use crate::host::{runtimes, together};
 use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
 use crate::os::holds;
@@ -101,6 +101,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     }
 
     all.extend(other_tool(plan, &cx.inventory));
+    all.extend(runtime_left_out(plan, &cx.inventory));
     if !has_check("check webhooks") {
         all.extend(dead_webhooks(&cx, plan).await);
     }
@@ -116,6 +117,30 @@ fn other_tool(plan: &Plan, inventory: &Inventory) -> Option<Found> {
         }
     }
     None
+}
+
+/// Returns a finding if `container_runtime` is set, and the playbook upgrades a kubelet without its runtime. The copy of an older
+/// playbook does this.
+fn runtime_left_out(plan: &Plan, inventory: &Inventory) -> Option<Found> {
+    let steps_of = |verb: &'static str| plan.steps.iter().filter(move |step| step.action == verb);
+    steps_of("check runtime").next()?;
+    let upgraded: BTreeSet<&str> = steps_of("install runtime").filter_map(node_of).collect();
+
+    let mut left_out = Vec::new();
+    let mut first = None;
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        let Some(name) = Name::KubeletInstalled.subject_in(&step.ensures) else { continue };
+        let is_linux = inventory.nodes.get(name).is_some_and(|node| !node.windows);
+        if is_linux && !upgraded.contains(name) {
+            first.get_or_insert(id);
+            left_out.push(name.to_string());
+        }
+    }
+
+    let text = "`container_runtime` is set, but this playbook does not upgrade the runtime here";
+    let hint = "write `use std/runtime`, and `upgrade runtime to=target` after the `drain` of these nodes";
+    let finding = Finding { places: left_out, ..RUNTIME.on("", text).with_hint(hint) };
+    Some(Found { step: first?, refuses: true, finding })
 }
 
 /// Returns what the steps with work do with each node.
@@ -147,7 +172,7 @@ fn turns<'p>(
 
         let starts = |units: &[&str]| work.started_units.iter().any(|unit| units.contains(&unit.as_str()));
         let boots = work.reboots || Name::Kernel.is_in(&step.ensures);
-        let starts_runtime = boots || starts(runtime_units(node));
+        let starts_runtime = boots || step.action == "restart runtime" || starts(&runtimes::units(node));
         let starts_kubelet =
             writes_settings || starts(&["kubelet"]) || Name::KubeletRestarted.is_in(&step.ensures);
         turn.boots |= boots;
@@ -242,7 +267,10 @@ async fn comes_back(cx: &Context, node: &Node, turn: &Turn, knows_kubelet: bool)
             start::installed_version(&kubelet.facts, &cx.inventory, &mut findings);
         }
         if turn.starts_runtime {
-            start::runtime(&kubelet, &mut findings);
+            configuration::check_start(&kubelet.facts, &mut findings);
+        }
+        if turn.starts_runtime && !knows_kubelet {
+            cgroup_driver::check(&kubelet, &mut findings);
         }
         if turn.boots {
             swap::at_boot(cx, &mut kubelet, &mut findings).await?;

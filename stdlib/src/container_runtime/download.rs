@@ -1,0 +1,188 @@
+//! `download runtime` and `download crictl`: fetch a release before the upgrade changes anything. A new containerd then reads the
+//! configuration of its node.
+
+use super::archive::{self, GITHUB, Store};
+use super::configuration;
+use super::installed::{Installed, Source, Subject, runtime_of};
+use super::releases::{follows_kubernetes, step_to};
+use crate::host::runtimes::CONTAINERD;
+use crate::node::package_repository;
+use crate::packages::{InstallMode, Package, Packages, downloaded};
+use crate::verb::*;
+
+const WHAT: &str = "the download";
+
+/// The approximate size of a package with its dependencies.
+const SIZE: u64 = 150 << 20;
+
+pub(super) struct DownloadProgram(pub(super) Subject);
+
+#[async_trait]
+impl Action for DownloadProgram {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let host = Host::of(cx)?;
+        // Also a release that is downloaded already must read the configuration, which can have changed.
+        Ok(match self.0.read(cx, &host).await? {
+            None => done(format!("{} has no crictl that kup can upgrade", host.name)),
+            Some(installed) if installed.is_done() => {
+                done(format!("{} is {}", installed.program, installed.release))
+            }
+            Some(installed) => needs("", format!("{} {}", installed.program, installed.goal)),
+        })
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let host = Host::of(cx)?;
+        let Some(installed) = self.0.read(cx, &host).await? else { return Ok(Progress::Done(Value::None)) };
+
+        let mut exact = None;
+        let command = match &installed.source {
+            Source::Files(folder) => {
+                let store = Store::of_goal(&installed, folder)?;
+                if store.exists(&host).await? { None } else { Some(store.fetch_command(cx, &host).await?) }
+            }
+            Source::Package(_) if installed.goal.is_below(&installed.release) => {
+                let warning = format!("{} downloads an older package only with its installation", host.name);
+                return Ok(Progress::Noted(Note::from("not downloaded").with_warnings([warning])));
+            }
+            Source::Package(name) => {
+                let mut packages = self.0.packages(&host).await?;
+                let Some(package) = self.find(cx, &mut packages, &installed, name).await? else {
+                    return installed.without_package(&host, name);
+                };
+                package_command(&packages, exact.insert(package)).await?
+            }
+        };
+
+        let Some(command) = command else { return self.ended(cx, &host, exact, None).await };
+        if !cx.long {
+            return self.ended(cx, &host, exact, Some(host.run(command).await?)).await;
+        }
+        let mut handle = background::begin(cx, &host, &command).await?;
+        if let Some(Package { name, version }) = exact {
+            handle = with_fields(&handle, [("package", text_fields([(name, version)]))]);
+        }
+        Ok(background::started(cx, &handle, &host, WHAT))
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        let host = Host::of(cx)?;
+        let exact =
+            read_fields(handle.get("package")).next().map(|(name, version)| Package { name, version });
+        match background::poll(cx, &host, handle, WHAT).await? {
+            background::Unit::Ended(output) => self.ended(cx, &host, exact, Some(output)).await,
+            unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
+        }
+    }
+
+    async fn clean(&self, cx: &Context) {
+        background::clean(cx).await;
+    }
+
+    async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
+        let host = Host::of(cx)?;
+        let (Some(node), Some(installed)) = (&host.node, self.0.read(cx, &host).await?) else {
+            return Ok(Vec::new());
+        };
+        let Installed { program, release, source, goal } = &installed;
+        if goal.0 == *release {
+            return Ok(Vec::new());
+        }
+
+        let mut all = Vec::new();
+        match source {
+            Source::Package(name) => all.push(Download::package(node, name, &goal.0, "")),
+            Source::Files(folder) => {
+                let mirror = archive::mirror(cx)?;
+                for address in Store::of_goal(&installed, folder)?.addresses(cx, &host)? {
+                    all.push(Download::file(&address, &mirror, GITHUB));
+                }
+            }
+        }
+
+        if *program == CONTAINERD && !configuration::names_sandbox(&host).await? {
+            all.push(match step_to(program, &goal.0) {
+                Some(step) => Download::Image { name: step.sandbox.clone(), source: step.sandbox.clone() },
+                None => {
+                    Download::Unknown(format!("kup does not know the sandbox image of containerd {goal}"))
+                }
+            });
+        }
+        Ok(all)
+    }
+}
+
+impl DownloadProgram {
+    /// Reads the index of the repository with the new release, and finds its package.
+    async fn find(
+        &self,
+        cx: &Context,
+        packages: &mut Packages<'_>,
+        installed: &Installed,
+        name: &str,
+    ) -> Result<Option<Package>> {
+        let has_minors = self.0 == Subject::Crictl || follows_kubernetes(runtime_of(packages.host)?);
+        let mut is_fresh = false;
+        if has_minors && let Ok(to) = args::minor(cx, "to") {
+            is_fresh = packages.use_other(to, package_repository::base(cx)?).await?;
+        }
+
+        // The repository of another vendor may be broken. This only matters if the package is missing.
+        let updated = if is_fresh { Ok(()) } else { packages.update().await };
+        match installed.choose(&packages.available(&[name.to_string()]).await?) {
+            Some(package) => Ok(Some(package)),
+            None => updated.map(|()| None),
+        }
+    }
+
+    /// Verifies a download, and asks a new containerd. `output` is `None` if the node had the download already.
+    async fn ended(
+        &self,
+        cx: &Context,
+        host: &Host,
+        exact: Option<Package>,
+        output: Option<Output>,
+    ) -> Result<Progress> {
+        match (&output, &exact) {
+            (Some(output), Some(_)) => self.0.packages(host).await?.expect(WHAT, output).await?,
+            (Some(output), None) => failure::expect_work(WHAT, output)?,
+            (None, _) => {}
+        }
+        let Some(installed) = self.0.read(cx, host).await? else { return Ok(Progress::Done(Value::None)) };
+
+        let (file, release) = match (&installed.source, exact) {
+            (Source::Files(folder), _) => {
+                let store = Store::of_goal(&installed, folder)?;
+                store.verify(host).await?;
+                (Some(store.file()), store.release)
+            }
+            (Source::Package(_), Some(package)) => {
+                let packages = self.0.packages(host).await?;
+                (downloaded::file_of(&packages, &package).await?, package.release().to_string())
+            }
+            (Source::Package(_), None) => (None, installed.goal.to_string()),
+        };
+
+        let warnings = match file {
+            _ if installed.program != CONTAINERD => Vec::new(),
+            Some(file) => configuration::ask_new(cx, host, file, &release).await?,
+            None => vec![format!(
+                "{} does not keep the package, so the new containerd has not read its configuration",
+                host.name
+            )],
+        };
+        Ok(Progress::Noted(Note::from(format!("{} {release}", installed.program)).with_warnings(warnings)))
+    }
+}
+
+/// Returns the command that downloads a package, unless the node has it already.
+async fn package_command(packages: &Packages<'_>, package: &Package) -> Result<Option<Command>> {
+    if downloaded::file_of(packages, package).await?.is_some() {
+        return Ok(None);
+    }
+    let host = packages.host;
+    host.expect_room(&["/var/cache"], SIZE, &format!("the files of {}", package.name)).await?;
+
+    let command = packages.install(std::slice::from_ref(package), InstallMode::DownloadOnly).await?;
+    host.with_proxies(command).await.map(Some)
+}

@@ -1,0 +1,36 @@
+//! Upgrades of the container runtime and of crictl, from packages or from plain files. The verbs are declared in `runtime.kup`.
+//!
+//! ```text
+//! check runtime      the step between the releases, the package, the settings, and what the running containerd deprecates
+//! download runtime   the new containerd reads the configuration of the node, and nothing has changed yet
+//! install runtime    on the drained node; its undo starts the old release again
+//! restart runtime    waits until the kubelet reports the new release, or quotes the error of the runtime
+//! ```
+
+use runtime::action::{Verb, verb};
+
+use self::installed::Subject;
+use crate::checks::check;
+
+mod archive;
+pub(crate) mod cgroup_driver;
+pub(crate) mod configuration;
+mod download;
+mod install;
+mod installed;
+mod preflight;
+pub(crate) mod releases;
+mod restart;
+
+/// Returns the actions of the native verbs.
+pub(crate) fn verbs() -> Vec<Verb> {
+    vec![
+        check("check containerd", |cx| Box::pin(preflight::check_containerd(cx))),
+        check("check runtime", |cx| Box::pin(preflight::check_runtime(cx))),
+        verb("download crictl", download::DownloadProgram(Subject::Crictl)),
+        verb("download runtime", download::DownloadProgram(Subject::Runtime)),
+        verb("install crictl", install::InstallProgram(Subject::Crictl)),
+        verb("install runtime", install::InstallProgram(Subject::Runtime)),
+        verb("restart runtime", restart::RestartRuntime),
+    ]
+}
