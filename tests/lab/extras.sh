@@ -1,6 +1,7 @@
 #!/usr/bin/env bash
 # extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository of its own
 #           kernel         the same, and unpacks User-mode Linux
+#           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
 #           keepalived     downloads the packages of keepalived that the nodes lack
 #           tutorial       builds flannel and the real crictl, and downloads needrestart and unattended-upgrades
 # Only some clusters need these parts. Each one is built once.
@@ -27,6 +28,16 @@ kernel() {
   [ -e "$LAB/uml" ] || ( cd "$W" && apt-get -qq -o APT::Sandbox::User=root download user-mode-linux && dpkg -x ./*.deb uml && mv uml "$LAB/" )
 }
 
+etcd() {
+  local out=$LAB/repo/etcd/$1 tools=$LAB/bin/etcd-3.6.5 b=/usr/local/bin
+  [ ! -e "$out/image.tar" ] || return 0
+  "$HERE/go.sh" etcd "$1" "$LAB/bin/etcd-$1" server
+  python3 "$HERE/images.py" "$W/image.tar" \
+    "registry.k8s.io/etcd:$1-0=base:$LAB/cache/imgbare,bin:$tools/etcdctl:$b/etcdctl,bin:$tools/etcdutl:$b/etcdutl,bin:$LAB/bin/etcd-$1/etcd:$b/etcd"
+  mkdir -p "$out"
+  mv "$W/image.tar" "$out/"
+}
+
 download() { # download FOLDER PACKAGE...: downloads these packages, with the dependencies that the nodes lack
   [ ! -e "$LAB/$1" ] || return 0
   mkdir -p "$W/debs/partial"
@@ -45,6 +56,6 @@ tutorial() {
 }
 
 case ${1:-} in
-  containerd | kernel | keepalived | tutorial) "$@";;
-  *) die "usage: extras.sh containerd|kernel|keepalived|tutorial";;
+  containerd | etcd | kernel | keepalived | tutorial) "$@";;
+  *) die "usage: extras.sh containerd|etcd RELEASE|kernel|keepalived|tutorial";;
 esac

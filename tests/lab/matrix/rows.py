@@ -9,6 +9,7 @@ from pathlib import Path
 
 from applications import applications
 from cluster import HERE, Cluster
+from container_runtime import bad_runtime, offer_containerd, refused_runtime, separate_runs, whole_node
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
 from first_try import first_try
@@ -185,11 +186,7 @@ def reboot(trial: Trial) -> None:
 
 def containerd(trial: Trial) -> None:
     """containerd 2 on all nodes, and a reboot of all nodes"""
-    cluster, release = trial.cluster, trial.cluster.vars["CONTAINERD"]
-    cluster.call(HERE / "extras.sh", "containerd")
-    source = "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/containerd/ /"
-    for node in cluster.planes + cluster.workers:
-        cluster.on(node, "cat > /etc/apt/sources.list.d/containerd.list && apt-get update", text=source)
+    cluster, release = trial.cluster, offer_containerd(trial.cluster)
     trial.run("std/containerd", release=release, package="containerd", soak="10s")
     runtimes = {node["status"]["nodeInfo"]["containerRuntimeVersion"] for node in cluster.nodes()}
     assert runtimes == {"containerd://" + release}, f"the nodes have {runtimes}"
@@ -238,5 +235,6 @@ ROWS = {
     row.__name__.replace("_", "-"): row
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
+    + [whole_node, separate_runs, refused_runtime, bad_runtime]
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try]
 }
