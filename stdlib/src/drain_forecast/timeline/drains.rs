@@ -34,7 +34,9 @@ impl Timeline {
         let mut best: Option<(usize, usize)> = None;
         for (place, name) in nodes.iter().enumerate() {
             let node = self.cluster.placement.node(name);
-            let obstacles = node.map_or(0, |node| self.obstacles_to_turn(node, true).count());
+            // A node with as many obstacles as the best one cannot win, so the count ends there.
+            let limit = best.map_or(usize::MAX, |(fewest, _)| fewest);
+            let obstacles = node.map_or(0, |node| self.obstacles_to_turn(node, true).take(limit).count());
             if obstacles == 0 {
                 return place;
             }
@@ -87,14 +89,21 @@ impl Timeline {
 
     /// Returns the applications that cannot spare their pods on a node. With `is_last`, all open lanes drain before it.
     fn obstacles_to_turn(&self, node: NodeId, is_last: bool) -> impl Iterator<Item = AppId> {
-        let mut all: BTreeMap<AppId, OwnPods> = BTreeMap::new();
-        for id in self.pods_on(node) {
-            let pod = &self.cluster.pods[id];
-            let own = all.entry(pod.app).or_default();
-            if pod.is_healthy() {
-                own.ready += 1;
-                own.steady += u32::from(self.is_steady(id));
+        // This runs for each candidate of each turn. Sorting a short list is much faster than filling a map.
+        let mut pods: Vec<(AppId, PodId)> =
+            self.pods_on(node).map(|id| (self.cluster.pods[id].app, id)).collect();
+        pods.sort_unstable_by_key(|(app, _)| *app);
+
+        let mut all = Vec::with_capacity(pods.len());
+        for of_app in pods.chunk_by(|(one, _), (other, _)| one == other) {
+            let mut own = OwnPods::default();
+            for (_, id) in of_app {
+                if self.cluster.pods[*id].is_healthy() {
+                    own.ready += 1;
+                    own.steady += u32::from(self.is_steady(*id));
+                }
             }
+            all.push((of_app[0].0, own));
         }
 
         let must_wait = move |(app, own): &(AppId, OwnPods)| {
