@@ -28,6 +28,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
     }
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
+        console.waiting("checking the cluster");
         let mut connection =
             Connection::open(&cli.context, &request.environment, &request.args, true).await?;
         if form.downloads {

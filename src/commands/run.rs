@@ -121,6 +121,7 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     let console = cli.console;
     request.environment.block_on(async {
         let given = questions::parameters(console, request)?;
+        console.waiting("checking the cluster");
         let mut connection =
             Connection::open(&cli.context, &request.environment, &request.args, !command.yes).await?;
         let (mut planned, args) = decided_plan(console, command, request, &mut connection, given).await?;
@@ -183,6 +184,7 @@ async fn decided_plan(
         if !may_ask || !offers.ask(console, &planned, &mut args, &mut given) {
             return Ok((planned, args));
         }
+        console.waiting("planning again");
         planned = connection.prepare(request, &given).await?;
     }
 }

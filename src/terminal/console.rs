@@ -15,6 +15,7 @@ use crate::layout::Layout;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
 use crate::terminal::held_waits::HeldWaits;
 use crate::terminal::live_view::LiveView;
+use crate::terminal::waiting;
 
 /// The first error of stdout. After it, kup writes nothing more, so that the output has no gaps.
 static STDOUT_ERROR: OnceLock<io::Error> = OnceLock::new();
@@ -82,6 +83,7 @@ impl Console {
         // JSON and proposed commands do not pass through `printable`.
         let text = mask_logins(text);
         let text = &*self.layout().symbols(&text);
+        waiting::erase();
         if self.view.print_above(text) {
             return;
         }
@@ -112,6 +114,7 @@ impl Console {
 
     /// Prints a text without adding a line break, for example the content of a file.
     pub(crate) fn text(&self, text: &str) {
+        waiting::erase();
         let mut stdout = std::io::stdout();
         // A terminal would interpret escape sequences in the text. A file or a pipe gets the text unchanged.
         let text = if stdout.is_terminal() { printable(text) } else { text.into() };
@@ -129,6 +132,7 @@ impl Console {
     pub(crate) fn alarm(&self, text: &str) {
         let text = mask_logins(text);
         let text = &*self.layout().symbols(&text);
+        waiting::erase();
         if !std::io::stderr().is_terminal() || !self.view.print_above(text) {
             let _ = put(anstream::stderr(), text);
         }
@@ -222,6 +226,7 @@ impl Console {
     /// Asks for a line of text on the terminal. Returns `None` at the end of the input. The question must be
     /// passed through [`printable`] first.
     pub(crate) fn ask_text(&self, question: &str) -> Option<String> {
+        waiting::erase();
         self.view.hide();
         // Do not lock stderr while waiting for the answer, because other threads print messages in the
         // meantime.
@@ -240,6 +245,7 @@ impl Console {
     /// Asks for a line of text on the terminal without showing the input. Returns `None` if there is no
     /// answer.
     pub(crate) fn ask_secret(&self, question: &str) -> Option<String> {
+        waiting::erase();
         let mut stderr = anstream::stderr();
         let _ = write!(stderr, "{question}").and_then(|()| stderr.flush());
         let read = read_unseen();

@@ -5,5 +5,6 @@ mod held_waits;
 mod live_view;
 mod notices;
 pub(crate) mod questions;
+mod waiting;
 
 pub(crate) use self::console::Console;

@@ -86,6 +86,7 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
     let checked = environment.block_on(async {
         let mut connection = Connection::open(&cli.context, &environment, args, true).await?;
         for row in &mut rows {
+            console.waiting(&format!("  checking {}", row.version));
             row.check(&environment, &mut connection).await?;
             row.print(console);
             printed += 1;
