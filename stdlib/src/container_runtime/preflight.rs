@@ -162,8 +162,7 @@ async fn check_package(
     let goal = &installed.goal;
 
     let own = packages.available(&names).await?;
-    // dnf does not list the installed release.
-    if packages.format() == "deb" && !own.iter().any(|package| package.release() == installed.release) {
+    if packages.lists_installed() && !own.iter().any(|package| package.release() == installed.release) {
         let text =
             format!("the package index has no {name} {}, so kup could not go back to it", installed.release);
         findings.warn(RUNTIME.on(&host.name, text).with_hint("add this package to your mirror"));

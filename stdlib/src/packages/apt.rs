@@ -27,6 +27,7 @@ impl Tool for Apt {
             main_file: Some("/etc/apt/sources.list"),
             caches: &["/var/cache/apt/archives"],
             imports_keys: false,
+            lists_installed: true,
         }
     }
 

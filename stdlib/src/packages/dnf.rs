@@ -27,6 +27,7 @@ impl Tool for Dnf {
             main_file: None,
             caches: &["/var/cache/dnf", "/var/cache/libdnf5"],
             imports_keys: true,
+            lists_installed: false,
         }
     }
 

@@ -169,7 +169,12 @@ impl<'a> Packages<'a> {
         self.tool.available(self, names, false).await.map(newest_first)
     }
 
-    /// Does the same with a new index, if the package manager can read it without a change of the node. apt cannot.
+    /// Returns whether [`Packages::available`] shows that a repository has the installed version.
+    pub(crate) fn lists_installed(&self) -> bool {
+        self.tool.conventions().lists_installed
+    }
+
+    /// Does the same as [`Packages::available`] with a new index, if this needs no change of the node. With apt it does.
     pub(crate) async fn available_fresh(&self, names: &[String]) -> Result<Vec<Package>> {
         self.tool.available(self, names, true).await.map(newest_first)
     }

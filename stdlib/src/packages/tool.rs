@@ -53,6 +53,8 @@ pub(super) struct Conventions {
     pub(super) caches: &'static [&'static str],
     /// Whether it imports the key of a repository by itself, if it lacks it.
     pub(super) imports_keys: bool,
+    /// Whether the available packages include the installed version, if a repository has it.
+    pub(super) lists_installed: bool,
 }
 
 /// A question to the repository of a minor release, which need not be the one that the node uses.

@@ -27,6 +27,7 @@ impl Tool for Zypper {
             main_file: None,
             caches: &["/var/cache/zypp/packages"],
             imports_keys: false,
+            lists_installed: true,
         }
     }
 
