@@ -20,6 +20,18 @@ const SYMBOLS: [(char, &str); 9] = [
     ('─', "-"),
 ];
 
+/// The beginnings of the commands with which a message can end after a colon, without backticks.
+const COMMANDS: [&str; 8] = [
+    "kup approve ",
+    "kup plan ",
+    "kup resume ",
+    "kup rollback ",
+    "kup run ",
+    "kup upgrade ",
+    "kubectl ",
+    "systemctl ",
+];
+
 /// A column of text that is narrower than this is hard to read.
 const NARROWEST_TEXT: usize = 24;
 
@@ -248,7 +260,7 @@ fn pieces(mut text: &str) -> impl Iterator<Item = (&str, usize)> {
     })
 }
 
-/// Splits a line at its spaces. Code in backticks is one word, so that it can be copied.
+/// Splits a line at its spaces. Code in backticks is one word, so that it can be copied. So is a command at the end.
 fn words(line: &str) -> Vec<&str> {
     let mut words = Vec::new();
     let mut start = 0;
@@ -259,6 +271,10 @@ fn words(line: &str) -> Vec<&str> {
         } else if c == ' ' && !is_code {
             words.push(&line[start..at]);
             start = at + 1;
+            if line[..at].ends_with(':') && COMMANDS.iter().any(|command| line[start..].starts_with(command))
+            {
+                break;
+            }
         }
     }
     words.push(&line[start..]);
@@ -323,6 +339,8 @@ mod tests {
     fn a_command_is_never_broken() {
         let wrapped = Layout::new(26, false).wrap("hint: ", "enter `kup resume --without w2` now");
         assert_eq!(wrapped, "hint: enter\n `kup resume --without w2`\n      now");
+        let wrapped = Layout::new(26, false).line("after its repair: kubectl uncordon w2");
+        assert_eq!(wrapped, "after its repair:\n  kubectl uncordon w2");
 
         let proposals = [("go on", "kup resume"), ("go back", "kup rollback --node w2")];
         let proposals = proposals.map(|(purpose, command)| (purpose.to_string(), command.to_string()));

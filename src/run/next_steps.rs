@@ -156,7 +156,7 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
 pub(crate) fn print_unfinished_run(cli: &Cli, repair: &RunRecord) {
     let Some(saved) = earlier_run::unfinished_before(&cli.context, repair) else { return };
     let text = one_line(&format!("run {} ({}) is not finished", saved.id(), saved.description()));
-    cli.console.say(&cli.console.layout().line(&format!("{YELLOW}{text}{RESET}")));
+    cli.console.say(&format!("{YELLOW}{text}{RESET}"));
     print_next_commands(cli, &saved);
 }
 

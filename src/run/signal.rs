@@ -129,7 +129,7 @@ impl Interrupts {
             if before >= 2 {
                 self.console.view.close();
             }
-            self.console.alarm(&self.console.layout().line(text));
+            self.console.alarm(text);
         }
     }
 

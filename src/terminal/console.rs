@@ -128,8 +128,17 @@ impl Console {
         }
     }
 
-    /// Prints a message to stderr, even if `--quiet` is set.
+    /// Prints a message to stderr, even if `--quiet` is set. A single line wraps on a terminal. Several lines have their layout already.
     pub(crate) fn alarm(&self, text: &str) {
+        if text.contains('\n') { self.print_message(text) } else { self.print_message(&self.fitted(text)) }
+    }
+
+    /// Wraps a message if stderr is a terminal.
+    fn fitted(&self, text: &str) -> String {
+        if io::stderr().is_terminal() { self.layout().line(text) } else { text.to_string() }
+    }
+
+    fn print_message(&self, text: &str) {
         let text = mask_logins(text);
         let text = &*self.layout().symbols(&text);
         waiting::erase();
@@ -155,13 +164,14 @@ impl Console {
 
     /// Returns a message after its label. On a terminal, it wraps.
     fn labeled(&self, color: &str, label: &str, text: &str) -> String {
-        let text = format!("{color}{label}{RESET}: {text}");
-        if io::stderr().is_terminal() { self.layout().line(&text) } else { text }
+        self.fitted(&format!("{color}{label}{RESET}: {text}"))
     }
 
     /// Proposes a command, unless `--quiet` is set.
     pub(crate) fn next(&self, command: &str) {
-        self.say(&format!("{CYAN}next{RESET}: {command}"));
+        if !self.quiet {
+            self.print_message(&format!("{CYAN}next{RESET}: {command}"));
+        }
     }
 
     /// Prints an error with its hints. The commands in the hints get the options of this process.

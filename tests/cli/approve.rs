@@ -109,7 +109,8 @@ fn the_question_before_a_resume_names_the_given_parameters() {
     let kup = Kup::new().with("app.kup", PLAYBOOK.replace("stage restart", params));
     kup.run(&format!("{RUN} --set size=2 --yes")).exits(3);
     let asked = on_a_terminal(&kup, "resume", "n\\n").stdout;
-    let question = format!("Continue run {} (Restart the app on all workers: size=2) on ", run_id(&kup));
+    let question =
+        format!("Continue run {} (Restart the app on all workers: size=2) on\r\n  1+3@", run_id(&kup));
     assert!(asked.contains(&question), "{asked}");
 }
 
