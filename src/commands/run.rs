@@ -218,7 +218,7 @@ fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered
         return Ok(());
     }
 
-    let cluster = planned.cluster.short();
+    let cluster = planned.cluster.bare();
     let question = match view.upgrade() {
         Some((_, target)) => format!("Upgrade {cluster} to {target} now?"),
         None => format!("Run this plan on {cluster}?"),

@@ -55,7 +55,7 @@ pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
 }
 
 fn done(saved: &RunRecord) -> String {
-    let cluster = name_of_cluster(saved);
+    let cluster = saved.cluster().bare();
     let time = took(saved.summary().end);
     let exceptions = saved.exceptions();
     let except =
@@ -77,14 +77,7 @@ fn done(saved: &RunRecord) -> String {
 fn rolled_back(saved: &RunRecord) -> String {
     let (color, after) =
         if saved.summary().has_failed() { (YELLOW, " after a failure") } else { (GREEN, "") };
-    format!("{BOLD}{color}Rolled back the run on {}{after}.{RESET}", name_of_cluster(saved))
-}
-
-/// Returns the name alone. [`effects`] says that a cluster is simulated.
-fn name_of_cluster(saved: &RunRecord) -> String {
-    let mut cluster = saved.cluster();
-    cluster.simulated = false;
-    cluster.short()
+    format!("{BOLD}{color}Rolled back the run on {}{after}.{RESET}", saved.cluster().bare())
 }
 
 /// Says how many nodes the run has finished.
@@ -152,7 +145,7 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
 pub(crate) fn effects(saved: &RunRecord) -> Vec<String> {
     let mut sentences = harm_sentences(&saved.summary().harm, saved.is_over());
     if saved.is_simulated() {
-        sentences.push("The run is simulated, and so are its times.".to_string());
+        sentences.push("All times are simulated.".to_string());
     }
     sentences
 }

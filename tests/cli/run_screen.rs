@@ -47,7 +47,9 @@ fn the_upgrade_of_the_readme_leaves_at_most_40_rows() {
         screen.contains("\n\nUpgraded 3+5@v1.36.8 to v1.37.") && screen.contains("The API always answered."),
         "{screen}"
     );
-    assert_eq!(rows_from(&terminal, "✓ preflight").matches("simulat").count(), 1, "{screen}");
+    let all = terminal.scrolled();
+    assert_eq!(all.matches("(simulated)").count(), 1, "{all}");
+    assert!(all.contains("All times are simulated."), "{all}");
 }
 
 #[test]

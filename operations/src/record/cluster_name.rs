@@ -41,9 +41,14 @@ impl ClusterName {
         real::server_of(options).is_some_and(|server| Address(&server).without_login() == self.server)
     }
 
+    /// Returns only the name, for a reader who knows already whether the cluster is simulated.
+    pub fn bare(&self) -> String {
+        if self.name.is_empty() { "an unnamed cluster".to_string() } else { one_line(&self.name) }
+    }
+
     /// Returns the name without the address.
     pub fn short(&self) -> String {
-        let name = if self.name.is_empty() { "an unnamed cluster".to_string() } else { one_line(&self.name) };
+        let name = self.bare();
         if self.simulated { format!("{name} (simulated)") } else { name }
     }
 
