@@ -13,7 +13,7 @@ use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
 use operations::record::{next_command, remaining};
 use operations::run::cluster_notes;
-use operations::wording::{count, said_by, took, utc_time};
+use operations::wording::{count, first_of, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
@@ -59,7 +59,9 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     }
     print_decisions(console, &saved);
     print_waits(console, &run);
-    active_steps(&run).iter().for_each(|line| console.wrapped(line));
+    for (id, how) in active_steps(&run) {
+        console.wrapped(&format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(saved.plan(), id))));
+    }
     print_problems(console, &saved);
     console.result(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
     remaining::lines(&cli.context, &saved)
@@ -98,7 +100,7 @@ fn print_for_person(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, later: Opt
 
     let mut rows = Vec::new();
     let warnings = warning_lines(saved).into_iter().map(|warning| format!("  {YELLOW}!{RESET} {warning}"));
-    for lines in [active_steps(run), warnings.collect()] {
+    for lines in [active_kinds(run), warnings.collect()] {
         rows.extend(lines.iter().take(MOST_LINES).map(|line| layout.line(line)));
         if lines.len() > MOST_LINES {
             rows.push(format!("  and {} more; `kup status --verbose` has them", lines.len() - MOST_LINES));
@@ -206,9 +208,26 @@ fn print_waits(console: Console, run: &Snapshot<'_>) {
     }
 }
 
-fn active_steps(run: &Snapshot<'_>) -> Vec<String> {
+/// Returns a line for each kind of active step, with its nodes.
+fn active_kinds(run: &Snapshot<'_>) -> Vec<String> {
     let plan = run.saved.plan();
+    let mut kinds: IndexMap<String, Vec<String>> = IndexMap::new();
+    for (id, how) in active_steps(run) {
+        let step = plan.step(id);
+        kinds.entry(format!("{}: {how}", step.short_text())).or_default().extend(step.node.clone());
+    }
+
     let mut lines = Vec::new();
+    for (text, nodes) in kinds {
+        lines.push(format!("  {YELLOW}…{RESET} {}", one_line(&format!("{} {text}", first_of(&nodes)))));
+    }
+    lines
+}
+
+/// Returns the active steps, each with what it does.
+fn active_steps(run: &Snapshot<'_>) -> Vec<(StepId, String)> {
+    let plan = run.saved.plan();
+    let mut steps = Vec::new();
     for id in plan.ids() {
         let state = run.step_state(id);
         // The lines about nodes name an abandoned step if it may have changed something.
@@ -221,9 +240,9 @@ fn active_steps(run: &Snapshot<'_>) -> Vec<String> {
             (_, "") => "was running; its node will be asked for the result".to_string(),
             (_, reason) => format!("waits: {}", one_line(reason)),
         };
-        lines.push(format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(plan, id))));
+        steps.push((id, how));
     }
-    lines
+    steps
 }
 
 /// Prints the warnings and the failures of steps.

@@ -90,11 +90,11 @@ fn progress(saved: &RunRecord) -> Option<String> {
             if nodes == 1 { "has" } else { "have" }
         ));
     }
-    if progress.is_empty() || saved.state().rollback_started {
-        return None;
-    }
 
     let done = progress.iter().filter(|node| node.state == NodeState::Done).count();
+    if done == 0 {
+        return None;
+    }
     Some(format!(
         "{done} of {} {} done.",
         count(progress.len(), "node"),

@@ -7,7 +7,7 @@ use engine::scheduler::{Scheduler, State, StepState};
 use indexmap::IndexMap;
 use operations::plan::names::step_name;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{Attempt, FailedAttempt, RunSummary};
+use operations::record::summary::{Activity, Attempt, FailedAttempt, RunSummary};
 use operations::wording::{first_of, took, without_node};
 use operations::{one_line, printable};
 use stdlib::host::cause;
@@ -53,13 +53,22 @@ impl FailureRows<'_> {
         let name = self.rows.layout.shorten(&one_line(&plan.step(step).short_text()), room);
 
         let periods = self.summary.steps.get(&step).map_or(&[][..], |step| step.periods.as_slice());
-        let attempt = periods.iter().rfind(|period| period.reason.is_empty() && period.from <= failed.at);
+        let activity =
+            if failed.attempt == Attempt::LastUndo { Activity::Undoing } else { Activity::Running };
+        let attempt = periods.iter().rfind(|period| period.activity == activity && period.from <= failed.at);
         let time = attempt.map(|period| took(failed.at - period.from)).unwrap_or_default();
         self.rows.short((RED, "✗"), &self.parts.name_for(plan, step), &format!("{name} {how}{more}"), &time)
     }
 
+    /// Returns the last cause of a failure, as rows below its title.
+    pub(super) fn last_cause(&self, failed: &FailedAttempt) -> String {
+        let room = MOST_ROWS_OF_CAUSE * self.rows.text_width();
+        let cause = self.rows.layout.shorten(&one_line(&root_cause(&failed.failure)), room);
+        self.rows.below("", &format!("{RED}{cause}{RESET}"))
+    }
+
     /// Returns the rows of a failure: its step, each of its causes, and its hint.
-    pub(super) fn one(&self, step: StepId, failed: &FailedAttempt) -> Vec<String> {
+    fn one(&self, step: StepId, failed: &FailedAttempt) -> Vec<String> {
         let mut lines = vec![self.title(step, failed, "")];
 
         let chain = cause::chain(&failed.failure);
@@ -104,7 +113,7 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
 
     let parts = Parts::of(saved.plan(), &saved.stored.inventory);
     let writer = FailureRows {
-        rows: Rows::new(layout, parts.longest_name()),
+        rows: Rows::new(layout, parts.longest_name),
         parts: &parts,
         scheduler: saved.scheduler(),
         summary: saved.summary(),

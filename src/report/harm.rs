@@ -252,7 +252,9 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
 
     sentences.extend(address_sentences(harm, is_over));
 
-    let stopped: Vec<_> = lowest.iter().filter(|(_, low)| low.ready == 0).collect();
+    // The first sentence has those that are still down.
+    let is_down = |name: &str| harm.missing(name).is_some_and(|now| now.ready == 0);
+    let stopped: Vec<_> = lowest.iter().filter(|(name, low)| low.ready == 0 && !is_down(name)).collect();
     if let Some((name, longest)) = stopped.iter().max_by_key(|(_, low)| low.lasted) {
         let which = if stopped.len() == 1 { "" } else { ", the longest" };
         let all = count(stopped.len(), "application");
@@ -261,7 +263,7 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
             took(longest.lasted),
             without_kind(name)
         ));
-    } else if is_over && sight.measured > 0 {
+    } else if is_over && sight.measured > 0 && lacking.is_empty() {
         sentences.push("No application stopped.".to_string());
     }
     if is_over && harm.periods.contains_key(WORKLOADS) && sight.not_measured >= SHORTEST_GAP {

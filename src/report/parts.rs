@@ -36,17 +36,19 @@ pub(crate) struct Part {
     pub(crate) form: Form,
     /// The node, the pool or the stage. It is escaped.
     pub(crate) name: String,
-    /// The stage that contains it.
-    pub(crate) stage: Option<ScopeId>,
     /// The part has ended when these scopes have.
     pub(crate) scopes: Vec<ScopeId>,
     pub(crate) steps: Vec<StepId>,
+    /// Whether other parts lie within it. Their rows then stand for it, and it only reports its own work.
+    pub(crate) encloses: bool,
 }
 
 /// The parts of a plan. Each step belongs to one of them.
 #[derive(Debug)]
 pub(crate) struct Parts {
     pub(crate) all: Vec<Part>,
+    /// The width of the longest name.
+    pub(crate) longest_name: usize,
     /// The index of the part of each step.
     of_steps: Vec<usize>,
     /// The index of the part that each scope ends.
@@ -56,16 +58,18 @@ pub(crate) struct Parts {
 impl Parts {
     /// Divides a plan.
     pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> Parts {
-        let with_work = plan.steps.iter().filter(|step| is_work(step));
-        let lanes: HashSet<ScopeId> = with_work.filter_map(|step| lane_around(plan, step.scope)).collect();
+        // Downloads and the checks of kup are alike on all nodes, so their lanes get no rows.
+        let with_work = plan.steps.iter().filter(|step| is_own_work(step) && !step.only_downloads());
+        let lanes: HashSet<ScopeId> =
+            with_work.filter_map(|step| lanes_around(plan, step.scope).next()).collect();
         let pools = pools_of_lanes(plan, inventory, &lanes);
 
         let mut parts: IndexMap<(ScopeId, &str), Part> = IndexMap::new();
         let mut of_steps = Vec::new();
-        let mut of_scopes = HashMap::new();
+        let mut of_scopes: HashMap<ScopeId, usize> = HashMap::new();
         for id in plan.ids() {
             let stage = plan.stage_of(plan.step(id).scope);
-            let lane = lane_around(plan, plan.step(id).scope).filter(|lane| lanes.contains(lane));
+            let lane = lanes_around(plan, plan.step(id).scope).find(|lane| lanes.contains(lane));
             let scope = lane.or(stage).unwrap_or_default();
             let (form, key) = match pools.get(&scope) {
                 Some(pool) => (Form::Pool, (stage.unwrap_or_default(), pool.as_str())),
@@ -77,7 +81,7 @@ impl Parts {
             let index = entry.index();
             let part = entry.or_insert_with(|| {
                 let name = if form == Form::Pool { key.1 } else { name_of(plan, scope) };
-                Part { form, name: one_line(name), stage, scopes: Vec::new(), steps: Vec::new() }
+                Part { form, name: one_line(name), scopes: Vec::new(), steps: Vec::new(), encloses: false }
             });
             if of_scopes.insert(scope, index).is_none() {
                 part.scopes.push(scope);
@@ -85,7 +89,21 @@ impl Parts {
             part.steps.push(id);
             of_steps.push(index);
         }
-        Parts { all: parts.into_values().collect(), of_steps, of_scopes }
+
+        let mut all: Vec<Part> = parts.into_values().collect();
+        for lane in &lanes {
+            for outer in plan.around(*lane).skip(1) {
+                if let Some(index) = of_scopes.get(&outer) {
+                    all[*index].encloses = true;
+                }
+            }
+        }
+
+        // A stage that only waits between its lanes gets no row.
+        let has_row =
+            |part: &&Part| !part.encloses || part.steps.iter().any(|id| is_own_work(plan.step(*id)));
+        let longest_name = all.iter().filter(has_row).map(|part| width_of(&part.name)).max().unwrap_or(0);
+        Parts { all, longest_name, of_steps, of_scopes }
     }
 
     /// Returns the index of the part of a step.
@@ -102,11 +120,6 @@ impl Parts {
     pub(crate) fn name_for(&self, plan: &Plan, id: StepId) -> String {
         plan.subject(id).map_or_else(|| self.all[self.of_step(id)].name.clone(), one_line)
     }
-
-    /// Returns the width of the longest name.
-    pub(crate) fn longest_name(&self) -> usize {
-        self.all.iter().map(|part| width_of(&part.name)).max().unwrap_or(0)
-    }
 }
 
 impl Part {
@@ -121,15 +134,17 @@ pub(crate) fn is_done(plan: &Plan, state: &State, scope: ScopeId) -> bool {
     state.scope(scope).closed && plan.node_of(scope).is_none_or(|node| state.exceptions.of(node).is_none())
 }
 
-/// Returns whether a step is a reason to show its lane. Downloads and the checks of kup are alike on all nodes.
-fn is_work(step: &Step) -> bool {
-    (step.can_change() && !step.only_downloads()) || step.kind == Kind::Query
+/// Returns whether a step changes something, or reads something for the user.
+pub(super) fn is_own_work(step: &Step) -> bool {
+    step.can_change() || step.kind == Kind::Query
 }
 
-/// Returns the outermost lane of a node around a scope, or else the outermost lane of another value.
-fn lane_around(plan: &Plan, scope: ScopeId) -> Option<ScopeId> {
+/// Returns the outermost lane of a node around a scope, and then the outermost lane of another value.
+fn lanes_around(plan: &Plan, scope: ScopeId) -> impl Iterator<Item = ScopeId> {
     let of_node = plan.around(scope).filter(|id| plan.node_of(*id).is_some()).last();
-    of_node.or_else(|| plan.around(scope).filter(|id| plan.each_of(*id).is_some()).last())
+    let of_value =
+        plan.around(scope).filter(|id| plan.each_of(*id).is_some() && plan.node_of(*id).is_none()).last();
+    of_node.into_iter().chain(of_value)
 }
 
 /// Returns the pool of each lane that shares its row.

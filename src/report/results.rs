@@ -5,23 +5,25 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::program::Kind;
 use engine::claim::Name;
+use engine::component::versioned;
 use engine::event::{Event, HookEnd};
 use engine::harm::{Measured, Reading, WORKLOADS};
 use engine::law;
 use engine::plan::{Gate, Plan, ScopeId, Step, StepId};
-use engine::scheduler::Scheduler;
+use engine::scheduler::{Scheduler, StepState};
 use engine::stop::StopCause;
 use indexmap::IndexSet;
 use operations::one_line;
 use operations::plan::names::stage;
+use operations::plan::verdict::only_checks;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::{RunSummary, StepResult};
 use operations::wording::{count, took, without_node};
 
 use super::Report;
-use super::failures::FailureRows;
+use super::failures::{FailureRows, root_cause};
 use super::harm::without_kind;
-use super::parts::{Form, Part, Parts};
+use super::parts::{Form, Part, Parts, is_own_work};
 use super::rows::{Mark, Rows};
 use super::text::Text;
 use crate::layout::{Layout, width_of};
@@ -29,6 +31,9 @@ use crate::style::{DIM, GREEN, RESET, YELLOW};
 
 /// How many different troubles of one kind get a row. The end of the run counts all.
 const MOST_OF_A_KIND: usize = 3;
+
+/// The only stage of a playbook gets a row for each step, if it has no more than these.
+const MOST_STEPS: usize = 20;
 
 /// How long a failure waits for the end of the run, which would show it a second time.
 const FAILURE_DELAY_MS: u64 = 30_000;
@@ -41,7 +46,8 @@ pub(super) struct Results {
     scheduler: Scheduler,
     summary: RunSummary,
     parts: Parts,
-    longest_name: usize,
+    /// Whether each step gets a row instead. A playbook that only checks has no other results, nor has one with a single small stage.
+    shows_steps: bool,
     layout: Layout,
     /// The pools in which a lane has ended since their last row.
     open_pools: IndexSet<usize>,
@@ -79,10 +85,12 @@ impl Results {
         }
 
         let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+        let is_small =
+            matches!(&parts.all[..], [one] if one.form == Form::Stage && one.steps.len() <= MOST_STEPS);
         Results {
             scheduler: saved.scheduler().clone(),
             summary,
-            longest_name: parts.longest_name(),
+            shows_steps: only_checks(saved.plan()) || is_small,
             parts,
             layout: Layout::UNLIMITED,
             open_pools: IndexSet::new(),
@@ -92,7 +100,7 @@ impl Results {
     }
 
     fn rows(&self) -> Rows {
-        Rows::new(self.layout, self.longest_name)
+        Rows::new(self.layout, self.parts.longest_name)
     }
 
     fn rows_for(&mut self, plan: &Plan, at: u64, event: &Event) -> Vec<String> {
@@ -107,13 +115,19 @@ impl Results {
                 return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
             }
 
-            Event::StepDone { step, .. } => return self.warnings(plan, *step),
+            Event::StepDone { step, .. } if self.shows_steps => Some(self.step_row(plan, *step)),
+            Event::StepDone { step, .. } => {
+                let mut rows = self.warnings(plan, *step);
+                rows.extend(self.own_work_ended(plan, *step));
+                return rows;
+            }
+            Event::StepSkipped { step, .. } => self.own_work_ended(plan, *step),
             Event::StepFailed { step, .. } | Event::UndoFailed { step, .. } => {
                 self.failed.push((*step, at));
                 None
             }
             Event::AttemptFailed { step, failure, .. } | Event::UndoRetried { step, failure, .. } => {
-                self.trouble(plan, *step, " is tried again", &one_line(&failure.message))
+                self.trouble(plan, *step, " is tried again", &one_line(&root_cause(failure)))
             }
             Event::StepSlow { step, until, .. } => {
                 let text = format!("it fails in {}, unless it ends before", took(until.saturating_sub(at)));
@@ -146,9 +160,9 @@ impl Results {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::NodeCordoned { .. }
-            | Event::RollbackStarted { .. }
-            | Event::Stopping { cause: Some(StopCause::Person), .. } => {
-                Some(self.layout.line(Text::default().lines(plan, at, "", event).trim_start_matches('\n')))
+            | Event::RollbackStarted { .. } => Some(self.sentence(plan, at, event)),
+            Event::Stopping { cause: Some(StopCause::Person), .. } if self.scheduler.state().running > 0 => {
+                Some(self.sentence(plan, at, event))
             }
 
             // The live view, a question or the end of the run shows these.
@@ -156,7 +170,6 @@ impl Results {
             | Event::RunResumed { .. }
             | Event::ScopeOpened { .. }
             | Event::WhenDecided { .. }
-            | Event::StepSkipped { .. }
             | Event::AttemptStarted { .. }
             | Event::WorkFound { .. }
             | Event::PreparationNeeded { .. }
@@ -178,53 +191,87 @@ impl Results {
         Vec::from_iter(row)
     }
 
+    /// Returns the words of `--verbose` for an event about the whole run.
+    fn sentence(&self, plan: &Plan, at: u64, event: &Event) -> String {
+        self.layout.line(Text::default().lines(plan, at, "", event).trim_start_matches('\n'))
+    }
+
+    /// Returns the whole result of a step, with its warnings.
+    fn step_row(&self, plan: &Plan, id: StepId) -> String {
+        let mut text = one_line(&plan.step(id).short_text());
+        let outcome = self.outcome(id);
+        if !outcome.is_empty() {
+            text.push_str(&format!(": {DIM}{outcome}{RESET}"));
+        }
+
+        let warnings = self.summary.steps[&id].outcome.warnings();
+        for warning in warnings {
+            text.push_str(&format!("\n{YELLOW}{warning}{RESET}"));
+        }
+        let mark = if warnings.is_empty() { WENT_WELL } else { TROUBLE };
+        self.rows().long(mark, &self.parts.name_for(plan, id), &text)
+    }
+
     /// Returns the row of the part that ends with a scope.
     fn closed(&mut self, plan: &Plan, scope: ScopeId) -> Option<String> {
         let index = self.parts.of_scope(scope)?;
         let part = &self.parts.all[index];
+        if part.encloses || self.shows_steps {
+            return None;
+        }
+
         let state = self.scheduler.state();
         if !part.scopes.iter().all(|scope| state.scope(*scope).closed) {
             self.open_pools.insert(index);
             return None;
         }
-
         self.open_pools.shift_remove(&index);
         self.result(plan, part)
+    }
+
+    /// Returns the row of a part around other parts, if this step was the last one of its own work. Its scope ends much later.
+    fn own_work_ended(&self, plan: &Plan, step: StepId) -> Option<String> {
+        let part = &self.parts.all[self.parts.of_step(step)];
+        if !part.encloses || !is_own_work(plan.step(step)) || self.shows_steps {
+            return None;
+        }
+
+        let has_ended = |id: &StepId| {
+            matches!(self.scheduler.state().step(*id).state, StepState::Done | StepState::Skipped)
+        };
+        let mut work = part.steps.iter().filter(|id| is_own_work(plan.step(**id)));
+        if work.all(has_ended) { self.result(plan, part) } else { None }
     }
 
     /// Returns the row of a part, unless it has nothing to report.
     fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
         let state = self.scheduler.state();
-        let done = part.done(plan, state);
         let changed = self.steps_with(part, StepResult::Changed);
         let mut read = self.steps_with(part, StepResult::Unchanged);
         read.retain(|id| !plan.step(*id).can_change());
-
-        // The rows of the lanes stand for their stage.
-        let has_lanes =
-            self.parts.all.iter().any(|other| other.stage == part.stage && other.form != Form::Stage);
-        if has_lanes {
+        // Beside lanes, the checks of kup only guard their work.
+        if part.encloses || part.form != Form::Stage {
             read.retain(|id| plan.step(*id).kind == Kind::Query);
         }
-        if done == 0 || state.rollback_started || (changed.is_empty() && read.is_empty()) {
+
+        let all = part.scopes.len();
+        let done = if part.encloses { all } else { part.done(plan, state) };
+        let steps = if changed.is_empty() { &read } else { &changed };
+        if done == 0 || steps.is_empty() || state.rollback_started {
             return None;
         }
 
-        let steps = if changed.is_empty() { &read } else { &changed };
-        let text = if part.form == Form::Pool {
-            let all = count(part.scopes.len(), "node");
-            let nodes = if done == part.scopes.len() { all } else { format!("{done} of {all}") };
-            format!("{nodes}, {}", self.changes(plan, steps))
-        } else if changed.is_empty() {
-            self.findings(plan, &read)
-        } else if part.form == Form::Stage && nodes_of(plan, steps) > 1 {
-            format!("{} nodes, {}", nodes_of(plan, steps), self.changes(plan, steps))
-        } else {
-            self.changes(plan, steps)
+        let text = match part.form {
+            Form::Pool if done < all => format!("{done} of {all} nodes: {}", self.changes(plan, steps)),
+            Form::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, steps)),
+            _ if changed.is_empty() => self.findings(plan, &read),
+            Form::Stage if nodes_of(plan, steps) > 1 => {
+                format!("{} nodes: {}", nodes_of(plan, steps), self.changes(plan, steps))
+            }
+            Form::Stage | Form::Lane => self.changes(plan, steps),
         };
-
-        let mark = if done == part.scopes.len() { WENT_WELL } else { TROUBLE };
-        Some(self.rows().short(mark, &part.name, &text, &took(self.time_of(&part.steps))))
+        let time = self.time_of(if part.encloses { steps } else { &part.steps });
+        Some(self.rows().short(if done == all { WENT_WELL } else { TROUBLE }, &part.name, &text, &took(time)))
     }
 
     fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
@@ -242,7 +289,7 @@ impl Results {
         self.summary.steps.get(&id).map_or("", |step| step.outcome.text()).replace(" -> ", " → ")
     }
 
-    /// Describes what some steps have done: the new version of the kubelet, or else the steps themselves.
+    /// Describes what some steps have done: the new version of the kubelet or of another component, or else the steps themselves.
     fn changes(&self, plan: &Plan, steps: &[StepId]) -> String {
         for id in steps {
             let ensures = &plan.step(*id).ensures;
@@ -257,6 +304,9 @@ impl Results {
         let mut main: Vec<StepId> = steps.iter().copied().filter(|id| !only_helps(plan.step(*id))).collect();
         if main.is_empty() {
             main = steps.to_vec();
+        }
+        if let Some(upgrade) = main.iter().copied().rfind(|id| versioned(plan.step(*id)).next().is_some()) {
+            main = vec![upgrade];
         }
         let names = names_of(plan, &main);
 
@@ -350,19 +400,19 @@ impl Results {
         ))
     }
 
-    /// Returns the row for an outage that has just ended.
+    /// Returns the row for the first outage of an address, and for the first one of all applications. The end of the run counts them.
     fn outage(&mut self, Measured { of, .. }: &Measured) -> Option<String> {
         let [.., before, _] = self.summary.harm.periods.get(of)?.as_slice() else { return None };
         let time = took(self.summary.harm.length(before));
-        let (kind, text) = match before.state {
-            Reading::Failed if of != WORKLOADS => ("address", format!("{of} did not answer for {time}")),
+        let (subject, text) = match before.state {
+            Reading::Failed if of != WORKLOADS => (of.as_str(), format!("{of} did not answer for {time}")),
             Reading::Low { ready: 0, .. } => {
-                ("workload", format!("{} had no pod for {time}", without_kind(of)))
+                (WORKLOADS, format!("{} had no pod for {time}", without_kind(of)))
             }
             _ => return None,
         };
 
-        let is_new = self.is_new(kind, of.clone());
+        let is_new = self.is_new("outage", subject.to_string());
         is_new.then(|| self.rows().long(TROUBLE, "outage", &one_line(&text)))
     }
 
@@ -372,7 +422,7 @@ impl Results {
         known.len() < MOST_OF_A_KIND && known.insert(trouble)
     }
 
-    /// Returns the rows of the failures that have had none. A failure that repeats an earlier one needs no causes.
+    /// Returns the rows of the failures that have had none. The end of the run has all their causes.
     fn failures(&mut self) -> Vec<String> {
         let steps = std::mem::take(&mut self.failed);
         let writer = FailureRows {
@@ -390,7 +440,7 @@ impl Results {
             }
             let known = self.troubles.entry("failure".to_string()).or_default();
             if known.insert(writer.pattern(step, failed)) {
-                rows.extend(writer.one(step, failed));
+                rows.extend([writer.title(step, failed, ""), writer.last_cause(failed)]);
             } else {
                 rows.push(writer.title(step, failed, &format!("{DIM}, as above{RESET}")));
             }

@@ -6,7 +6,7 @@ use operations::options::stored::load_run_options;
 use operations::plan::accept::{commands, open_in_run};
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
-use operations::record::next_command::{explanation, for_person, for_run, proposals};
+use operations::record::next_command::{explanation, for_person, for_run, node_rollbacks, proposals};
 use operations::record::run_record::RunRecord;
 use operations::record::{earlier_run, remaining};
 use operations::wording::count;
@@ -18,7 +18,7 @@ use crate::report::{Snapshot, ending, failure_rows, last_failures, node_lines, s
 use crate::style::{CYAN, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
-/// How many lines about nodes with the same heading the last screen has.
+/// How many lines or commands of one kind the last screen has.
 const MOST_ALIKE: usize = 3;
 
 /// Prints the commands that accept findings.
@@ -50,6 +50,19 @@ pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
 /// Returns the next commands with their purposes, for a terminal. They begin with an empty row.
 pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option<String> {
     let mut all = proposals(&cli.context, saved, alive);
+
+    // The commands that roll back one node each must not push the result off the screen.
+    let mut of_nodes = node_rollbacks(saved);
+    of_nodes.retain(|command| all.contains(command));
+    if let [first, others @ ..] = &of_nodes[..]
+        && of_nodes.len() > MOST_ALIKE
+    {
+        all.retain(|command| !others.contains(command));
+        for command in all.iter_mut().filter(|command| command.line == first.line) {
+            command.purpose.push_str(", or of another");
+        }
+    }
+
     if saved.state().can_go_forward() && all.iter().any(|command| command.kind == Some(Kind::Resume)) {
         let open = open_in_run(saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure));
         // The last command accepts all findings.

@@ -56,8 +56,7 @@ impl RunOutput {
             console.view.open(saved, inventory, console.layout(), durations);
         }
 
-        // If a playbook only checks, each of its steps is a result.
-        let is_short = is_watched && !console.verbose && !only_checks(saved.plan());
+        let is_short = is_watched && !console.verbose;
         let reporter = if is_short { short_reporter(saved) } else { reporter(console.style, saved, false) };
 
         let holds_waits = console.style == Style::Plain && !console.quiet && !console.verbose;

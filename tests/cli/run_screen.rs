@@ -101,9 +101,9 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
     }
 
     let rows = rows_from(&terminal, "✓ preflight");
-    assert!(rows.contains("✓ db         8 nodes, v1.36.8 → v1.37.3"), "{rows}");
-    assert!(rows.contains("! app        30 of 32 nodes, v1.36.8 → v1.37.3"), "{rows}");
-    assert!(rows.lines().count() <= 50, "{rows}");
+    assert!(rows.contains("✓ db         8 nodes: v1.36.8 → v1.37.3"), "{rows}");
+    assert!(rows.contains("! app        30 of 32 nodes: v1.36.8 → v1.37.3"), "{rows}");
+    assert!(rows.lines().count() <= 35, "{rows}");
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
 }
 
@@ -126,15 +126,18 @@ fn any_playbook_gets_a_row_for_each_lane_and_each_rolled_back_node() {
     let playbook = r#"playbook "Mark"
 stage look { each node in workers { read command "uname -r" } }
 stage mark { each node in workers { write file "/etc/mark" text="a" } }
-stage ask { approve "Keep it?"
-  run command "true" on=local }
+stage ask {
+  approve "Keep it?"
+  run command "true" on=local
+}
 "#;
     let kup = Kup::new().with("mark.kup", playbook);
-    let line = "kup run mark.kup --sim 1+2@v1.36.8 --yes < /dev/null; kup rollback --yes";
+    let line =
+        "kup run mark.kup --sim 1+2@v1.36.8 --answer 'uname -r=6.1' --yes < /dev/null; kup rollback --yes";
     let Some(terminal) = Terminal::open(&kup, (200, 60), line) else { return };
     let screen = terminal.shows("exit 0");
     for piece in [
-        "✓ w1         read command \"uname -r\": ",
+        "✓ w1         read command \"uname -r\": 6.1 ",
         "✓ w2         write file /etc/mark",
         "needs approval: Keep it?",
         "say yes, and continue  kup approve\n",
@@ -144,6 +147,17 @@ stage ask { approve "Keep it?"
     ] {
         assert!(screen.contains(piece), "no `{piece}` in:\n{screen}");
     }
+}
+
+#[test]
+fn a_playbook_that_checks_gets_a_row_for_each_check() {
+    let kup = Kup::new();
+    let Some(terminal) = Terminal::open(&kup, (80, 40), "kup run std/validate --sim 1+1@v1.36.8 --yes")
+    else {
+        return;
+    };
+    let screen = terminal.shows("exit 0");
+    assert!(screen.contains("✓ validate   wait healthy cluster: cluster healthy\n✓ validate "), "{screen}");
 }
 
 #[test]

@@ -193,7 +193,8 @@ impl Screen {
         // Maintenance windows of a simulated run take no time.
         let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| self.is_real);
         self.end = self.view.estimate(now, time_of_day);
-        self.next_estimate = Instant::now() + (start.elapsed() * ESTIMATE_FACTOR).max(ESTIMATE_INTERVAL);
+        let interval = if self.is_real { ESTIMATE_INTERVAL } else { FRAME };
+        self.next_estimate = Instant::now() + (start.elapsed() * ESTIMATE_FACTOR).max(interval);
     }
 
     /// Removes the view. The next output starts at the cursor.

@@ -100,7 +100,7 @@ impl Progress {
         end: Option<u64>,
         frame: usize,
     ) -> Vec<String> {
-        let columns = Rows::new(layout, self.parts.longest_name());
+        let columns = Rows::new(layout, self.parts.longest_name);
         let spinner = match layout.is_ascii() {
             true => ASCII_SPINNER[frame % ASCII_SPINNER.len()],
             false => SPINNER[frame % SPINNER.len()],
@@ -223,7 +223,7 @@ impl Progress {
 
         for row in rows.iter_mut().filter(|row| row.steps > 1 && part.form != Form::Lane) {
             match part.form {
-                Form::Stage => row.text = format!("{}, {}", count(row.steps, "node"), row.pattern),
+                Form::Stage => row.text = format!("{}: {}", count(row.steps, "node"), row.pattern),
                 Form::Pool | Form::Lane => row.name = format!("{} +{}", row.name, row.steps - 1),
             }
         }
@@ -269,7 +269,7 @@ impl Progress {
         let pattern = without_node(if is_alike { &step } else { &text }, node);
 
         let (name, text) = match part.form {
-            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}, {text}", one_line(node))),
+            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}: {text}", one_line(node))),
             Form::Stage | Form::Lane => (part.name.clone(), text),
             Form::Pool => (one_line(node), text),
         };
