@@ -12,7 +12,7 @@ lab:
 
 # The main job on a simulated cluster.
 demo:
-    cargo run --release --locked -- run playbooks/kubeadm-minor.kup --sim --set target=v1.37.3 --yes
+    cargo run --release --locked -- run playbooks/kubeadm-minor.kup --sim --set target=v1.37.4 --yes
 
 # The figures of the benches' README.
 bench:

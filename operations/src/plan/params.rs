@@ -98,7 +98,7 @@ fn values_file(path: &Path) -> Result<Given> {
     let name = path.display().to_string();
     let text = loader::read(path, "values file")?;
     let table: toml::Table = loader::toml(path, &text).map_err(|error| {
-        error.hint("a values file is TOML: `target = \"v1.37.3\"`, `batch = \"10%\"`, `limit = 3`")
+        error.hint("a values file is TOML: `target = \"v1.37.4\"`, `batch = \"10%\"`, `limit = 3`")
     })?;
     let folder = folder_of(path)?;
     let given = |(key, value): (String, toml::Value)| {

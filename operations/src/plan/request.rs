@@ -47,7 +47,7 @@ impl RunRequest {
         let args = args.clone().corrected();
         let Some(file) = &args.file else {
             return Err(Error::usage("no playbook was given")
-                .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.37.3`"));
+                .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.37.4`"));
         };
         let environment = Environment::new(cx, &args)?;
         let params = params::read(&args)?;

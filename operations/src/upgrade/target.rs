@@ -25,7 +25,7 @@ pub struct Target {
 /// Reads the version on the command line.
 pub fn parse(text: &str) -> Result<Release> {
     Release::read(text).map_err(|_| {
-        let error = Error::usage(format!("`{text}` is not a version such as `v1.37` or `v1.37.3`"));
+        let error = Error::usage(format!("`{text}` is not a version such as `v1.37` or `v1.37.4`"));
         match text.starts_with("std/") || text.ends_with(".kup") {
             true => error.hint(format!("to run a playbook: `kup run {text}`")),
             false => error.hint("`kup upgrade` lists the versions that this cluster can reach"),
