@@ -22,7 +22,8 @@ COLUMNS, ROWS = 80, 24
 TIMEOUT = 120
 
 # The size of a character, and the colors on the dark background, which readers see in light and in dark mode.
-WIDTH, HEIGHT = 8.4, 19
+WIDTH, HEIGHT = 8.43, 19
+MARGIN = 16
 COLORS = {"1": "#ff7b72", "2": "#3fb950", "3": "#d29922", "6": "#39c5cf"}
 TEXT, DIM, BACKGROUND = "#e6edf3", "#8b949e", "#0d1117"
 
@@ -56,9 +57,10 @@ def screen(folder):
 
 
 def colored(text):
-    """Returns the text of a screen as SVG, with a `tspan` for each color."""
-    color, styles, out = None, set(), ""
-    for piece in re.split(r"(\x1b\[[0-9;]*m|\n)", text):
+    """Returns the text of a screen as SVG, with a `tspan` for each color. Each one has its own position, because the
+    width of a character depends on the reader's font."""
+    color, styles, column, out = None, set(), 0, ""
+    for piece in re.split(r"(\x1b\[[0-9;]*m|\n| {2,})", text):
         if piece.startswith("\x1b"):
             codes = re.sub(r"38;5;(\d)", r"3\1", piece[2:-1])  # two ways to write the same color
             for code in codes.split(";"):
@@ -70,18 +72,21 @@ def colored(text):
                     styles = set()
                 elif code.startswith("3"):
                     color = COLORS.get(code[1:])
+        elif piece == "\n":
+            column, out = 0, out + piece
         else:
             fill = color or (DIM if "2" in styles else None)
             style = (f' fill="{fill}"' if fill else "") + (' font-weight="bold"' if "1" in styles else "")
-            piece = html.escape(piece, quote=False)
-            out += f"<tspan{style}>{piece}</tspan>" if style and piece.strip() else piece
+            at = f'x="{MARGIN + column * WIDTH:.1f}"'
+            out += f"<tspan {at}{style}>{html.escape(piece, quote=False)}</tspan>" if piece.strip() else piece
+            column += len(piece)
     return out
 
 
 def picture(screen):
     """Returns a screen as an SVG, below the command."""
     lines = [f"$ kup {ARGUMENTS}", *colored(screen).split("\n")]
-    width, height = COLUMNS * WIDTH + 32, len(lines) * HEIGHT + 24
+    width, height = COLUMNS * WIDTH + 2 * MARGIN, len(lines) * HEIGHT + 24
     out = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height}" role="img" aria-labelledby="title">',
         "<!-- written by tests/docs/picture.py -->",
@@ -90,10 +95,8 @@ def picture(screen):
         f'<g fill="{TEXT}" font-family="ui-monospace, Menlo, Consolas, \'DejaVu Sans Mono\', monospace" font-size="14" xml:space="preserve">',
     ]
     for number, line in enumerate(lines):
-        columns = len(html.unescape(re.sub("<[^>]*>", "", line)))
-        if columns:  # textLength makes the width independent of the font
-            at = f'x="16" y="{(number + 1) * HEIGHT + 8}" textLength="{columns * WIDTH:.1f}"'
-            out.append(f"<text {at}>{line}</text>")
+        if line:
+            out.append(f'<text x="{MARGIN}" y="{(number + 1) * HEIGHT + 8}">{line}</text>')
     return "\n".join([*out, "</g>", "</svg>", ""])
 
 
