@@ -7,7 +7,11 @@ use operations::playbook::compile;
 use operations::shell_word;
 
 use crate::cli::args::Command;
+use crate::layout::Layout;
 use crate::style::{BOLD, RESET};
+
+/// The width of the list of commands. clap does not wrap a template.
+const COLUMNS: usize = 80;
 
 /// The groups of `kup --help`, each with its commands. Add a new command here.
 const GROUPS: [(&str, &str); 7] = [
@@ -41,7 +45,8 @@ pub(super) fn template() -> String {
         text += &format!("\n{BOLD}{title}:{RESET}\n");
         for command in names.split(' ').filter_map(|name| all.find_subcommand(name)) {
             let about = command.get_about().cloned().unwrap_or_default();
-            text += &format!("  {BOLD}{:<10}{RESET}  {about}\n", command.get_name());
+            let name = format!("  {BOLD}{:<10}{RESET}  ", command.get_name());
+            text += &(Layout::new(COLUMNS, false).wrap(&name, &about.to_string()) + "\n");
         }
     }
     text + &format!("\n{BOLD}Options:{RESET}\n{{options}}{{after-help}}")

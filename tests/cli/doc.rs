@@ -64,7 +64,11 @@ fn doc_prints_the_files_for_prometheus_and_grafana() {
 fn the_help_begins_with_six_commands() {
     let help = Kup::new().run("--help").exits(0).stdout;
     let first = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let names: Vec<&str> = first.map_while(|line| line.split_whitespace().next()).collect();
+    let rows: Vec<&str> = first.take_while(|line| !line.is_empty()).collect();
+    assert!(rows.iter().all(|row| row.len() <= 80), "{help}");
+
+    let mut names: Vec<&str> = rows.iter().filter_map(|row| row[2..].split(' ').next()).collect();
+    names.retain(|name| !name.is_empty());
     assert_eq!(names, ["upgrade", "plan", "run", "status", "resume", "rollback"]);
 }
 
