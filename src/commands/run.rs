@@ -10,8 +10,6 @@ use operations::options::RunOptions;
 use operations::options::stored::save_run_options;
 use operations::plan::accept;
 use operations::plan::forecast::forecast;
-use operations::plan::params::Given;
-use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
 use operations::prepare::Connection;
@@ -23,7 +21,6 @@ use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
-use crate::report::diagnostics::draw;
 use crate::report::plan::nothing;
 use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
@@ -119,38 +116,51 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
 /// Makes a plan, and executes it.
 fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>) -> Result<Exit> {
     let console = cli.console;
+    // The run has not begun, so the proposed commands can use its key.
+    let entered = Entered {
+        name: "run",
+        key: key.map_or(String::new(), RunKey::words),
+        yes: command.yes,
+        is_reviewed: command.plan.is_some(),
+    };
+    // A reviewed plan must stay as it is, and a key stands for one command.
+    let is_fixed = command.plan.is_some() || command.forecast.is_some() || key.is_some();
+    let mut offers = Offers::new(console, !command.yes && !is_fixed && console.style != Style::Json);
+
     request.environment.block_on(async {
-        let given = questions::parameters(console, request)?;
+        let mut args = command.args.clone();
+        let mut given = questions::parameters(console, request)?;
         console.waiting("checking the cluster");
         let mut connection =
             Connection::open(&cli.context, &request.environment, &request.args, !command.yes).await?;
-        let (mut planned, args) = decided_plan(console, command, request, &mut connection, given).await?;
-        let cli = &Cli { context: connection.context, console };
+        let mut planned = connection.prepare(request, &given).await?;
+        let cli = &Cli { context: connection.context.clone(), console };
+        if !shows_summary(console) {
+            console.say(&planned.cluster_line());
+        }
 
-        // The run has not begun, so the proposed commands can use its key.
-        let entered = Entered {
-            name: "run",
-            key: key.map_or(String::new(), RunKey::words),
-            yes: command.yes,
-            is_reviewed: command.plan.is_some(),
-        };
-        let findings = Findings::new(cli, &args, request, &planned).await;
-        if findings.verdict.is_blocked() {
-            match shows_summary(console) {
-                true => findings.print_summary(&entered, ROWS_BEFORE_QUESTION),
-                false => findings.print(&entered),
+        // Each accepted offer leads to a new plan.
+        loop {
+            forecast(&cli.context, &args, &mut planned).await;
+            let (needed, optional) = offers.open(&planned, &given);
+            let mut accepted = offers.ask(needed);
+            if accepted.is_empty() {
+                let findings = Findings::new(cli, &args, request, &planned).await;
+                must_be_ready(console, command, &findings, &entered)?;
+                show(console, &findings, &entered, ROWS_BEFORE_QUESTION.saturating_sub(optional.len()));
+                accepted = offers.ask(optional);
+                if accepted.is_empty() {
+                    confirm(console, &findings, &entered)?;
+                    break;
+                }
             }
-            console.say("nothing was changed");
-            return Ok(Exit::Blocked);
-        }
-        if let Some(wanted) = &command.plan {
-            planned.must_have_hash(wanted)?;
-        }
-        if let Some(reviewed) = &command.forecast {
-            reviewed.must_cover(&planned, &args.words("plan"))?;
-        }
 
-        show_and_confirm(console, &findings, &entered)?;
+            for offer in accepted {
+                offer.accept(&mut args, &mut given);
+            }
+            console.waiting("planning again");
+            planned = connection.prepare(request, &given).await?;
+        }
 
         // kup asks for no confirmation if a plan has no work, so such a run must not make unplanned changes either.
         if command.plan.is_some() || !(command.yes || planned.plan.has_work()) {
@@ -160,43 +170,40 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     })
 }
 
-/// Makes the plan with its forecast. At a terminal, kup asks for the decisions that it lacks, and plans again. Also returns
-/// the options with the answers.
-async fn decided_plan(
+/// Fails if something blocks a plan, or if it is not the reviewed one.
+fn must_be_ready(
     console: Console,
     command: &NewRun,
-    request: &RunRequest,
-    connection: &mut Connection,
-    mut given: Given,
-) -> Result<(Planned, RunOptions)> {
-    let mut args = command.args.clone();
-    let mut planned = connection.prepare(request, &given).await?;
-    if !shows_summary(console) {
-        console.say(&planned.cluster_line());
+    findings: &Findings<'_>,
+    entered: &Entered,
+) -> Result<()> {
+    if findings.verdict.is_blocked() {
+        match shows_summary(console) {
+            true => findings.print_summary(entered, ROWS_BEFORE_QUESTION),
+            false => findings.print(entered),
+        }
+        console.say("nothing was changed");
+        return Err(Error::reported(Exit::Blocked));
     }
 
-    // A reviewed plan must stay as it is, and a key stands for one command.
-    let is_fixed = command.plan.is_some() || command.forecast.is_some() || command.key.is_some();
-    let may_ask = !command.yes && !is_fixed && console.style != Style::Json;
-    let mut offers = Offers::default();
-    loop {
-        forecast(&connection.context, &args, &mut planned).await;
-        if !may_ask || !offers.ask(console, &planned, &mut args, &mut given) {
-            return Ok((planned, args));
-        }
-        console.waiting("planning again");
-        planned = connection.prepare(request, &given).await?;
+    let view = findings.view();
+    if let Some(wanted) = &command.plan {
+        view.planned.must_have_hash(wanted)?;
     }
+    if let Some(reviewed) = &command.forecast {
+        reviewed.must_cover(view.planned, &view.args.words("plan"))?;
+    }
+    Ok(())
 }
 
-/// Shows a plan that can run. Without `--yes`, fails unless the user agrees to its changes.
-fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Result<()> {
+/// Shows a plan that can run. Before a question, its summary has about `room` rows.
+fn show(console: Console, findings: &Findings<'_>, entered: &Entered, room: usize) {
     let view = findings.view();
     let planned = view.planned;
     let asks = planned.plan.has_work() && !entered.yes;
     let has_summary = shows_summary(console);
     if has_summary {
-        findings.print_summary(entered, if asks { ROWS_BEFORE_QUESTION } else { usize::MAX });
+        findings.print_summary(entered, if asks { room } else { usize::MAX });
     } else if asks && console.style != Style::Json {
         findings.print_with_plan(entered, false);
     } else {
@@ -206,7 +213,9 @@ fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered
     // `--yes` does not give the approvals that the playbook asks for.
     let approvals = planned.plan.approval_count().filter(|_| entered.yes);
     if let Some(warning) = approvals.and_then(|count| dsl::unattended(&view.request.program, &count)) {
-        console.say(&format!("{}\n", draw(&view.request.sources, &[warning])));
+        let text = console.drawn(&view.request.sources, &[warning]);
+        // The summary ends without an empty row, and the run begins with one.
+        console.say(&if has_summary { format!("\n{text}") } else { format!("{text}\n") });
     }
     if !planned.plan.has_work() {
         console.say(&console.layout().line(&format!("{}; the checks still run", nothing(planned))));
@@ -214,7 +223,13 @@ fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered
     if entered.yes && !has_summary {
         print_parameters(console, &planned.plan);
     }
-    if !asks {
+}
+
+/// Fails unless the user agrees to the changes of a plan, or has given `--yes`.
+fn confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Result<()> {
+    let view = findings.view();
+    let planned = view.planned;
+    if entered.yes || !planned.plan.has_work() {
         return Ok(());
     }
 
@@ -223,7 +238,7 @@ fn show_and_confirm(console: Console, findings: &Findings<'_>, entered: &Entered
         Some((_, target)) => format!("Upgrade {cluster} to {target} now?"),
         None => format!("Run this plan on {cluster}?"),
     };
-    if !has_summary {
+    if !shows_summary(console) {
         return console.confirm(false, &question);
     }
 

@@ -1,7 +1,6 @@
 //! Asks at a terminal for the decisions that a plan lacks, instead of refusing the run.
 
 use operations::one_line;
-use operations::options::RunOptions;
 use operations::plan::offers::{self, OpenOffer};
 use operations::plan::params::Given;
 use operations::plan::planning::Planned;
@@ -9,7 +8,7 @@ use operations::plan::reasons::Entry;
 use operations::wording::count;
 
 use crate::layout::Layout;
-use crate::style::{CYAN, DIM, RESET};
+use crate::style::{CYAN, DIM, RED, RESET};
 use crate::terminal::{Console, questions};
 
 /// How many applications a question lists, unless the user asks for all.
@@ -19,48 +18,61 @@ const MOST_ENTRIES: usize = 8;
 const MOST_REASONS: usize = 3;
 
 /// The questions of one command.
-#[derive(Default)]
 pub(crate) struct Offers {
+    console: Console,
+    may_ask: bool,
     /// The parameters for which the answer was no.
     declined: Vec<String>,
 }
 
 impl Offers {
-    /// Asks for each open offer of a plan, and sets the accepted values. Returns whether a new plan is needed.
-    pub(crate) fn ask(
-        &mut self,
-        console: Console,
-        planned: &Planned,
-        args: &mut RunOptions,
-        given: &mut Given,
-    ) -> bool {
-        let mut is_changed = false;
-        for open in offers::open(planned, given) {
-            let was_asked = self.declined.contains(&open.offer.param);
-            if !was_asked && is_accepted(console, &open) {
-                open.accept(args, given);
-                is_changed = true;
+    /// Begins the questions of a command. Without `may_ask`, there are none.
+    pub(crate) fn new(console: Console, may_ask: bool) -> Offers {
+        Offers { console, may_ask, declined: Vec::new() }
+    }
+
+    /// Returns the offers without which a plan cannot run, and those that settle its warnings.
+    pub(crate) fn open(&self, planned: &Planned, given: &Given) -> (Vec<OpenOffer>, Vec<OpenOffer>) {
+        let mut all = if self.may_ask { offers::open(planned, given) } else { Vec::new() };
+        let is_declined = |open: &OpenOffer| self.declined.contains(&open.offer.param);
+        // The run is refused, so further answers would not help.
+        if all.iter().any(|open| open.is_needed && is_declined(open)) {
+            all.clear();
+        }
+        all.into_iter().filter(|open| !is_declined(open)).partition(|open| open.is_needed)
+    }
+
+    /// Asks for some offers, and returns the accepted ones.
+    pub(crate) fn ask(&mut self, offers: Vec<OpenOffer>) -> Vec<OpenOffer> {
+        let mut accepted = Vec::new();
+        for open in offers {
+            if is_accepted(self.console, &open) {
+                accepted.push(open);
                 continue;
             }
 
             self.declined.push(open.offer.param);
-            // The run is refused, so further answers would not help.
             if open.is_needed {
                 break;
             }
         }
-        is_changed
+        accepted
     }
 }
 
 /// Explains an offer, and asks its question.
 fn is_accepted(console: Console, open: &OpenOffer) -> bool {
     let layout = console.layout();
-    for reason in open.reasons.iter().take(MOST_REASONS) {
-        console.alarm(&layout.wrap("", &one_line(reason)));
-    }
-    if open.reasons.len() > MOST_REASONS {
-        console.alarm(&format!("and {}", count(open.reasons.len() - MOST_REASONS, "similar finding")));
+    if !open.entries.is_empty() {
+        console.alarm(&layout.wrap("", &one_line(&open.offer.reason)));
+    } else if open.is_needed {
+        // The plan comes after this question, but before those about its warnings.
+        for reason in open.reasons.iter().take(MOST_REASONS) {
+            console.alarm(&layout.line(&format!("{RED}blocked{RESET}: {}", one_line(reason))));
+        }
+        if open.reasons.len() > MOST_REASONS {
+            console.alarm(&format!("  and {}", count(open.reasons.len() - MOST_REASONS, "similar finding")));
+        }
     }
 
     let shown = first_entries(&open.entries);
@@ -80,7 +92,9 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
             format!("{DIM}Next time,{RESET} {CYAN}`{}`{RESET} {DIM}gives this answer.{RESET}", open.option());
         console.alarm(&layout.wrap("", &text));
     }
-    console.alarm("");
+    if is_yes || open.is_needed {
+        console.alarm("");
+    }
     is_yes
 }
 

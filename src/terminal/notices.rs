@@ -7,7 +7,7 @@ use operations::{Listener, Notice, one_line, printable};
 use stdlib::tables::Tables;
 
 use crate::report::diagnostics::{draw, explanation, first_code};
-use crate::style::{RED, RESET, YELLOW};
+use crate::style::{RED, RESET, Style, YELLOW};
 use crate::terminal::console::Console;
 
 impl Listener for Console {
@@ -153,9 +153,24 @@ impl Console {
     /// Prints diagnostics, and the command that explains the first one.
     pub(crate) fn diagnostics(&self, sources: &Sources, found: &[Diagnostic]) {
         if let Some(code) = first_code(found) {
-            self.alarm(&draw(sources, found));
+            self.alarm(&self.drawn(sources, found));
             self.say(&explanation(code));
         }
+    }
+
+    /// Returns diagnostics as text. Their sentences wrap at a terminal, and the quoted lines stay as they are.
+    pub(crate) fn drawn(&self, sources: &Sources, found: &[Diagnostic]) -> String {
+        let text = draw(sources, found);
+        if self.style != Style::Human {
+            return text;
+        }
+
+        let layout = self.layout();
+        let mut lines = Vec::new();
+        for line in text.split('\n') {
+            lines.push(if line.contains('|') { line.to_string() } else { layout.line(line) });
+        }
+        lines.join("\n")
     }
 
     /// Names the tables that are not built in, and warns of the files that are too old.

@@ -10,6 +10,7 @@ use operations::plan::params::Given;
 use operations::plan::request::RunRequest;
 use operations::{Error, PasswordSource, Result, one_line, printable};
 
+use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RED, RESET};
 use crate::terminal::console::Console;
 
@@ -33,7 +34,12 @@ impl PasswordSource for Console {
 /// Asks a yes-or-no question with a third answer, such as `details`. That one calls `show`, and repeats the question.
 pub(crate) fn ask_or_show(console: Console, question: &str, more: &str, show: impl FnOnce()) -> bool {
     let (letter, rest) = more.split_at(1);
-    let mut prompt = format!("{BOLD}{}{RESET} [{letter}]{rest} or [y/N] ", printable(question));
+    let text = printable(question);
+    let answers = format!("[{letter}]{rest} or [y/N] ");
+    // The answers stay together, with room to type one.
+    let fits = width_of(&text) + answers.len() + "yes".len() < console.layout().width();
+    let mut prompt = format!("{BOLD}{text}{RESET}{}{answers}", if fits { " " } else { "\n" });
+
     loop {
         let answer = console.ask_text(&prompt).unwrap_or_default().to_lowercase();
         match answer.as_str() {

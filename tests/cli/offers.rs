@@ -42,11 +42,22 @@ fn each_yes_sets_its_value_and_shows_the_option_for_the_next_time() {
 
     terminal.types("y");
     terminal.shows("exit 0");
-    let plan = kup
-        .run("upgrade v1.37.3 --sim c.toml --set surge=true --set emptydir=delete --dry-run --json")
-        .exits(0);
-    let hash = plan.json()[0]["hash"].as_str().unwrap().to_string();
-    kup.run("show --json").prints(&hash);
+    kup.run("show --json").prints("drain emptydir=delete surge=true");
+}
+
+#[test]
+fn an_offer_that_settles_a_warning_comes_below_the_plan() {
+    let kup = Kup::new();
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37.3 --sim 1+1@v1.36.8") else {
+        return;
+    };
+    let screen = terminal.shows("Patch etcd to 3.6.11 first");
+    assert!(screen.contains("! etcd 3.6.8") && screen.contains("\nImpact "), "{screen}");
+
+    terminal.types("y");
+    let screen = terminal.shows(CONFIRM);
+    let (_, new_plan) = screen.split_once("Next time, `--set etcd_patch=3.6.11`").unwrap();
+    assert!(new_plan.contains("Settings  etcd_patch=") && !new_plan.contains("! etcd"), "{screen}");
 }
 
 #[test]

@@ -56,29 +56,42 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
 #[test]
 fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
     let kup = Kup::new().with("1.toml", shape(1, 0, 3)).with("43.toml", shape(3, 40, 90));
-    for (file, columns, stop, lose) in [
-        ("1.toml", 60, "applications stop", "3 applications"),
-        ("43.toml", 80, "30 applications stop", "90 applications"),
+    for (file, stop, lose) in [
+        ("1.toml", "applications stop", "3 applications"),
+        ("43.toml", "30 applications stop", "90 applications"),
     ] {
         let line = format!("kup upgrade v1.37 --sim {file} --set emptydir=delete");
-        let Some(terminal) = Terminal::open(&kup, (columns, 24), &line) else { return };
+        let Some(terminal) = Terminal::open(&kup, (80, 24), &line) else { return };
         let screen = one_screen(&terminal);
         assert!(screen.contains(stop) && screen.contains(&format!("{lose} lose emptyDir data")), "{screen}");
     }
 }
 
 #[test]
-fn long_warnings_are_shortened_and_the_details_have_them_whole() {
+fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
+    let kup = Kup::new().with("1.toml", shape(1, 0, 3));
+    let line = "kup upgrade v1.37 --sim 1.toml --set emptydir=delete";
+    let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
+    let screen = terminal.shows(QUESTION);
+    assert!(
+        screen.contains("1 control plane node, v1.36.8") && screen.contains("[d]etails or [y/N]"),
+        "{screen}"
+    );
+    assert!(screen.contains(" …\nImpact "), "a long warning must be shortened:\n{screen}");
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+}
+
+#[test]
+fn the_summary_works_without_utf8_and_the_answer_d_shows_the_details() {
     let kup = Kup::new();
     let line = "LC_ALL=C kup upgrade v1.37 --sim 1+2@v1.35.12";
     let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
     let screen = one_screen(&terminal);
     assert!(screen.is_ascii() && screen.contains("v1.35.12 -> v1.37."), "{screen}");
-    assert!(
-        screen.contains("\n  v1.36.") && screen.contains("\n          ! ") && screen.contains(" ...\n"),
-        "{screen}"
-    );
+    assert!(screen.contains("\n  v1.36.") && screen.contains("\n          ! "), "{screen}");
 
+    terminal.types("n");
+    terminal.shows("[d]etails or [y/N]");
     terminal.types("d");
     terminal.shows("now? [y/N]");
     let all = terminal.scrolled();
@@ -112,8 +125,8 @@ fn the_summary_of_any_playbook_has_its_title_and_its_steps() {
 
 #[test]
 fn a_rollback_shows_what_it_undoes_before_it_asks() {
-    let text = "use std/node\nplaybook \"Cordon\"\nstage s {\n  each node in workers { cordon }\n  approve \"go on?\"\n  \
-                each node in workers { uncordon }\n}\n";
+    let text = "playbook \"Cordon\"\nstage a { each node in workers { cordon } }\n\
+                stage b {\n  approve \"go on?\"\n  each node in workers { uncordon }\n}\n";
     let kup = Kup::new().with("cordon.kup", text);
     kup.run("run cordon.kup --sim 1+2@v1.36.8 --yes").exits(3);
 

@@ -149,6 +149,11 @@ impl NodesInLanes<'_> {
             }
         }
 
+        // The names show which node goes first.
+        if is_short && most == 1 && order.len() == 1 {
+            order.clear();
+        }
+
         let then = if order.is_empty() { "" } else { "then " };
         let pace = if most == 1 { "one".to_string() } else { format!("up to {most}") };
         order.push(format!("{then}{pace} at a time"));
