@@ -33,6 +33,12 @@ fn the_list_has_each_minor_version_and_the_patches_of_etcd() {
 }
 
 #[test]
+fn the_setting_for_the_runtime_adds_its_packages() {
+    let line = "upgrade v1.37.3 --set container_runtime=2.3.9 --downloads --sim 1+1@v1.36.8";
+    Kup::new().run(line).exits(0).prints("#   containerd.io 2.3.9 (apt, amd64)").prints("#   cri-tools 1.37");
+}
+
+#[test]
 fn plain_files_are_listed_with_their_hashes_and_their_mirror() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\ncomponents = \"systemd\"\n";
     let kup = Kup::new().with("built.toml", shape);
