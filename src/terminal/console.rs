@@ -12,7 +12,7 @@ use runtime::address::mask_logins;
 use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcgetwinsize, tcsetattr};
 
 use crate::layout::Layout;
-use crate::style::{CYAN, RED, RESET, Style, YELLOW};
+use crate::style::{BOLD, CYAN, RED, RESET, Style, YELLOW};
 use crate::terminal::held_waits::HeldWaits;
 use crate::terminal::live_view::LiveView;
 use crate::terminal::waiting;
@@ -217,7 +217,7 @@ impl Console {
     /// Asks a yes-or-no question on the terminal, and repeats it after an invalid answer. Returns `None` if
     /// there is no terminal.
     pub(crate) fn ask(&self, question: &str) -> Option<bool> {
-        let mut question = format!("{} [y/N] ", printable(question));
+        let mut question = format!("{BOLD}{}{RESET} [y/N] ", printable(question));
         loop {
             if !self.can_ask() {
                 return None;

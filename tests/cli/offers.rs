@@ -48,7 +48,7 @@ fn each_yes_sets_its_value_and_shows_the_option_for_the_next_time() {
 #[test]
 fn an_offer_that_settles_a_warning_comes_below_the_plan() {
     let kup = Kup::new();
-    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37.3 --sim 1+1@v1.36.8") else {
+    let Some(terminal) = Terminal::open(&kup, (80, 40), "kup upgrade v1.37.3 --sim 3+2@v1.36.8") else {
         return;
     };
     let screen = terminal.shows("Patch etcd to 3.6.11 first");
