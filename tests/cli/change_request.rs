@@ -217,7 +217,9 @@ fn no_proposal_runs_another_plan_than_the_reviewed_one() {
     let run = command(&request(&kup, UP), "upgrade v1.3") + " --yes";
     let ran = kup.with("c.toml", database(&BUDGET.replace("= 1", "= 0"))).enter(&run).exits(4);
     let ran = ran.says("needs a new review").says(": kup upgrade v1.36.8 ").says(" --dry-run");
-    assert!(!ran.stderr.contains("kup run"), "{}", ran.stderr);
+    let mut proposals =
+        ran.stderr.lines().filter(|line| line.contains(": kup ") && !line.starts_with("same as"));
+    assert!(proposals.all(|line| line.contains(" --dry-run")), "{}", ran.stderr);
 }
 
 #[test]
