@@ -132,6 +132,20 @@ fn a_missing_key_is_named() {
 }
 
 #[test]
+fn hosts_that_take_only_a_password_get_one_command_for_the_key() {
+    let kup = Kup::new()
+        .with("hosts.toml", "[[host]]\nname = \"a\"\n[[host]]\nname = \"b\"\n")
+        .with("mark.kup", PLAYBOOK)
+        .with("bin/ssh", "#!/bin/sh\necho 'ann@a: Permission denied (publickey,password).' >&2\nexit 255\n");
+    fs::set_permissions(kup.path("bin/ssh"), fs::Permissions::from_mode(0o755)).unwrap();
+    let path = format!("{}:/usr/bin:/bin", kup.path("bin").display());
+
+    let ran = kup.env("PATH", path).run("plan mark.kup --hosts hosts.toml --no-cluster");
+
+    ran.exits(8).says("install yours: `for host in a b; do ssh-copy-id $host; done`");
+}
+
+#[test]
 fn proposals_keep_the_command_and_the_destination() {
     let kup = Kup::new();
     let typed = "upgrade v1.34 --failures 1 --sim 1+2@v1.33.4 --ssh ops@InternalIP";
