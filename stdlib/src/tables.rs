@@ -198,7 +198,16 @@ impl Tables {
             ),
             _ => format!("kup uses {file}"),
         };
-        self.newer.values().map(note).collect()
+        let mut notes: Vec<String> = self.newer.values().map(note).collect();
+
+        for (name, key) in MOVED {
+            if self.newer.get(name).is_some_and(|file| file.text.contains(&format!("[[{key}]]"))) {
+                notes.push(format!(
+                    "the rows `{key}` in `{name}` have no effect: `runtimes.toml` has them now"
+                ));
+            }
+        }
+        notes
     }
 }
 
@@ -242,6 +251,16 @@ mod tests {
             std::fs::write(folder.path().join(NAME), text).unwrap();
         }
         Tables::read(&folders.iter().map(|folder| (folder.path().into(), "here".into())).collect::<Vec<_>>())
+    }
+
+    #[test]
+    fn a_table_of_an_older_kup_works_and_its_moved_rows_are_named() {
+        let name = "machines.toml";
+        let text = built_in(find(name).unwrap()).text + "\n[[runtime]]\nname = \"docker\"\n";
+        let file = TableFile::new(name, "here", &text).unwrap();
+
+        let tables = Tables { newer: [(name.to_string(), file)].into(), unused: Vec::new() };
+        assert!(tables.notes()[1].starts_with("the rows `runtime` in `machines.toml` have no effect"));
     }
 
     #[test]
