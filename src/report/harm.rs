@@ -247,7 +247,7 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
         let text = format!("{} {verb} pods: {}.", count(lacking.len(), "application"), first_of(&lacking));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     } else if sees_now && !is_over {
-        sentences.push("No application lacks pods.".to_string());
+        sentences.push("No application lacks pods now.".to_string());
     }
 
     sentences.extend(address_sentences(harm, is_over));
@@ -257,7 +257,8 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     let stopped: Vec<_> = lowest.iter().filter(|(name, low)| low.ready == 0 && !is_down(name)).collect();
     if let Some((name, longest)) = stopped.iter().max_by_key(|(_, low)| low.lasted) {
         let which = if stopped.len() == 1 { "" } else { ", the longest" };
-        let all = count(stopped.len(), "application");
+        let earlier = if is_over { "" } else { "Earlier, " };
+        let all = format!("{earlier}{}", count(stopped.len(), "application"));
         sentences.push(format!(
             "{all} stopped{which} for {} ({}).",
             took(longest.lasted),
@@ -266,7 +267,10 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     } else if is_over && sight.measured > 0 && lacking.is_empty() {
         sentences.push("No application stopped.".to_string());
     }
-    if is_over && harm.periods.contains_key(WORKLOADS) && sight.not_measured >= SHORTEST_GAP {
+
+    // An outage of the API also hides the applications, and has its own sentence.
+    let is_unexplained = sight.not_measured >= harm.outages_of(API).failed + SHORTEST_GAP;
+    if is_over && harm.periods.contains_key(WORKLOADS) && is_unexplained {
         sentences.push(format!("kup could not see the applications for {}.", took(sight.not_measured)));
     }
     sentences

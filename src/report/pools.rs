@@ -68,7 +68,9 @@ impl Pools {
                 texts.push(format!("in progress: {in_progress}"));
             }
             texts.retain(|text| !text.is_empty() && text != "-");
-            pools.push([pool, format!("{done} done"), texts.join("; ")]);
+            // A short name such as `w` would look like a node.
+            let name = if pool.len() > 3 { pool } else { format!("pool {pool}") };
+            pools.push([name, format!("{done} done"), texts.join("; ")]);
         }
 
         let mut problems = Vec::new();

@@ -265,6 +265,9 @@ impl Results {
             Form::Pool if done < all => format!("{done} of {all} nodes: {}", self.changes(plan, steps)),
             Form::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, steps)),
             _ if changed.is_empty() => self.findings(plan, &read),
+            Form::Stage if steps.iter().all(|id| plan.step(*id).only_downloads()) => {
+                format!("downloaded to {}", count(nodes_of(plan, steps), "node"))
+            }
             Form::Stage if nodes_of(plan, steps) > 1 => {
                 format!("{} nodes: {}", nodes_of(plan, steps), self.changes(plan, steps))
             }
@@ -318,7 +321,7 @@ impl Results {
             texts.push(format!("{}: {}", names[0], self.outcome(first)));
         }
         if nodes_of(plan, &main) <= 1 {
-            texts.push(format!("{}{others}", one_line(&plan.step(first).text)));
+            texts.push(format!("{}{others}", in_words(plan.step(first))));
         }
         texts.retain(|text| width_of(text) <= self.rows().text_width());
         texts.into_iter().next().unwrap_or_else(|| format!("{}{others}", names[0]))
@@ -413,7 +416,8 @@ impl Results {
         };
 
         let is_new = self.is_new("outage", subject.to_string());
-        is_new.then(|| self.rows().long(TROUBLE, "outage", &one_line(&text)))
+        let text = format!("{} {DIM}(the total is at the end){RESET}", one_line(&text));
+        is_new.then(|| self.rows().long(TROUBLE, "outage", &text))
     }
 
     /// Notes a trouble, and returns whether it gets a row.
@@ -452,6 +456,20 @@ impl Results {
 /// Returns whether a step only takes its node out of service, or brings it back.
 fn only_helps(step: &Step) -> bool {
     [law::kept_out, law::returned, law::rotated_out, law::rotated_in].iter().any(|node| node(step).is_some())
+}
+
+/// Returns a step with its named arguments as words: `etcd snapshot into ./snapshots`.
+fn in_words(step: &Step) -> String {
+    let name = step.short_text();
+    let arguments = step.text.strip_prefix(&name).unwrap_or_default();
+    let words: Vec<String> = arguments.split(' ').map(|word| word.replacen('=', " ", 1)).collect();
+
+    // A text in quotes can be a command, which must stay as it is.
+    if arguments.contains('"') {
+        one_line(&step.text)
+    } else {
+        one_line(&format!("{name}{}", words.join(" ")))
+    }
 }
 
 /// Returns the names of some steps, each once. For several nodes, the names have no node.

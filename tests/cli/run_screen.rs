@@ -157,7 +157,7 @@ fn a_playbook_that_checks_gets_a_row_for_each_check() {
         return;
     };
     let screen = terminal.shows("exit 0");
-    assert!(screen.contains("✓ validate   wait healthy cluster: cluster healthy\n✓ validate "), "{screen}");
+    assert!(screen.contains("✓ validate   check health: the cluster is healthy\n✓ validate "), "{screen}");
 }
 
 #[test]
