@@ -222,4 +222,9 @@ fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
         .says("the script could bring containerd.io from 1.7.27 to 2.")
         .says("apt-mark hold containerd.io")
         .says("zypper addlock containerd.io");
+
+    let accept = ["apt1", "dnf1", "zypper1"].map(|node| format!("--accept unheld-packages@{node}")).join(" ");
+    let line =
+        format!("run std/os-patch --sim s.toml --set script=patch.sh {accept} --why tested --yes --json");
+    assert_eq!(nodes_of(&changes(&kup.run(&line).exits(0)), "os upgrade").len(), 3);
 }

@@ -2,6 +2,7 @@
 //! minor version.
 
 use crate::commands::run_script;
+use crate::finding::UNHELD_PACKAGES;
 use crate::os::available_updates::{self, Updates};
 use crate::os::holds;
 use crate::packages::{Packages, needs_reboot};
@@ -42,7 +43,11 @@ impl Action for OsUpgrade {
             return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
         }
         let script = args::optional_text(cx, "script");
-        let updates = Updates::of(&packages).await?;
+        let mut updates = Updates::of(&packages).await?;
+        if script.is_some() && cx.accepted.contains(&UNHELD_PACKAGES.on(&host.name, "").name()) {
+            // The plan has named the new version of the runtime, and the user answers for the script.
+            updates.runtimes.clear();
+        }
         let except = match holds::to_leave_out(cx, &packages, &updates) {
             Ok(except) => except,
             Err(finding) => return Err(Failure::last(finding.text.clone()).with_hint(finding.hint.clone())),
