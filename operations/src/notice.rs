@@ -57,6 +57,8 @@ pub enum Notice<'a> {
     RebuildFailed { step: &'a str, why: &'a str, others: usize },
     /// The observers of a simulated run have seen a broken law.
     BrokenLaw { sentence: &'a str },
+    /// A run is over, and the cluster still has these leftovers. The command returns them.
+    Leftovers { lines: &'a [String], command: Option<&'a str> },
     /// A saved run is about to continue on this cluster.
     Reconnecting { cluster: &'a str },
     /// A run continues with these options of its earlier process.

@@ -69,6 +69,14 @@ impl Listener for Console {
             Notice::BrokenLaw { sentence } => {
                 self.alarm(&format!("{RED}broken law{RESET}: {}", one_line(sentence)))
             }
+            Notice::Leftovers { lines, command } => {
+                for line in lines {
+                    self.warn_always(&format!("left behind: {line}"));
+                }
+                if let Some(command) = command {
+                    self.next(command);
+                }
+            }
             Notice::Reconnecting { cluster } => self.say(&format!("cluster: {cluster}")),
             Notice::StoredOptionsUsed { options } => {
                 self.note(&one_line(&format!("using the options of the run: {}", options.join(" "))))

@@ -46,6 +46,19 @@ fn abort_proposes_the_command_that_returns_a_control_plane_node() {
 }
 
 #[test]
+fn a_run_names_at_its_end_the_leftovers_that_it_has_not_finished() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.34.2 --sim 3+1@v1.33.4 --fault F23@cp2 --yes").exits(3);
+    kup.enter("abort --why 'no time' --yes").exits(0);
+
+    let other = kup.run(&format!("run std/rollback-worker --set to=v1.33.4 {} --yes", same_cluster(&kup)));
+    let other = other.exits(0).says("left behind: cp2: ");
+
+    let release = kup.enter(&format!("{} --yes", next(&other, "std/release"))).exits(0);
+    assert!(release.stdout.contains("cp2 done release leftovers"), "{}", release.stdout);
+}
+
+#[test]
 fn abort_names_the_pod_of_an_interrupted_surge() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 2 }]\n\
                  workload = [{ name = \"wiki\", namespace = \"shop\", startup = \"720h\" }]\n";

@@ -11,7 +11,7 @@ pub(crate) mod new_settings;
 pub mod next_command;
 pub mod node_progress;
 pub mod place;
-mod release;
+pub(crate) mod release;
 pub mod remaining;
 pub mod run_record;
 pub mod state;

@@ -29,7 +29,11 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
     if releases || !plan.ids().any(has_changed) {
         return None;
     }
+    command(saved)
+}
 
+/// Returns the command for the cluster of a run, with the values of this run.
+pub(crate) fn command(saved: &RunRecord) -> Option<Proposal> {
     // A run from another machine does not have its command.
     let old = saved.run_options().or_else(|| (!saved.is_simulated()).then(RunOptions::default))?;
     let mut args = RunOptions {

@@ -18,6 +18,7 @@ use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
+use crate::record::release;
 use crate::record::run_record::{RunRecord, system_time};
 use crate::rehearsal::Witness;
 use crate::run::cluster_notes;
@@ -89,7 +90,14 @@ impl Execution<'_> {
                 Err(error.hint("correct the playbook before you run it on a real cluster"))
             }
             Ok(outcome) => {
+                let leftovers = match outcome {
+                    Outcome::Done | Outcome::Compensated => {
+                        stdlib::leftovers::remaining(self.saved.plan(), &self.session).await
+                    }
+                    Outcome::Paused | Outcome::Failed => Vec::new(),
+                };
                 readers.attendance.ended(&self.saved, outcome, is_rollback);
+                self.report_leftovers(&leftovers);
                 Ok(exit)
             }
             Err(error) => Err(self.error(error, readers.has_begun)),
@@ -99,6 +107,14 @@ impl Execution<'_> {
             control.close().await;
         }
         ended
+    }
+
+    fn report_leftovers(&self, lines: &[String]) {
+        if lines.is_empty() {
+            return;
+        }
+        let command = release::command(&self.saved).map(|command| self.saved.options.complete(&command.line));
+        self.cx.report(Notice::Leftovers { lines, command: command.as_deref() });
     }
 
     /// Notes on a real cluster what the run changes there.
