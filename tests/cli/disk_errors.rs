@@ -36,7 +36,10 @@ fn a_full_disk_ends_the_run_and_keeps_all_records() {
     let kup = Kup::new().with_main_job();
     let limit = plan / 1024 + 4;
     assert!(journal > (limit + 1) * 1024, "the journal must not fit");
-    let ran = with_limit(&kup, RUN, limit).exits(6).says("cannot write `").says("kup resume");
+    let ran = with_limit(&kup, &format!("{RUN} --verbose"), limit)
+        .exits(6)
+        .says("cannot write `")
+        .says("kup resume");
     // All records on the disk are readable, and kup has printed no event that is not on the disk.
     let shown = kup.run(&format!("show {}", run_id(&kup))).exits(0).stdout;
     // One write has the records of one moment. If only the first ones fit, kup prints none of them.

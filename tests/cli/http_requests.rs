@@ -12,7 +12,7 @@ fn run(text: &str) -> Option<Ran> {
 fn run_in(kup: Kup, text: &str) -> Option<Ran> {
     let kup = kup.with("p.kup", text);
     let _hosts = Hosts::start(&kup, &["a"])?;
-    Some(kup.run(&format!("run p.kup --yes --plain {OPTIONS}")))
+    Some(kup.run(&format!("run p.kup --yes --plain --verbose {OPTIONS}")))
 }
 
 #[test]

@@ -57,7 +57,27 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
     let kup = Kup::new();
     let Some(terminal) = Terminal::open(&kup, (80, 24), &format!("{SMALL} --fault F23@w2")) else { return };
     terminal.shows("exit 3");
-    expect![[r#""#]].assert_eq(&rows_from(&terminal, "✓ w1"));
+    expect![[r#"
+        ✓ w1         v1.36.8 → v1.37.3 TIME
+        ✗ w2         restart kubelet failed TIME
+                     the kubelet of w2 does not stay up: activating (auto-restart): the
+                     kubelet does not know one of its flags
+                     <- its last error: failed to parse kubelet flag: unknown flag:
+                        --pod-infra-container-image
+                     hint: remove the flag from /var/lib/kubelet/kubeadm-flags.env,
+                           /etc/default/kubelet or /etc/sysconfig/kubelet
+
+        Paused after TIME. 2 of 4 nodes have v1.37.3.
+        cordoned by this run: w2
+        No application lacks pods now. The API did not answer for TIME, at most TIME at a
+        time. All times are simulated.
+
+          after you have repaired w2  kup resume
+          continue without w2         kup resume --without w2
+          undo the changes of w2      kup rollback --node w2
+        exit 3
+    "#]]
+    .assert_eq(&rows_from(&terminal, "✓ w1"));
 
     let line = "kup rollback --node w2 --yes; kup resume --without w2 --yes";
     let Some(terminal) = Terminal::open(&kup, (80, 50), line) else { return };

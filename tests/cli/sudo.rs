@@ -58,7 +58,7 @@ fn a_sudo_password_is_read_from_its_source_and_never_stored() {
     let options = format!("{OPTIONS} --sudo-password env(SUDO)");
     let plan = kup.run(&format!("plan who.kup {options}")).exits(0);
     let plan = plan.says("--ssh-config ssh/config --sudo-password 'env(SUDO)' --plan ");
-    let ran = kup.run(&format!("run who.kup --yes --json {options}")).exits(0).says("Done: 2 changes");
+    let ran = kup.run(&format!("run who.kup --yes --json {options}")).exits(0).says("done: 2 changes");
     for node in ["w1", "w2"] {
         assert_eq!(fs::read_to_string(kup.path(&format!("who-{node}"))).unwrap(), "0\n");
     }
@@ -84,7 +84,7 @@ fn a_sudo_password_is_typed_once_and_not_shown() {
     terminal.types(&format!("x\u{15}{PASSWORD}"));
     terminal.shows("exit 0");
     let all = terminal.scrolled();
-    assert!(all.contains("done: 2 changes") && !all.contains("horse"), "{all}");
+    assert!(all.contains("Done: 2 changes") && !all.contains("horse"), "{all}");
 }
 
 #[test]

@@ -120,11 +120,12 @@ pub(crate) fn timeless(screen: &str) -> String {
                 out.push(' ');
             }
             first = false;
-            let is_time = |end: char| word.ends_with(end) && word.starts_with(|c: char| c.is_ascii_digit());
-            if is_time('s') {
+            let bare = word.trim_end_matches(['.', ',']);
+            if bare.ends_with('s') && bare.starts_with(|c: char| c.is_ascii_digit()) {
                 // The number of spaces before a time depends on its length.
                 out.truncate(out.trim_end_matches(' ').len());
                 out.push_str(" TIME");
+                out.push_str(&word[bare.len()..]);
             } else if word.len() == 8 && word.bytes().filter(|b| *b == b':').count() == 2 {
                 out.push_str("hh:mm:ss");
             } else {
