@@ -11,15 +11,16 @@ use crate::support::{playbooks, side_by_side};
 const PARAMETERS: &[(&str, Given)] = &[
     ("certs-renew", &[]),
     ("cilium", CHART),
-    ("kubeadm-and-os", WITH_RUNTIME),
-    ("kubeadm-hops", WITH_RUNTIME),
-    ("kubeadm-minor", WITH_RUNTIME),
+    ("kubeadm-and-os", WITH_EVERYTHING),
+    ("kubeadm-hops", WITH_EVERYTHING),
+    ("kubeadm-minor", WITH_EVERYTHING),
     // Without its check, this playbook also upgrades to another minor version.
-    ("kubeadm-patch", WITH_RUNTIME),
+    ("kubeadm-patch", WITH_EVERYTHING),
     ("workers-only", &[("container_runtime", "auto")]),
 ];
 
-const WITH_RUNTIME: Given = &[("target", "v1.34.2"), ("container_runtime", "auto")];
+const WITH_EVERYTHING: Given =
+    &[("target", "v1.34.2"), ("container_runtime", "auto"), ("etcd_patch", "3.5.32")];
 
 /// The playbooks that get other clusters than in their table, mostly with more nodes.
 const SHAPES: &[(&str, &str)] = &[
@@ -64,11 +65,12 @@ const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
 
 /// Steps that change something but cannot break a law at any place. They and all steps that only read are not mutated.
-const HARMLESS: [(&str, &str); 28] = [
+const HARMLESS: [(&str, &str); 29] = [
     ("apply manifest", "the laws are not about add-ons"),
     ("crio repository", "a repository changes nothing that runs"),
     ("delete node", "the node was drained and reset before"),
     ("download crictl", "a download changes nothing that runs"),
+    ("download etcd patch", "a download changes nothing that runs"),
     ("download images", "a download changes nothing that runs"),
     ("download packages", "a download changes nothing that runs"),
     ("download runtime", "a download changes nothing that runs"),
@@ -121,6 +123,11 @@ const SAFE: &[(&str, &str, &str)] = &[
         "kubeadm upgrade apply | drain",
         "the control plane of a node can be upgraded before or after its drain",
     ),
+    // The patch of etcd.
+    ("", "without patch etcd", UNPATCHED),
+    ("", "patch etcd | upgrade control planes: swapped", UNPATCHED),
+    ("", "patch etcd | upgrade static pods: swapped", UNPATCHED),
+    ("", "patch etcd | upgrade with way back: swapped", UNPATCHED),
     // Configuration and certificates.
     ("certs-renew", "without certs renew", "the laws are not about certificates"),
     ("kubeadm-config", "without write static pods", "the old configuration still works"),
@@ -213,6 +220,7 @@ const SAFE: &[(&str, &str, &str)] = &[
 ];
 
 const STALE_LIST: &str = "an API server with a stale list of members uses those that answer";
+const UNPATCHED: &str = "the laws are not about the releases of etcd";
 const OLD_KUBELET: &str = "a kubelet can be older than the API servers";
 const OLD_CONTROLLERS: &str = "controllers can be one minor version older than the API servers";
 const CONFIGURATION: &str = "on a worker, kubeadm only writes the configuration of the kubelet";
