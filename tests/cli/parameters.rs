@@ -108,7 +108,7 @@ fn typed(kup: &Kup, line: &str, answers: &str) -> Ran {
 #[test]
 fn a_missing_value_is_asked_for_on_a_terminal() {
     let kup = Kup::new().with("asks.kup", ASKS);
-    let ran = typed(&kup, "plan asks.kup --sim 1+1@v1.33.4", "newest\n\nv1.34.2\n").exits(0);
+    let ran = typed(&kup, "plan asks.kup --sim 1+1@v1.33.4 --verbose", "newest\n\nv1.34.2\n").exits(0);
     let ran = ran.prints("target, a version the version to reach: ").prints("target=v1.34.2 (asked)");
     assert_eq!(ran.stdout.matches("the version to reach: ").count(), 3, "{}", ran.stdout);
     ran.prints("expected a version, found `newest`");

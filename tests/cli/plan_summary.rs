@@ -45,9 +45,9 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
         "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
         "  backup         etcd snapshot into ./snapshots\n",
         "  control plane  cp1, cp2, cp3: one at a time ",
-        "  workers        5 workers: w1 first, then one at a time ",
+        "  workers        5 nodes: w1 first, then one at a time ",
         " passed\nImpact    no application stops; 5 run with fewer pods for a while\nDuration  about ",
-        "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1",
+        "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1\n",
     ] {
         assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
     }
@@ -69,14 +69,11 @@ fn the_question_shows_the_outages_and_the_lost_data_of_any_cluster() {
 
 #[test]
 fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
-    let kup = Kup::new().with("1.toml", shape(1, 0, 3));
-    let line = "kup upgrade v1.37 --sim 1.toml --set emptydir=delete";
+    let kup = Kup::new().with("2.toml", shape(1, 1, 3));
+    let line = "kup upgrade v1.37 --sim 2.toml --set emptydir=delete";
     let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
     let screen = terminal.shows(QUESTION);
-    assert!(
-        screen.contains("1 control plane node, v1.36.8") && screen.contains("[d]etails or [y/N]"),
-        "{screen}"
-    );
+    assert!(screen.contains("1 worker, v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
     assert!(screen.contains(" …\nImpact "), "a long warning must be shortened:\n{screen}");
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
 }

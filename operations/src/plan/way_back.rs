@@ -347,6 +347,12 @@ fn written(value: &Value) -> String {
     }
 }
 
+/// Returns the event after which `kup rollback` no longer works, if a plan has one.
+pub fn end_of_rollback(plan: &Plan) -> Option<String> {
+    let ends = plan.ends_of_way_back();
+    (!ends.is_empty()).then(|| until(plan, &ends))
+}
+
 /// Describes the moment from which on `kup rollback` refuses.
 fn until(plan: &Plan, ends: &[(StepId, &str)]) -> String {
     let mut actions: IndexMap<&str, IndexSet<Option<&str>>> = IndexMap::new();

@@ -71,10 +71,8 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         console.result_for_people(&format!("cluster: {}", cluster.name.with_size(&cluster.inventory)));
         console.result_for_people(&format!("version: {version}"));
     }
-    if let Some(why) = missing_release(today()) {
-        console.warn(&format!("{why}; update kup, or its tables with `kup tables`"));
-    }
     if rows.is_empty() {
+        warn_of_old_tables(console);
         console.say("kup knows no newer version; if there is one, name it after `kup upgrade`");
         return Ok(Exit::Done);
     }
@@ -98,6 +96,7 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         console.result("");
     }
 
+    warn_of_old_tables(console);
     if !support.is_empty() && [ClusterKind::Eks, ClusterKind::Gke, ClusterKind::Aks].contains(&cluster.kind) {
         console.note(
             "the dates are those of the Kubernetes project; your provider can support a version for longer",
@@ -117,6 +116,13 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         console.next(&args.command("plan", &global));
     }
     Ok(Exit::Done)
+}
+
+/// Warns if the list may lack the newest release.
+fn warn_of_old_tables(console: Console) {
+    if let Some(why) = missing_release(today()) {
+        console.warn(&format!("{why}; update kup, or its tables with `kup tables`"));
+    }
 }
 
 /// Returns the end of the line of a version. It is empty while the version has support.

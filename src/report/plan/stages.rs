@@ -2,7 +2,7 @@
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::inventory::Node;
+use engine::inventory::{Inventory, Node};
 use engine::plan::{Gate, Lanes, Plan, ScopeId, ScopeKind, Step, StepId};
 use indexmap::{IndexMap, IndexSet};
 use operations::one_line;
@@ -61,8 +61,9 @@ impl PlanView<'_> {
 
         let mut rows = Vec::new();
         for (scope, changes) in all.iter().take(shown) {
-            let name = format!("{BOLD}{}{RESET}", name_of(*scope));
-            rows.push([name, self.describe(changes, widest + OTHER_COLUMNS), self.time_of(*scope)]);
+            let name = name_of(*scope);
+            let text = self.describe(&name, changes, widest + OTHER_COLUMNS);
+            rows.push([format!("{BOLD}{name}{RESET}"), text, self.time_of(*scope)]);
         }
         let mut table = self.layout.table("  ", &rows, 1);
 
@@ -76,7 +77,7 @@ impl PlanView<'_> {
     /// Collects some changes, by the stage or the lane of a version that has them.
     fn changes(&self, is_meant: fn(&Step) -> bool) -> IndexMap<ScopeId, Changes<'_>> {
         let plan = &*self.planned.plan;
-        let nodes = &self.planned.session.inventory.nodes;
+        let inventory = &self.planned.session.inventory;
         let is_upgrade = self.upgrade().is_some();
 
         let mut all: IndexMap<ScopeId, Changes<'_>> = IndexMap::new();
@@ -87,9 +88,9 @@ impl PlanView<'_> {
             let changes = all.entry(scope).or_default();
 
             let lane = plan.around(step.scope).find(|scope| plan.node_of(*scope).is_some());
-            let node = plan.lane_node(step.scope).and_then(|name| nodes.get(name));
+            let node = plan.lane_node(step.scope).and_then(|name| inventory.nodes.get(name));
             if let Some(node) = node {
-                let role = changes.roles.entry(role_of(node)).or_default();
+                let role = changes.roles.entry(role_of(inventory, node)).or_default();
                 role.nodes.insert(node.name.as_str());
                 role.eaches.extend(lane.and_then(|lane| plan.each_of(lane)));
             }
@@ -103,10 +104,13 @@ impl PlanView<'_> {
     }
 
     /// Returns the nodes with their order, and below them the steps. The rest of the row needs `taken` columns.
-    fn describe(&self, changes: &Changes<'_>, taken: usize) -> String {
+    fn describe(&self, name: &str, changes: &Changes<'_>, taken: usize) -> String {
         let plan = &self.planned.plan;
-        let roles: Vec<String> =
-            changes.roles.iter().map(|(role, nodes)| nodes.describe(plan, role)).collect();
+        let mut roles = Vec::new();
+        for (role, nodes) in &changes.roles {
+            let is_in_name = name == format!("{role}s") || *role == format!("{name} node");
+            roles.push(nodes.describe(plan, if is_in_name { "node" } else { role }));
+        }
         let roles = one_line(&roles.join("; "));
         let steps = with_names(self.layout, taken, "", &Vec::from_iter(changes.steps.iter().cloned()), 1);
 
@@ -195,10 +199,11 @@ fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
 }
 
 /// Returns the noun with which the summary counts a node.
-pub(super) fn role_of(node: &Node) -> &'static str {
+pub(super) fn role_of(inventory: &Inventory, node: &Node) -> &'static str {
     match node {
         Node { control_plane: true, .. } => "control plane node",
         Node { outside_cluster: true, .. } => "host",
+        Node { .. } if inventory.cluster.is_empty() => "host",
         Node { .. } => "worker",
     }
 }

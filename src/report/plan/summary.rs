@@ -6,6 +6,7 @@ use engine::params::Origin;
 use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::reasons::{Reason, Topic, most_urgent};
+use operations::plan::way_back::end_of_rollback;
 use operations::record::cluster_name::ClusterName;
 use operations::wording::count;
 
@@ -14,7 +15,7 @@ use super::impact::{Headline, headlines};
 use super::stages::role_of;
 use super::verdict::color;
 use crate::layout::{Layout, width_of};
-use crate::style::{BOLD, DIM, GREEN, RESET, YELLOW};
+use crate::style::{BOLD, DIM, GREEN, RED, RESET, YELLOW};
 
 /// The width of the column with the labels.
 const LABEL_WIDTH: usize = 10;
@@ -98,14 +99,20 @@ impl PlanView<'_> {
     /// Returns the verdict, and below it as much of each warning and note as fits into `room` rows.
     fn check_rows(&self, notes: &[String], room: usize) -> Vec<String> {
         let verdict = self.verdict;
-        // `Impact` has the emptyDirs.
+        // `Impact` has the emptyDirs. It also has the outages, and on a single node no advice prevents them.
+        let is_single = self.planned.session.inventory.nodes.len() == 1;
         let mut warnings = verdict.warnings.clone();
-        warnings.retain(|warning| warning.topic != Topic::DataLoss);
+        warnings.retain(|warning| {
+            warning.topic != Topic::DataLoss && !(is_single && warning.topic == Topic::Outage)
+        });
 
         let mut parts = Vec::new();
         let fails_now = !verdict.warnings_about(Topic::FailsNow).is_empty();
         if verdict.is_blocked() || verdict.overrun.is_some() || fails_now {
             parts.push(format!("{}{}{RESET}", color(verdict), verdict.text()));
+        }
+        if verdict.is_blocked() {
+            parts.push(format!("{RED}{} failed{RESET}", verdict.blockers.len()));
         }
         if self.passed_checks() > 0 {
             parts.push(format!("{GREEN}{} passed{RESET}", self.passed_checks()));
@@ -157,16 +164,25 @@ impl PlanView<'_> {
         let phases = self.afterwards().phases();
         let Some((first, later)) = phases.split_first() else { return Vec::new() };
 
-        let mut text = format!("`kup rollback` works {}", first.when);
+        // The time is only of interest if one can make use of it.
+        let is_soon =
+            self.planned.times.as_ref().and_then(|times| times.no_return).is_some_and(|at| at < 60_000);
+        let mut text = match end_of_rollback(&self.planned.plan).filter(|_| is_soon) {
+            Some(end) => format!("`kup rollback` works until {end}"),
+            None => format!("`kup rollback` works {}", first.when),
+        };
         if !first.loses.is_empty() {
             text += &format!("; {}", first.loses);
         }
+        let mut rows = clipped(self.layout, &label("Way back"), &one_line(&text), 2);
+
         if later.iter().any(|phase| phase.command.is_some()) {
-            text += "; later, see `kup doc way-back`";
+            rows.push(self.layout.wrap(&label(""), "after that, see `kup doc way-back`"));
         } else if let Some(last) = later.last() {
-            text += &format!("; later there is none: {}", last.loses);
+            let text = format!("after that, there is none: {}", one_line(&last.loses));
+            rows.extend(clipped(self.layout, &label(""), &text, 2));
         }
-        clipped(self.layout, &label("Way back"), &one_line(&text), 3)
+        rows
     }
 }
 
@@ -179,7 +195,7 @@ pub(crate) fn cluster_heading(
 ) -> String {
     let mut roles: IndexMap<&str, usize> = IndexMap::new();
     for node in inventory.nodes.values() {
-        *roles.entry(role_of(node)).or_default() += 1;
+        *roles.entry(role_of(inventory, node)).or_default() += 1;
     }
     if !inventory.excluded.is_empty() {
         *roles.entry("worker").or_default() += inventory.excluded.len();
