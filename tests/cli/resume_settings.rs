@@ -114,7 +114,10 @@ fn values_that_need_another_plan_are_refused_with_the_reason() {
         ("snapshots=./other", "it changes a file of `backup/"),
     ] {
         let refused = kup.run_args(&["resume", "--set", pair, "--yes"]).exits(4).says(reason);
-        refused.says("`kup abort ").says("a new run does the work that is left: `kup run std/").says(pair);
+        refused
+            .says("`kup abort ")
+            .says("a new run does the work that is left: `kup upgrade v1.37.")
+            .says(pair);
     }
     kup.run("resume --set candidates=allow --yes").exits(4).says("no step that is still open uses it");
     kup.run("resume --set emtydir=delete --yes").exits(2).says("did you mean `emptydir`?");
