@@ -32,6 +32,9 @@ use crate::style::{DIM, GREEN, RESET, YELLOW};
 /// How many different troubles of one kind get a row. The end of the run counts all.
 const MOST_OF_A_KIND: usize = 3;
 
+/// About how many rows a warning gets. `kup status` has the whole text.
+const ROWS_OF_A_WARNING: usize = 3;
+
 /// The only stage of a playbook gets a row for each step, if it has no more than these.
 const MOST_STEPS: usize = 20;
 
@@ -383,7 +386,12 @@ impl Results {
         if step.preflight {
             warnings.retain(|warning| step.work.warnings().iter().all(|known| one_line(known) != *warning));
         }
-        warnings.iter().filter_map(|warning| self.trouble(plan, id, "", warning)).collect()
+
+        let room = self.rows().text_width().saturating_mul(ROWS_OF_A_WARNING);
+        warnings
+            .iter()
+            .filter_map(|warning| self.trouble(plan, id, "", &first_sentences(warning, room)))
+            .collect()
     }
 
     /// Returns the row for the trouble of a step, unless other nodes have had the same one. `what` follows the name of the step.
@@ -422,6 +430,10 @@ impl Results {
 
     /// Notes a trouble, and returns whether it gets a row.
     fn is_new(&mut self, kind: &str, trouble: String) -> bool {
+        // `kubeadm upgrade apply` and `kubeadm upgrade node`, for example, have the same warnings.
+        if self.troubles.values().any(|known| known.contains(&trouble)) {
+            return false;
+        }
         let known = self.troubles.entry(kind.to_string()).or_default();
         known.len() < MOST_OF_A_KIND && known.insert(trouble)
     }
@@ -495,4 +507,29 @@ pub(crate) fn name_of_gate(plan: &Plan, gate: Gate) -> String {
         Gate::Scope(scope) => scope,
     };
     one_line(plan.stage_of(scope).and_then(|id| stage(plan, id)).unwrap_or_default())
+}
+
+/// Returns as many sentences of a text as fit into some columns, and at least one.
+fn first_sentences(text: &str, columns: usize) -> String {
+    let mut kept = String::new();
+    for sentence in text.split_inclusive(". ") {
+        if !kept.is_empty() && width_of(&kept) + width_of(sentence.trim_end()) > columns {
+            return kept + "…";
+        }
+        kept += sentence;
+    }
+    kept
+}
+
+#[cfg(test)]
+mod tests {
+    use super::first_sentences;
+
+    #[test]
+    fn a_long_warning_ends_after_a_sentence() {
+        let warning = "cgroups v1 is deprecated in v1.35. Please migrate. For more, see the manual";
+        assert_eq!(first_sentences(warning, 80), warning);
+        assert_eq!(first_sentences(warning, 50), "cgroups v1 is deprecated in v1.35. Please migrate. …");
+        assert_eq!(first_sentences(warning, 10), "cgroups v1 is deprecated in v1.35. …");
+    }
 }
