@@ -8,6 +8,13 @@ use super::*;
 
 /// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
 fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
+    refuse_if(trial, move |address| refused.iter().any(|text| address.contains(text)))
+}
+
+fn refuse_if(
+    trial: &mut Trial,
+    is_refused: impl Fn(&str) -> bool + Send + 'static,
+) -> Arc<Mutex<Vec<String>>> {
     let client = trial.run.ports.kube.clone().unwrap();
     let all = Arc::new(Mutex::new(Vec::new()));
     let sent = all.clone();
@@ -15,8 +22,9 @@ fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>
         let client = client.clone();
         let address = request.uri().to_string();
         lock(&sent).push(address.clone());
+        let is_refused = is_refused(&address);
         async move {
-            if !refused.iter().any(|text| address.contains(text)) {
+            if !is_refused {
                 return client.send(request).await;
             }
             let status = json!({ "kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403, "message": "forbidden" });
@@ -47,6 +55,28 @@ async fn without_the_new_rights_a_run_still_keeps_the_last_pod() {
     ] {
         assert_eq!(trial.journal().lines().filter(|line| line.contains(warning)).count(), 1, "{warning}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_api_server_that_refuses_requests_after_its_start_does_not_end_the_watch() {
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
+    let mut trial = Trial::prepared(&shape(2, &[database]), &[("batch", "2")], |_| ()).await;
+
+    // It refuses the first watch, and the two lists after it.
+    let refusals = Arc::new(Mutex::new(0));
+    let counted = refusals.clone();
+    refuse_if(&mut trial, move |address| {
+        let mut refusals = lock(&counted);
+        let is_of_all_pods = address.contains("/api/v1/pods?") && !address.contains("Selector");
+        let is_refused = is_of_all_pods && *refusals < 3 && (*refusals > 0 || address.contains("watch=true"));
+        *refusals += usize::from(is_refused);
+        is_refused
+    });
+
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert_eq!(*lock(&refusals), 3);
+    assert_eq!(trial.availability.stopped(), [""; 0]);
+    assert!(!trial.journal().contains("kup may not"));
 }
 
 #[tokio::test(start_paused = true)]
