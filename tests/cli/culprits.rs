@@ -84,3 +84,14 @@ fn the_only_control_plane_node_cannot_be_replaced() {
     let ran = kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F56@cp1 --yes").exits(3);
     assert!(!ran.says("cp1 does not answer").says("restore etcd").stderr.contains("node-replace"));
 }
+
+#[test]
+fn a_pod_that_was_stuck_before_the_run_is_still_the_cause_of_a_rollout_that_it_holds_up() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F52@w2 --yes").exits(3);
+    let run = status(&kup)["run"].as_str().unwrap().to_string();
+
+    kup.run(&format!("run std/rollback-worker --set to=v1.36.8 --sim run:{run} --yes")).exits(3);
+
+    assert_eq!(status(&kup)["culprits"][0]["name"], "w2");
+}

@@ -18,6 +18,7 @@ use super::{
 };
 use crate::api::LiveNode;
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// The reasons for which a container waits and which do not go away by themselves.
 const STUCK: [&str; 5] = [
@@ -115,7 +116,9 @@ pub(crate) async fn check_once(cx: &Context) -> Result<Problem> {
 
 /// Returns the problem of a node or a pod, or else that of the system, which is `found`.
 async fn search(cx: &Context, found: Problem, static_pods: &[Pod], now: Timestamp) -> Result<Problem> {
-    let (sick, late) = check_nodes_and_pods(cx, static_pods, now).await?;
+    let awaited =
+        found.as_ref().and_then(|found| found.culprit.as_ref()).map(|culprit| culprit.name.as_str());
+    let (sick, late) = check_nodes_and_pods(cx, static_pods, awaited, now).await?;
     let (None, Some(found)) = (&sick, found) else { return Ok(sick) };
 
     let Some(pod) = late else { return Ok(Some(found)) };
@@ -172,10 +175,11 @@ async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
 }
 
 /// Checks every node and every pod in `kube-system`. Also returns the first pod that is not Ready, which can be the cause of
-/// another problem. This needs one list of each kind, regardless of the number of nodes.
+/// another problem, such as that of the `awaited` workload. This needs one list of each kind, regardless of the number of nodes.
 async fn check_nodes_and_pods(
     cx: &Context,
     static_pods: &[Pod],
+    awaited: Option<&str>,
     now: Timestamp,
 ) -> Result<(Problem, Option<Pod>)> {
     let kube = &api::client(&cx.ports)?;
@@ -189,7 +193,11 @@ async fn check_nodes_and_pods(
     let pods: Vec<&Pod> = static_pods.iter().chain(pods.iter()).filter(|pod| !is_left_out(cx, pod)).collect();
     let sick = sick.or_else(|| pods.iter().find_map(|pod| stuck(cx, pod)));
     let sick = with_verdict(cx, sick, &pods).await;
-    let mut others = pods.iter().filter(|pod| !cx.inventory.unhealthy.contains(&owner(pod)));
+
+    // A pod that was stuck before the run is excused, but it still holds up the rollout of its workload.
+    let is_awaited = |pod: &Pod| awaited == Some(Workload::of(&pod.metadata).to_string().as_str());
+    let mut others =
+        pods.iter().filter(|pod| !cx.inventory.unhealthy.contains(&owner(pod)) || is_awaited(pod));
     Ok((sick, others.find(|pod| !api::is_ready(pod) && !api::is_finished(pod)).map(|pod| (*pod).clone())))
 }
 
