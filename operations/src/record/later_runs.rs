@@ -324,9 +324,16 @@ fn has_changed(saved: &RunRecord, id: StepId) -> bool {
     record.undo_state.is_some() && record.state != StepState::Undone
 }
 
-/// Returns the nodes and the node groups whose versions some steps change.
+/// Returns the nodes and the node groups whose versions some steps change. A package repository counts too, because it has the
+/// packages of only one minor version.
 fn versioned_by(saved: &RunRecord, steps: impl IntoIterator<Item = StepId>) -> BTreeSet<&str> {
-    steps.into_iter().flat_map(|id| versioned(saved.plan().step(id))).collect()
+    let mut names = BTreeSet::new();
+    for id in steps {
+        let step = saved.plan().step(id);
+        names.extend(versioned(step));
+        names.extend(Name::Repository.subjects_in(&step.ensures));
+    }
+    names
 }
 
 fn is_control_plane(saved: &RunRecord, name: &str) -> bool {
