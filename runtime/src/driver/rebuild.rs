@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::action::{Actions, Progress};
@@ -147,6 +147,7 @@ async fn end_work(
             Some(Kind::Change) => under_way.stop(*step, 0).await,
             Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),
         },
+        Event::WorkBegan { step, .. } => under_way.note_handle(*step),
         Event::RunFinished { .. } => under_way.finish().await,
         Event::RunStarted
         | Event::RunResumed { .. }
@@ -154,7 +155,6 @@ async fn end_work(
         | Event::ScopeClosed { .. }
         | Event::WhenDecided { .. }
         | Event::AttemptStarted { .. }
-        | Event::WorkBegan { .. }
         | Event::StepWaiting { .. }
         | Event::StepSlow { .. }
         | Event::DrainGaveWay { .. }
@@ -276,6 +276,10 @@ struct Work {
     at: u64,
     /// When it began on the clock.
     began: Duration,
+    /// Closes when the action's `start` has returned.
+    starting: oneshot::Receiver<()>,
+    /// Whether the journal has the handle of this work.
+    has_handle: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -294,10 +298,18 @@ impl UnderWay {
             _ => Kind::Change,
         };
 
-        let task = tokio::spawn(repeat(executor.clone(), operation, calls));
-        let work = Work { kind, task, at: self.at, began: self.clock.now() };
+        let (sender, starting) = oneshot::channel();
+        let sender = matches!(operation, Operation::Start { .. }).then_some(sender);
+        let task = tokio::spawn(repeat(executor.clone(), operation, calls, sender));
+        let work = Work { kind, task, at: self.at, began: self.clock.now(), starting, has_handle: false };
         if let Some(before) = self.work.insert(step, work) {
             before.task.abort();
+        }
+    }
+
+    fn note_handle(&mut self, step: StepId) {
+        if let Some(work) = self.work.get_mut(&step) {
+            work.has_handle = true;
         }
     }
 
@@ -342,13 +354,22 @@ impl UnderWay {
         self.clock.sleep(due - self.clock.now() + Duration::from_millis(MOMENT)).await;
 
         for work in std::mem::take(&mut self.work).into_values() {
+            // The next process only follows such work, and would wait for a command that has never started.
+            if work.has_handle {
+                within(&*self.clock, SLACK, work.starting).await;
+            }
             work.task.abort();
         }
     }
 }
 
-/// Performs an operation completely.
-async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> Result<(), Failure> {
+/// Performs an operation completely. It drops `starting` when the work has started.
+async fn repeat(
+    executor: Arc<Executor>,
+    operation: Operation,
+    calls: Calls,
+    starting: Option<oneshot::Sender<()>>,
+) -> Result<(), Failure> {
     match operation {
         Operation::Probe(step, attempt) => {
             executor.check(executor.step(step, attempt, calls?)?).await.map(drop)
@@ -356,7 +377,10 @@ async fn repeat(executor: Arc<Executor>, operation: Operation, calls: Calls) -> 
         Operation::Start { step, attempt, before } => {
             let job = executor.step(step, attempt, calls?)?;
             let before = executor.session.secrets.restore_state(before)?;
-            match job.start(&before).await? {
+            let progress = job.start(&before).await?;
+            drop(starting);
+
+            match progress {
                 Progress::Done(_) | Progress::Noted(_) => Ok(()),
                 Progress::Pending { handle, .. } => executor.follow(&job, handle, &|_, _| ()).await.map(drop),
             }
