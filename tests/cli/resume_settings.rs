@@ -107,7 +107,7 @@ fn values_that_need_another_plan_are_refused_with_the_reason() {
     for (pair, reason) in [
         ("target=v1.37.2", "it changes the version of `"),
         ("batch=2", "it changes the batches, the canaries or the soak of `workers/"),
-        ("failures=1", "it changes how many nodes may fail"),
+        ("failures=2", "it changes how many nodes may fail"),
         ("window=Sat 02:00-05:00 UTC", "it changes the maintenance window"),
         ("move_once=true", "it adds the step `workers/"),
         ("smooth=true", "it changes the flags of all API servers"),
