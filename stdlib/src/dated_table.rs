@@ -1,11 +1,11 @@
-//! One dated table, as the code that reads it sees it. `tables.rs` lists all tables, and chooses their texts.
+//! One dated table, as the code that reads it sees it. `tables/mod.rs` lists all tables, and chooses their texts.
 
 use std::ops::Deref;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::de::DeserializeOwned;
 
-/// Declares the table of a file, which is in the folder of the caller or in the given one. Add it to `ALL` in `tables.rs`.
+/// Declares the table of a file, which is in the folder of the caller or in the given one. Add it to `ALL` in `tables/mod.rs`.
 macro_rules! table {
     ($name:literal) => {
         $crate::dated_table::table!($name in ".")

@@ -1,6 +1,8 @@
 //! The dated tables: facts that age faster than the program, such as bad releases and removed flags. Each table is built
 //! in, and a file with the same name and a newer date can replace it for this process.
 
+mod moved_rows;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
@@ -37,10 +39,6 @@ static ALL: &[&dyn AnyTable] = &[
     &release::patches::TABLE,
 ];
 
-/// The keys that older versions of kup wrote into other tables. Their rows are in `runtimes.toml` now.
-const MOVED: [(&str, &str); 3] =
-    [("machines.toml", "runtime"), ("settings.toml", "runtime"), ("settings.toml", "broken_setting")];
-
 const EXAMPLES: &str = "`kup tables --write DIR` writes the built-in tables, as examples";
 
 static IN_USE: Mutex<Tables> = Mutex::new(Tables { newer: BTreeMap::new(), unused: Vec::new() });
@@ -75,8 +73,9 @@ impl TableFile {
         let Head { known_until } = toml::from_str(&text).map_err(mistake)?;
         table.check(&text).map_err(mistake)?;
         let mut all: toml::Table = toml::from_str(&text).map_err(mistake)?;
-        for (_, key) in MOVED.iter().filter(|(table, _)| *table == name) {
-            all.remove(*key);
+        moved_rows::take(name, &mut all);
+        if let Some(runtimes) = moved_rows::add(host::runtimes::TABLE.built_in().1, name, &text) {
+            host::runtimes::TABLE.check(&runtimes).map_err(|error| broken(error.message().to_string()))?;
         }
         let given = keys(&all);
         let known = keys(&table.built_in().1.parse().unwrap_or_default());
@@ -171,11 +170,23 @@ impl Tables {
         let mut in_use = lock(&IN_USE);
         if in_use.newer != self.newer {
             for table in ALL {
-                let (name, _) = table.built_in();
-                table.set_text(self.newer.get(name).map(|file| file.text.clone()));
+                table.set_text(self.text_of(*table));
             }
         }
         *in_use = self;
+    }
+
+    /// Returns the text that replaces a built-in table.
+    fn text_of(&self, table: &dyn AnyTable) -> Option<String> {
+        let (name, built_in) = table.built_in();
+        let mut text = self.newer.get(name).map(|file| file.text.clone());
+
+        if name == moved_rows::RUNTIMES {
+            for file in self.newer.values() {
+                text = moved_rows::add(text.as_deref().unwrap_or(built_in), &file.name, &file.text).or(text);
+            }
+        }
+        text
     }
 
     /// Returns each table, whether it is built in or not.
@@ -198,16 +209,7 @@ impl Tables {
             ),
             _ => format!("kup uses {file}"),
         };
-        let mut notes: Vec<String> = self.newer.values().map(note).collect();
-
-        for (name, key) in MOVED {
-            if self.newer.get(name).is_some_and(|file| file.text.contains(&format!("[[{key}]]"))) {
-                notes.push(format!(
-                    "the rows `{key}` in `{name}` have no effect: `runtimes.toml` has them now"
-                ));
-            }
-        }
-        notes
+        self.newer.values().map(note).collect()
     }
 }
 
@@ -254,13 +256,14 @@ mod tests {
     }
 
     #[test]
-    fn a_table_of_an_older_kup_works_and_its_moved_rows_are_named() {
+    fn the_moved_rows_of_an_older_table_are_checked_and_used() {
         let name = "machines.toml";
-        let text = built_in(find(name).unwrap()).text + "\n[[runtime]]\nname = \"docker\"\n";
-        let file = TableFile::new(name, "here", &text).unwrap();
+        let text = built_in(find(name).unwrap()).text + "\n[[runtime]]\nname = 'docker'\nfrom = 'v1.30'\n";
+        assert!(TableFile::new(name, "here", &text).is_err());
 
+        let file = TableFile::new(name, "here", &(text + "weight = 'refuse'\nwhat = 'our rule'\n")).unwrap();
         let tables = Tables { newer: [(name.to_string(), file)].into(), unused: Vec::new() };
-        assert!(tables.notes()[1].starts_with("the rows `runtime` in `machines.toml` have no effect"));
+        assert!(tables.text_of(&host::runtimes::TABLE).unwrap().contains("our rule"));
     }
 
     #[test]
