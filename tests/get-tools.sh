@@ -31,7 +31,7 @@ from_conda() {
 
 debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux iproute2 e2fsprogs jq gpg gpg-agent openssl
   python3 python3-venv neovim tmux prometheus prometheus-alertmanager etcd-server etcd-client
-  dnf dnf-plugins-core zypper rpm createrepo-c busybox-static curl docker-registry skopeo ansible-core)
+  dnf dnf-plugins-core rpm createrepo-c busybox-static curl docker-registry skopeo ansible-core)
 from_debian() {
   local package missing=()
   for package in "${debian_packages[@]}"; do
@@ -45,6 +45,16 @@ from_debian() {
   say "installing ${missing[*]}"
   apt-get update -q > /dev/null
   DEBIAN_FRONTEND=noninteractive apt-get install -y -q --no-install-recommends "${missing[@]}" > /dev/null
+}
+
+# Debian cannot install zypper beside dnf-plugins-core, because both have `needs-restarting`. So it is only unpacked.
+unpack_zypper() {
+  mkdir -p "$1/bin"
+  apt-get update -q > /dev/null
+  (cd "$1" && apt-get download -q -o APT::Sandbox::User=root zypper > /dev/null)
+  DEBIAN_FRONTEND=noninteractive apt-get satisfy -y -q --no-install-recommends "$(dpkg-deb --field "$1"/*.deb Depends)" > /dev/null
+  dpkg-deb --extract "$1"/*.deb "$1/files"
+  ln -s ../files/usr/bin/zypper "$1/bin/zypper"
 }
 
 from_pip() { # from_pip PACKAGE... FOLDER
@@ -67,6 +77,7 @@ once conda "${conda_packages[*]}" from_conda
 [ "${1:-}" != conda ] || exit 0
 
 from_debian
+if [ "$(id -u)" = 0 ] && command -v apt-get > /dev/null; then once zypper "$(cksum < /etc/os-release)" unpack_zypper; fi
 # Debian has etcd 3.4. Later versions have other tools.
 for version in 3.5.11 3.6.5; do tests/lab/go.sh etcd "$version" "$tools/etcd-$version"; done
 # The Go module of Prometheus 3.9.1 has the version 0.309.1.

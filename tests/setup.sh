@@ -4,6 +4,7 @@ say() { printf '\n== [%4ds] %s\n' $((SECONDS - started)) "$*"; }
 
 export KUP_CACHE=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$KUP_CACHE/target}
+export PATH=$PATH:$KUP_CACHE/tools/zypper/bin
 
 # Many tests wait for ssh or for other programs, so there are more threads than processors.
 threads=$((3 * $(getconf _NPROCESSORS_ONLN)))
