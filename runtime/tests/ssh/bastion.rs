@@ -86,7 +86,8 @@ async fn the_connection_to_a_bastion_is_opened_again_and_survives_a_node_that_is
     let ask = async |node: &str| shells.on(node).run(&Command::read(["true"])).await;
     assert!(ask("w1").await.unwrap().ok());
     let down = ask("w99").await;
-    assert!(reason(&down).starts_with("the bastion does not connect to it; `ssh -F "), "{down:?}");
+    assert_eq!(reason(&down), "the bastion does not connect to it");
+    assert!(hint(&down).contains("`ssh -F "), "{down:?}");
     assert!(ask("w2").await.unwrap().ok());
     bastion.cut();
     // The first command can still be sent into the old connection.
@@ -151,10 +152,15 @@ async fn retries_after_a_proxy_command_that_fails_silently_are_reported() {
     assert!(warning.contains("to w1 closes before the login, and kup retries for 30 s"), "{warning}");
 }
 
+/// Returns the advice for an error.
+fn hint(result: &Result<Output, ShellError>) -> String {
+    let Err(ShellError::Unreachable { obstacle, by_hand, .. }) = result else { panic!("{result:?}") };
+    advice(&[(obstacle, by_hand.as_str())]).concat()
+}
+
 /// Runs the command in the advice for an error, and answers its questions with yes.
 fn follow_advice(result: &Result<Output, ShellError>, sshd: &Sshd) {
-    let Err(ShellError::Unreachable { obstacle, by_hand, .. }) = result else { panic!("{result:?}") };
-    let hint = advice(&[(obstacle, by_hand.as_str())]).concat();
+    let hint = hint(result);
     let line = hint.split('`').nth(1).expect(&hint);
     let yes = sshd.path("yes");
     fs::write(&yes, "#!/bin/sh\necho yes\n").unwrap();
