@@ -73,7 +73,9 @@ fn completion_proposes_arguments_by_name_and_type() {
     );
     completes(
         "install ¦",
-        expect!["kubeadm, kubelet, kubectl, version=, packages=, node=, down=, stops_gracefully="],
+        expect![
+            "install runtime for `install `, install crictl for `install `, kubeadm, kubelet, kubectl, version=, packages=, node=, down=, stops_gracefully="
+        ],
     );
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
     completes("package repository minor=¦", expect!["target, minor, v1.34"]);
