@@ -107,7 +107,16 @@ async fn a_bastion_that_refuses_a_key_is_asked_once_for_all_nodes_behind_it() {
     let others =
         answers.iter().filter(|answer| reason(answer).starts_with("not tried: the same bastion")).count();
     assert_eq!((refused, others), (1, 29), "{answers:?}");
-    let log = fs::read_to_string(sshd.path("log")).unwrap();
+
+    // sshd writes this line after the client has ended.
+    let mut log = String::new();
+    for _ in 0..100 {
+        log = fs::read_to_string(sshd.path("log")).unwrap();
+        if log.contains("authenticating user") {
+            break;
+        }
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+    }
     assert_eq!(log.matches("authenticating user").count(), 1, "{log}");
 }
 
