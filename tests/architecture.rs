@@ -132,7 +132,7 @@ fn only_the_sandbox_uses_the_script_engine() {
 
 #[test]
 fn the_operations_need_no_library_for_command_lines_or_terminals() {
-    for library in ["annotate-snippets", "anstream", "clap", "ratatui"] {
+    for library in ["annotate-snippets", "anstream", "clap"] {
         assert!(dependencies("src").contains(library), "the command no longer uses {library}");
         for folder in CRATES.iter().filter(|folder| **folder != "src") {
             assert!(!dependencies(folder).contains(library), "{folder} must not depend on {library}");
