@@ -80,12 +80,6 @@ pub(crate) fn text_fields(fields: impl IntoIterator<Item = (impl Into<String>, i
     Value::Record(fields.into_iter().map(|(name, text)| (name.into(), Value::Text(text.into()))).collect())
 }
 
-/// Reads the fields of a record that are texts, with their names.
-pub(crate) fn read_fields(value: Option<&Value>) -> impl Iterator<Item = (String, String)> {
-    let fields = if let Some(Value::Record(fields)) = value { Some(fields) } else { None };
-    fields.into_iter().flatten().filter_map(|(name, text)| Some((name.clone(), text.as_text()?.to_string())))
-}
-
 /// Reads a text; empty if the value is something else.
 pub fn read_text(value: Option<&Value>) -> &str {
     value.and_then(Value::as_text).unwrap_or_default()
@@ -94,11 +88,6 @@ pub fn read_text(value: Option<&Value>) -> &str {
 /// Reads a number; 0 if the value is something else.
 pub fn read_number(value: Option<&Value>) -> i64 {
     if let Some(Value::Number(number)) = value { *number } else { 0 }
-}
-
-/// Reads a number that cannot be negative; 0 if the value is something else.
-pub(crate) fn read_unsigned(value: Option<&Value>) -> u64 {
-    u64::try_from(read_number(value)).unwrap_or(0)
 }
 
 /// Returns a number. Numbers that are too large become the largest one.

@@ -1,12 +1,15 @@
 //! `download runtime` and `download crictl`: fetch a release before the upgrade changes anything. A new containerd then reads the
 //! configuration of its node.
 
+use serde::Serialize;
+
 use super::archive::{self, GITHUB, Store};
 use super::configuration;
 use super::installed::{Installed, Source, Subject, runtime_of};
 use super::releases::{follows_kubernetes, step_to};
 use crate::host::runtimes::CONTAINERD;
 use crate::node::package_repository;
+use crate::packages::installation::{Versions, from_versions, to_versions};
 use crate::packages::{InstallMode, Package, Packages, downloaded};
 use crate::verb::*;
 
@@ -16,6 +19,13 @@ const WHAT: &str = "the download";
 const SIZE: u64 = 150 << 20;
 
 pub(super) struct DownloadProgram(pub(super) Subject);
+
+/// The field that the download of a package adds to the handle of its unit.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    package: Versions,
+}
 
 #[async_trait]
 impl Action for DownloadProgram {
@@ -59,16 +69,16 @@ impl Action for DownloadProgram {
             return self.ended(cx, &host, exact, Some(host.run(command).await?)).await;
         }
         let mut handle = background::begin(cx, &host, &command).await?;
-        if let Some(Package { name, version }) = exact {
-            handle = with_fields(&handle, [("package", text_fields([(name, version)]))]);
+        if let Some(package) = exact {
+            handle = handle::add(&handle, &Handle { package: to_versions(&[package]) });
         }
         Ok(background::started(cx, &handle, &host, WHAT))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let exact =
-            read_fields(handle.get("package")).next().map(|(name, version)| Package { name, version });
+        let Handle { package } = handle::read(handle)?;
+        let exact = from_versions(package).pop();
         match background::poll(cx, &host, handle, WHAT).await? {
             background::Unit::Ended(output) => self.ended(cx, &host, exact, Some(output)).await,
             unit => Ok(background::pending(cx, handle, &host, WHAT, &unit)),

@@ -1,5 +1,7 @@
 //! `install runtime` and `install crictl`: install a package, or replace plain files. The undo of a runtime also starts the old one.
 
+use serde::Serialize;
+
 use super::archive::Store;
 use super::installed::{CRICTL, Installed, Source, Subject, release_of, runtime_of};
 use super::restart;
@@ -8,9 +10,23 @@ use crate::verb::*;
 
 const WHAT: &str = "the download";
 
-/// The fields of the undo state: the old release, and the folder of plain files. A handle with the folder belongs to their download.
-const RELEASE: &str = "release";
-const FOLDER: &str = "folder";
+/// The undo state. For a package, it also has the fields of [`installation`].
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct UndoState {
+    /// The folder of plain files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folder: Option<String>,
+    /// The old release.
+    release: String,
+}
+
+/// The field that the download of plain files adds to the handle of its unit. Without it, the unit installs a package.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    folder: Option<String>,
+}
 
 pub(super) struct InstallProgram(pub(super) Subject);
 
@@ -24,20 +40,20 @@ impl Action for InstallProgram {
         let Installed { program, release, source, goal } = &installed;
 
         let mut is_done = installed.is_done();
-        let state = match source {
-            Source::Files(folder) => record([(FOLDER, Value::Text(folder.clone()))]),
+        let (folder, of_package) = match source {
+            Source::Files(folder) => (Some(folder.clone()), Value::None),
             Source::Package(name) => {
                 let packages = self.0.packages(&host).await?;
                 let before = Before::read(cx, &packages, std::slice::from_ref(name)).await?;
                 is_done &= !before.has_notes;
-                before.state(goal.is_below(release))
+                (None, before.state(goal.is_below(release)))
             }
         };
 
         if is_done {
             return Ok(done(format!("{program} is {release}")));
         }
-        let state = with_fields(&state, [(RELEASE, Value::Text(release.clone()))]);
+        let state = handle::add(&of_package, &UndoState { folder, release: release.clone() });
         Ok(needs_with(format!("{program} {release}"), goal.to_string(), state))
     }
 
@@ -52,7 +68,7 @@ impl Action for InstallProgram {
                     let command = store.fetch_command(cx, &host).await?;
                     if cx.long {
                         let unit = background::begin(cx, &host, &command).await?;
-                        let handle = with_fields(&unit, [(FOLDER, Value::Text(folder.clone()))]);
+                        let handle = handle::add(&unit, &Handle { folder: Some(folder.clone()) });
                         return Ok(background::started(cx, &handle, &host, WHAT));
                     }
                     failure::expect_work(WHAT, &host.run(command).await?)?;
@@ -76,7 +92,7 @@ impl Action for InstallProgram {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let Some(folder) = handle.get(FOLDER).and_then(Value::as_text) else {
+        let Handle { folder: Some(folder) } = handle::read(handle)? else {
             return installation::poll(cx, handle).await;
         };
 
@@ -86,21 +102,21 @@ impl Action for InstallProgram {
             unit => return Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
         match self.0.read(cx, &host).await? {
-            Some(installed) => replace(&host, &installed, folder).await,
+            Some(installed) => replace(&host, &installed, &folder).await,
             None => Ok(Progress::Done(Value::None)),
         }
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
         let host = Host::of(cx)?;
-        let release = read_text(before.get(RELEASE));
+        let UndoState { folder, release } = handle::read(before)?;
         let program = match self.0 {
             Subject::Runtime => runtime_of(&host)?.unit(),
             Subject::Crictl => CRICTL,
         };
 
-        match before.get(FOLDER).and_then(Value::as_text) {
-            Some(folder) => put_back(&host, &Store { folder, program, release: release.to_string() }).await?,
+        match folder.as_deref() {
+            Some(folder) => put_back(&host, &Store { folder, program, release }).await?,
             None => drop(installation::undo(cx, self.0.packages(&host).await?, before).await?),
         }
         match self.0 {

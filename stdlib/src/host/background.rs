@@ -16,8 +16,10 @@
 
 use runtime::action::BackgroundWork;
 use runtime::port::ShellError;
+use serde::Serialize;
 
 use crate::basics::*;
+use crate::handle;
 use crate::host::systemd::{self, property};
 use crate::host::{Host, failure, hash, is_away};
 
@@ -26,6 +28,14 @@ pub(crate) const FOLDER: &str = "/run/kup";
 
 /// How often a unit is polled.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The handle of a unit. A verb can add its own fields.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The name of the unit, without the run.
+    unit: Option<String>,
+}
 
 /// The state of a unit.
 #[derive(Debug)]
@@ -50,7 +60,7 @@ pub(crate) fn step_file(cx: &Context, ending: &str) -> String {
 
 /// Returns the handle of an attempt's unit. It does not contain the run ID, so that two identical runs have identical journals.
 pub(crate) fn handle_of(cx: &Context, attempt: u32) -> Value {
-    record([("unit", Value::Text(format!("{}-{attempt}", step_hash(cx))))])
+    handle::write(&Handle { unit: Some(format!("{}-{attempt}", step_hash(cx))) })
 }
 
 /// Finds the unit of this step: that of this attempt, or that of an earlier attempt which timed out
@@ -318,7 +328,7 @@ fn verbatim(word: &str) -> String {
 }
 
 fn unit_name(cx: &Context, handle: &Value) -> Result<String> {
-    match handle.get("unit").and_then(Value::as_text) {
+    match handle::read::<Handle>(handle)?.unit {
         Some(unit) => Ok(format!("kup-{}-{unit}", cx.run_id)),
         None => Err(Failure::last("the journal's handle of this step names no unit")),
     }

@@ -4,10 +4,12 @@
 //! A file on the node marks that the renewal has started. kup deletes it when the last pod has
 //! restarted. Until then, the certificates on disk are new, but the pods may still use the old ones.
 
+use serde::Serialize;
+
 use crate::components::installers::is_kubeadm;
 use crate::host::containers;
 use crate::kubeadm::certificates::Certificates;
-use crate::kubeadm::manifest::{self, POLL_INTERVAL};
+use crate::kubeadm::manifest::POLL_INTERVAL;
 use crate::kubeadm::upgrade;
 use crate::kubeadm::warnings;
 use crate::verb::*;
@@ -21,6 +23,15 @@ const COMPONENTS: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller-manage
 const GRACE: &str = "30";
 
 pub(crate) struct CertsRenew;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The index of the component that restarts.
+    at: usize,
+    /// The ID of its old container.
+    was: Option<String>,
+}
 
 #[async_trait]
 impl Action for CertsRenew {
@@ -61,9 +72,11 @@ impl Action for CertsRenew {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let (at, was) = manifest::position(handle, COMPONENTS.len())
-            .ok_or_else(|| Failure::unknown("the journal's record of this renewal cannot be read"))?;
-        let component = COMPONENTS[at];
+        let Handle { at, was } = handle::read(handle)?;
+        let (Some(&component), Some(was)) = (COMPONENTS.get(at), was) else {
+            return Err(Failure::unknown("the journal's record of this renewal cannot be read"));
+        };
+
         // If the container runtime does not answer for a moment, this is not a failure.
         let now = containers::container(&host, component).await?;
         if now.is_none_or(|now| now.id == was) {
@@ -100,7 +113,7 @@ async fn restart(host: &Host, from: usize) -> Result<Progress> {
         // With an external etcd, this node runs no etcd container.
         let Some(container) = containers::container(host, component).await? else { continue };
         host.ask(Command::change(container.stop(GRACE))).await?;
-        let handle = record([("at", number(at)), ("was", Value::Text(container.id))]);
+        let handle = handle::write(&Handle { at, was: Some(container.id) });
         return Ok(pending(&handle, format!("{component} restarts"), POLL_INTERVAL));
     }
     host.change(&["rm", "-f", STARTED_MARK]).await?;

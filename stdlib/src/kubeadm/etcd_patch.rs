@@ -4,6 +4,8 @@
 //! would leave this tag behind, and kubeadm would never upgrade etcd again. kubeadm needs no tag to keep the patch, because it
 //! skips an etcd that is newer than its own (kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/staticpods.go).
 
+use serde::Serialize;
+
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
 use crate::etcd::releases::{self, SETTING};
@@ -224,6 +226,24 @@ impl PatchMember {
     }
 }
 
+/// The handle of `patch etcd member`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The release that the member must run.
+    release: Option<Version>,
+    /// When kup began to wait for it, in seconds since the Unix epoch.
+    since: u64,
+}
+
+/// The undo state of `patch etcd member`.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Images {
+    old: String,
+    new: String,
+}
+
 fn runs(pod: &Component, release: &Version) -> bool {
     pod.version.as_ref().is_some_and(|version| version.release() == *release)
 }
@@ -244,9 +264,8 @@ impl Action for PatchMember {
             return Ok(done(format!("etcd at {}", patch.bare())));
         }
 
-        let images =
-            text_fields([("old", member.image.clone()), ("new", with_release(&member.image, &patch))]);
-        Ok(needs_with(now.bare(), patch.bare(), images))
+        let images = Images { old: member.image.clone(), new: with_release(&member.image, &patch) };
+        Ok(needs_with(now.bare(), patch.bare(), handle::write(&images)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -262,22 +281,22 @@ impl Action for PatchMember {
             member.set_image(&host, &with_release(&member.image, &patch)).await?;
         }
 
-        let since = number(cx.ports.clock.wall().as_secs());
-        let handle = record([("release", Value::Version(patch)), ("since", since)]);
+        // The journal has the version with its own type, and not as a text.
+        let handle = handle::write(&Handle { release: None, since: cx.ports.clock.wall().as_secs() });
+        let handle = with_fields(&handle, [("release", Value::Version(patch))]);
         Ok(pending(&handle, format!("waiting for etcd of {}", host.name), POLL_INTERVAL))
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let Some(Value::Version(patch)) = handle.get("release") else {
+        let Handle { release: Some(patch), since } = handle::read(handle)? else {
             return Err(Failure::last("the handle of `patch etcd member` is not one of kup's"));
         };
-        let Some(reason) = PatchMember::lacks(cx, &host, patch).await else {
+        let Some(reason) = PatchMember::lacks(cx, &host, &patch).await else {
             return Ok(Progress::Done(Value::None));
         };
 
-        let since = Duration::from_secs(read_unsigned(handle.get("since")));
-        if !manifest::is_overdue(cx, &host, ETCD, since).await {
+        if !manifest::is_overdue(cx, &host, ETCD, Duration::from_secs(since)).await {
             return Ok(pending(handle, reason, POLL_INTERVAL));
         }
         let text = format!("etcd {} does not start on {}", patch.bare(), host.name);
@@ -287,13 +306,13 @@ impl Action for PatchMember {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let old = read_text(before.get("old"));
-        let Some(release) = release_of(old) else { return Ok(()) };
+        let Images { old, new } = handle::read(before)?;
+        let Some(release) = release_of(&old) else { return Ok(()) };
         let host = Host::of(cx)?;
         let member = Member::read(&host).await?;
 
-        if member.image == read_text(before.get("new")) {
-            member.set_image(&host, old).await?;
+        if member.image == new {
+            member.set_image(&host, &old).await?;
         } else if member.image != old {
             // A later upgrade has replaced the patch. The old release may not read the data any more.
             return Ok(());

@@ -22,13 +22,6 @@ pub(crate) fn path(name: &str) -> String {
     format!("{MANIFESTS}/{name}.yaml")
 }
 
-/// Reads the handle of a step that restarts `count` components one after another: the index of the current one, and what
-/// identifies its old pod.
-pub(super) fn position(handle: &Value, count: usize) -> Option<(usize, &str)> {
-    let at = usize::try_from(read_number(handle.get("at"))).ok().filter(|at| *at < count)?;
-    Some((at, handle.get("was")?.as_text()?))
-}
-
 /// Reads the manifest of a component. Fails if there is none.
 pub(super) async fn read(host: &Host, name: &str) -> Result<String> {
     host.read(&path(name)).await?.ok_or_else(|| {

@@ -1,6 +1,7 @@
 //! Passes the warnings of a kubeadm that has succeeded on to the user.
 
 use indexmap::IndexSet;
+use serde::Serialize;
 
 use crate::host::words;
 use crate::verb::*;
@@ -11,8 +12,13 @@ const ROUTINE: &str = "Using temporary directory ";
 /// The length of the longest warning.
 const CHARS: usize = 600;
 
-/// The field of a handle with the warnings so far.
-const FIELD: &str = "warnings";
+/// The field that [`add`] adds to the handle of a step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The warnings so far.
+    warnings: Vec<String>,
+}
 
 /// Returns the end of a step whose kubeadm has succeeded with this output.
 pub(super) fn done(cx: &Context, result: Value, output: Output) -> Progress {
@@ -38,7 +44,7 @@ pub(super) fn add(progress: Progress, warnings: Vec<String>) -> Progress {
     match progress {
         Progress::Pending { handle, reason, again } => {
             let all: IndexSet<String> = warnings.into_iter().chain(kept(&handle)).collect();
-            let handle = with_fields(&handle, [(FIELD, texts(&Vec::from_iter(all)))]);
+            let handle = handle::add(&handle, &Handle { warnings: Vec::from_iter(all) });
             Progress::Pending { handle, reason, again }
         }
         Progress::Done(Value::None) => Progress::Noted(Note::from("done").with_warnings(warnings)),
@@ -49,7 +55,7 @@ pub(super) fn add(progress: Progress, warnings: Vec<String>) -> Progress {
 
 /// Returns the warnings in a handle.
 fn kept(handle: &Value) -> Vec<String> {
-    read_texts(handle.get(FIELD))
+    handle::read::<Handle>(handle).unwrap_or_default().warnings
 }
 
 /// A verb that waits after its commands of kubeadm. It shows their warnings at its end. Its handles must be records.

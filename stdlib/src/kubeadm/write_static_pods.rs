@@ -6,6 +6,7 @@
 use std::net::SocketAddr;
 
 use indexmap::IndexMap;
+use serde::Serialize;
 
 use crate::components::component::{self, SERVER};
 use crate::components::configuration::{CLUSTER, StoredConfiguration};
@@ -27,6 +28,17 @@ const COMPONENTS: [(&str, [&str; 2]); 4] = [
 ];
 
 pub(crate) struct WriteStaticPods;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The index of the component that restarts.
+    at: usize,
+    /// The hash of its old pod; empty if the pod only has to be Ready.
+    was: Option<String>,
+    /// When its manifest was written, in seconds since the Unix epoch.
+    since: u64,
+}
 
 #[async_trait]
 impl Action for WriteStaticPods {
@@ -57,10 +69,11 @@ impl Action for WriteStaticPods {
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let (at, was) = manifest::position(handle, COMPONENTS.len())
-            .ok_or_else(|| Failure::last("the handle of `write static pods` is not one of kup's"))?;
-        let since = read_unsigned(handle.get("since"));
-        let (name, _) = COMPONENTS[at];
+        let Handle { at, was, since } = handle::read(handle)?;
+        let (Some(&(name, _)), Some(was)) = (COMPONENTS.get(at), was) else {
+            return Err(Failure::last("the handle of `write static pods` is not one of kup's"));
+        };
+
         let is_new = |pod: &Component| was.is_empty() || pod.hash != was;
         match manifest::missing(cx, &host, name, &format!("{name} again"), is_new).await {
             None => match next(cx, at + 1).await {
@@ -135,7 +148,7 @@ async fn next(cx: &Context, from: usize) -> Result<Progress> {
     // If the manifest has not changed, the pod does not restart and only has to be Ready. This also
     // applies to a second attempt after a crash.
     let was = if manifest::read(&host, name).await? == old { String::new() } else { hash };
-    let handle = record([("at", number(at)), ("was", Value::Text(was)), ("since", number(now(cx)))]);
+    let handle = handle::write(&Handle { at, was: Some(was), since: now(cx) });
     Ok(warnings::add(pending(&handle, format!("waiting for {name} of {}", host.name), POLL_INTERVAL), warned))
 }
 

@@ -5,6 +5,7 @@
 //! process can therefore see whether the reboot has happened, and no node is rebooted twice.
 
 use runtime::port::ShellError;
+use serde::Serialize;
 
 use crate::health;
 use crate::host::FOLDER;
@@ -18,6 +19,13 @@ const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 
 pub(crate) struct Reboot;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The boot ID before the reboot.
+    boot: String,
+}
 
 #[async_trait]
 impl Action for Reboot {
@@ -46,7 +54,7 @@ impl Action for Reboot {
             Ok(_) | Err(ShellError::Lost { .. }) => {}
             Err(error) => return Err(failure::shell(&error)),
         }
-        let handle = record([("boot", Value::Text(boot.to_string()))]);
+        let handle = handle::write(&Handle { boot: boot.to_string() });
         Ok(pending(&handle, format!("{} goes down", host.name), POLL_INTERVAL))
     }
 
@@ -57,7 +65,7 @@ impl Action for Reboot {
             Ok(None) => return Err(Failure::last(format!("{} has no {BOOT_ID}", host.name))),
             Err(reason) => return Ok(pending(handle, reason, POLL_INTERVAL)),
         };
-        if boot == read_text(handle.get("boot")) {
+        if boot == handle::read::<Handle>(handle)?.boot {
             return Ok(pending(handle, format!("{} has not gone down yet", host.name), POLL_INTERVAL));
         }
         let is_node = host.node.as_ref().is_none_or(|node| !node.outside_cluster);

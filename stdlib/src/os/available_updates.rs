@@ -109,8 +109,17 @@ impl Updates {
 
     /// Returns the fields for the result of a verb.
     pub(crate) fn record(&self) -> Value {
-        record([("packages", number(self.own.len())), ("kernel", Value::Bool(self.has_kernel()))])
+        handle::write(&Summary { packages: self.own.len(), kernel: self.has_kernel() })
     }
+}
+
+/// The updates of a node, as the result of a verb and the journal have them.
+#[derive(Clone, Copy, Default, serde::Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Summary {
+    packages: usize,
+    /// Whether there is a kernel update.
+    pub(super) kernel: bool,
 }
 
 /// Returns the updates of runtimes that do not certainly keep the minor version. `updates` has the newest ones first.

@@ -1,9 +1,11 @@
 //! `os upgrade`: upgrades all operating system packages of a node, but no Kubernetes packages, and no runtime to another
 //! minor version.
 
+use serde::Serialize;
+
 use crate::commands::run_script;
 use crate::finding::UNHELD_PACKAGES;
-use crate::os::available_updates::{self, Updates};
+use crate::os::available_updates::{self, Summary, Updates};
 use crate::os::holds;
 use crate::packages::{Packages, needs_reboot};
 use crate::verb::*;
@@ -11,6 +13,13 @@ use crate::verb::*;
 const WHAT: &str = "the upgrade";
 
 pub(crate) struct OsUpgrade;
+
+/// The fields that this verb adds to the handle of its unit.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    before: Summary,
+}
 
 #[async_trait]
 impl Action for OsUpgrade {
@@ -38,10 +47,12 @@ impl Action for OsUpgrade {
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
+        let before: Summary = handle::read(before)?;
         let packages = available_updates::packages(cx, &host).await?;
         if let Some(unit) = background::find_if_long(cx, &host).await? {
-            return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
+            return Ok(background::started(cx, &handle::add(&unit, &Handle { before }), &host, WHAT));
         }
+
         let script = args::optional_text(cx, "script");
         let mut updates = Updates::of(&packages).await?;
         if script.is_some() && cx.accepted.contains(&UNHELD_PACKAGES.on(&host.name, "").name()) {
@@ -59,13 +70,13 @@ impl Action for OsUpgrade {
         };
         if cx.long {
             let unit = background::begin(cx, &host, &host.with_proxies(command).await?).await?;
-            return Ok(background::started(cx, &with(&unit, before), &host, WHAT));
+            return Ok(background::started(cx, &handle::add(&unit, &Handle { before }), &host, WHAT));
         }
         ended(&packages, before, &host.run(command).await?).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let before = handle.get("before").unwrap_or(&Value::None);
+        let Handle { before } = handle::read(handle)?;
         let evaluate = async |host, output| ended(&Packages::of(&host).await?, before, &output).await;
         background::follow(cx, handle, WHAT, evaluate).await
     }
@@ -84,18 +95,12 @@ pub(super) async fn check_script(cx: &Context) -> Result<String> {
 }
 
 /// Evaluates an upgrade that has ended.
-async fn ended(packages: &Packages<'_>, before: &Value, output: &Output) -> Result<Progress> {
+async fn ended(packages: &Packages<'_>, before: Summary, output: &Output) -> Result<Progress> {
     packages.expect(WHAT, output).await?;
 
     // A new kernel needs a reboot, even if nothing on the node reports it.
-    let kernel = before.get("kernel") == Some(&Value::Bool(true));
-    let reboot = kernel || needs_reboot(packages.host).await?;
-    Ok(Progress::Done(with_fields(before, [("reboot", Value::Bool(reboot))])))
-}
-
-/// Adds the state before the upgrade to the handle of a unit.
-fn with(unit: &Value, before: &Value) -> Value {
-    with_fields(unit, [("before", before.clone())])
+    let reboot = before.kernel || needs_reboot(packages.host).await?;
+    Ok(Progress::Done(with_fields(&handle::write(&before), [("reboot", Value::Bool(reboot))])))
 }
 
 #[cfg(test)]

@@ -4,6 +4,9 @@
 //! held packages to a file on the node first, and deletes the file after it has restored the holds. A step also takes over its
 //! packages from the files of earlier runs.
 
+use indexmap::IndexMap;
+use serde::Serialize;
+
 use super::holds::{self, HoldNote};
 use super::{InstallMode, Package, Packages, Project, kubernetes};
 use crate::host::FOLDER;
@@ -11,6 +14,32 @@ use crate::host::background::Unit;
 use crate::verb::*;
 
 const WHAT: &str = "the installation";
+
+/// The version of each package, by its name.
+pub(crate) type Versions = IndexMap<String, String>;
+
+/// The undo state of an installation.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct UndoState {
+    /// Whether the installation goes to an older version.
+    lower: bool,
+    /// The old packages.
+    packages: Versions,
+    held: Vec<String>,
+    /// Whether a note is from another step.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    takes_over: bool,
+}
+
+/// The fields that an installation adds to the handle of its unit.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Handle {
+    /// The new packages.
+    packages: Versions,
+    held: Vec<String>,
+}
 
 /// The packages of a node before an installation.
 pub(crate) struct Before {
@@ -64,10 +93,12 @@ impl Before {
 
     /// Returns the state for [`start`] and [`undo`]. With `is_lower`, the installation goes to an older version.
     pub(crate) fn state(&self, is_lower: bool) -> Value {
-        let packages = to_value(&self.installed);
-        let state =
-            record([("lower", Value::Bool(is_lower)), ("packages", packages), ("held", texts(&self.held))]);
-        if self.takes_over { with_fields(&state, [("takes_over", Value::Bool(true))]) } else { state }
+        handle::write(&UndoState {
+            lower: is_lower,
+            packages: to_versions(&self.installed),
+            held: self.held.clone(),
+            takes_over: self.takes_over,
+        })
     }
 }
 
@@ -79,9 +110,9 @@ pub(crate) async fn start(
     before: &Value,
 ) -> Result<Progress> {
     let host = packages.host;
-    let held = read_texts(before.get("held"));
+    let UndoState { lower, held, takes_over, .. } = handle::read(before)?;
     let started = |unit: Value| {
-        let handle = with_fields(&unit, [("packages", to_value(exact)), ("held", texts(&held))]);
+        let handle = handle::add(&unit, &Handle { packages: to_versions(exact), held: held.clone() });
         Ok(background::started(cx, &handle, host, WHAT))
     };
     if let Some(unit) = background::find_if_long(cx, host).await? {
@@ -91,11 +122,11 @@ pub(crate) async fn start(
     if !held.is_empty() {
         holds::write(host, &held_file(cx), &held).await?;
     }
-    if before.get("takes_over").is_some() {
+    if takes_over {
         take_over(cx, host, &held).await?;
     }
 
-    let command = packages.install(exact, modes(before).0).await?;
+    let command = packages.install(exact, modes(lower).0).await?;
     let command = if cx.long { host.with_proxies(command).await? } else { command };
     let begun = async {
         packages.unhold(&held).await?;
@@ -118,11 +149,11 @@ pub(crate) async fn start(
 
 pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
     let host = Host::of(cx)?;
-    let held = read_texts(handle.get("held"));
+    let Handle { packages: exact, held } = handle::read(handle)?;
     match background::poll(cx, &host, handle, WHAT).await {
         Ok(Unit::Ended(output)) => {
             let packages = Packages::of(&host).await?;
-            ended(cx, &packages, &from_value(handle.get("packages")), &held, &output).await
+            ended(cx, &packages, &from_versions(exact), &held, &output).await
         }
         Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         Err(failure) => {
@@ -143,8 +174,8 @@ pub(crate) struct Undone {
 
 /// Installs the old packages again, with their holds. It restarts nothing.
 pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Value) -> Result<Undone> {
-    let old = from_value(before.get("packages"));
-    let held = read_texts(before.get("held"));
+    let UndoState { lower, packages: old, held, .. } = handle::read(before)?;
+    let old = from_versions(old);
     let names: Vec<String> = old.iter().map(|package| package.name.clone()).collect();
     if old.is_empty() {
         // No package was installed before. An additional package does no harm, so it stays.
@@ -156,7 +187,7 @@ pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Valu
     }
 
     let exact = find_old(&mut packages, &names, &old).await?;
-    let command = packages.install(&exact, modes(before).1).await?;
+    let command = packages.install(&exact, modes(lower).1).await?;
     packages.unhold(&held).await?;
     let installed = packages.ask(command).await;
     hold_again(cx, &packages, &held).await?;
@@ -188,10 +219,11 @@ async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]
 }
 
 /// Returns the direction of the installation, and that of its undo.
-fn modes(before: &Value) -> (InstallMode, InstallMode) {
-    match before.get("lower") {
-        Some(Value::Bool(true)) => (InstallMode::Downgrade, InstallMode::Upgrade),
-        _ => (InstallMode::Upgrade, InstallMode::Downgrade),
+fn modes(is_lower: bool) -> (InstallMode, InstallMode) {
+    if is_lower {
+        (InstallMode::Downgrade, InstallMode::Upgrade)
+    } else {
+        (InstallMode::Upgrade, InstallMode::Downgrade)
     }
 }
 
@@ -215,7 +247,7 @@ async fn ended(
         let text = format!("the packages were installed, but {} has others", packages.host.name);
         return Err(Failure::last(text).with_hint("something else installs packages on this node"));
     }
-    Ok(Progress::Done(to_value(exact)))
+    Ok(Progress::Done(text_fields(to_versions(exact))))
 }
 
 /// Returns the files of all runs that name one of these packages.
@@ -253,10 +285,28 @@ fn held_file(cx: &Context) -> String {
     format!("{FOLDER}/{}", background::step_file(cx, holds::ENDING))
 }
 
-fn to_value(packages: &[Package]) -> Value {
-    text_fields(packages.iter().map(|package| (&package.name, &package.version)))
+pub(crate) fn to_versions(packages: &[Package]) -> Versions {
+    packages.iter().map(|package| (package.name.clone(), package.version.clone())).collect()
 }
 
-fn from_value(value: Option<&Value>) -> Vec<Package> {
-    read_fields(value).map(|(name, version)| Package { name, version }).collect()
+pub(crate) fn from_versions(versions: Versions) -> Vec<Package> {
+    versions.into_iter().map(|(name, version)| Package { name, version }).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_undo_state_of_released_versions_is_read_and_written_as_it_was() {
+        let stored = record([
+            ("lower", Value::Bool(true)),
+            ("packages", text_fields([("kubelet", "1.34.2-1.1"), ("kubeadm", "1.34.3-1.1")])),
+            ("held", texts(&["kubelet".to_string()])),
+        ]);
+        let state: UndoState = handle::read(&stored).unwrap();
+
+        assert!(state.lower && !state.takes_over);
+        assert_eq!(handle::write(&state).to_string(), stored.to_string());
+    }
 }
