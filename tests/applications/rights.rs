@@ -8,11 +8,12 @@ use super::*;
 
 /// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
 fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
-    refuse_if(trial, move |address| refused.iter().any(|text| address.contains(text)))
+    refuse_if(trial, StatusCode::FORBIDDEN, move |address| refused.iter().any(|text| address.contains(text)))
 }
 
 fn refuse_if(
     trial: &mut Trial,
+    code: StatusCode,
     is_refused: impl Fn(&str) -> bool + Send + 'static,
 ) -> Arc<Mutex<Vec<String>>> {
     let client = trial.run.ports.kube.clone().unwrap();
@@ -27,11 +28,8 @@ fn refuse_if(
             if !is_refused {
                 return client.send(request).await;
             }
-            let status = json!({ "kind": "Status", "status": "Failure", "reason": "Forbidden", "code": 403, "message": "forbidden" });
-            Ok(Response::builder()
-                .status(StatusCode::FORBIDDEN)
-                .body(Body::from(status.to_string().into_bytes()))
-                .unwrap())
+            let status = json!({ "kind": "Status", "status": "Failure", "reason": code.canonical_reason(), "code": code.as_u16(), "message": "forbidden" });
+            Ok(Response::builder().status(code).body(Body::from(status.to_string().into_bytes())).unwrap())
         }
     });
     trial.run.ports.kube = Some(kube::Client::new(service, "default"));
@@ -62,10 +60,10 @@ async fn an_api_server_that_refuses_requests_after_its_start_does_not_end_the_wa
     let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
     let mut trial = Trial::prepared(&shape(2, &[database]), &[("batch", "2")], |_| ()).await;
 
-    // It refuses the first watch, and the two lists after it.
+    // It refuses the first watch, and the two requests after it. The real client reports this as 503.
     let refusals = Arc::new(Mutex::new(0));
     let counted = refusals.clone();
-    refuse_if(&mut trial, move |address| {
+    refuse_if(&mut trial, StatusCode::SERVICE_UNAVAILABLE, move |address| {
         let mut refusals = lock(&counted);
         let is_of_all_pods = address.contains("/api/v1/pods?") && !address.contains("Selector");
         let is_refused = is_of_all_pods && *refusals < 3 && (*refusals > 0 || address.contains("watch=true"));

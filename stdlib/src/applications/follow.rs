@@ -28,12 +28,6 @@ const FIRST_LIST_POLL: Duration = Duration::from_millis(50);
 /// Without a watch, the pause between two lists is this long for each pod, so that a large cluster gets few lists.
 const PAUSE_PER_POD: Duration = Duration::from_millis(2);
 
-/// How long the API must refuse a request until kup believes that it lacks the right. An API server that has just started
-/// refuses everything until it has read the roles.
-const REFUSAL_LASTS: Duration = Duration::from_secs(30);
-
-const REFUSED: &str = "the API refuses to list the pods";
-
 const NO_WATCH: &str = "kup may not watch pods, so it lists them again and again, and can miss short outages; `kup rbac` prints the rights that it needs";
 
 const NO_LIST: &str = "kup may not list the pods of the cluster, so it does not wait for applications; `kup rbac` prints the rights that it needs";
@@ -79,21 +73,6 @@ enum End {
     Failed(Failure),
 }
 
-/// Since when the API has refused each request of one kind.
-#[derive(Default)]
-struct Refusal(Option<Duration>);
-
-impl Refusal {
-    /// Records an answer. Returns whether the refusal has lasted long enough to be one of a missing right.
-    fn lasts(&mut self, is_refused: bool, now: Duration) -> bool {
-        if !is_refused {
-            self.0 = None;
-            return false;
-        }
-        now >= *self.0.get_or_insert(now) + REFUSAL_LASTS
-    }
-}
-
 impl Sight {
     /// Returns why the pods are not known as they are at a time, or later.
     pub(super) fn problem(&self, since: Duration) -> Problem {
@@ -135,7 +114,6 @@ impl Watch {
     pub(super) async fn follow_pods(&self) {
         let mut version = None;
         let mut may_watch = true;
-        let (mut of_lists, mut of_watches) = (Refusal::default(), Refusal::default());
         loop {
             self.await_work().await;
             let began = self.now();
@@ -143,30 +121,26 @@ impl Watch {
 
             // Without the version of a list, no watch can begin.
             if version.is_none() {
-                let list = self.list_pods().await;
-                if of_lists.lasts(matches!(list, Ok(None)), began) {
-                    return self.lose_right(NO_LIST, Sight::Forbidden);
-                }
-                match list {
+                match self.list_pods().await {
                     Ok(Some(listed)) => {
                         version = Some(listed);
                         self.see(Sight::Listed(began));
                     }
-                    Ok(None) => self.see(Sight::Broken(Reason::from(REFUSED.to_string()))),
+                    Ok(None) => return self.lose_right(NO_LIST, Sight::Forbidden),
                     Err(failure) => self.see(Sight::Broken(failure.reason())),
                 }
             }
 
             if let Some(last) = &mut version {
                 let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
-                if may_watch && of_watches.lasts(matches!(end, End::Forbidden), began) {
-                    may_watch = false;
-                    self.lose_right(NO_WATCH, Sight::Listed(began));
-                }
                 match end {
                     End::Continue => pause = RETRY.saturating_sub(self.now() - began),
                     End::Failed(failure) => self.see(Sight::Broken(failure.reason())),
                     End::List | End::Forbidden => {
+                        if may_watch && matches!(end, End::Forbidden) {
+                            may_watch = false;
+                            self.lose_right(NO_WATCH, Sight::Listed(began));
+                        }
                         self.see(Sight::Listed(began));
                         version = None;
                         pause += PAUSE_PER_POD * self.state().pods.len() as u32;

@@ -5,6 +5,7 @@ mod kubeconfig;
 mod oidc;
 mod renewal;
 mod server_certificate;
+mod starting_server;
 
 #[cfg(test)]
 mod tests;

@@ -9,6 +9,7 @@
 //! ```
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use http::header::AUTHORIZATION;
@@ -18,7 +19,7 @@ use tokio::sync::Mutex;
 use tower::BoxError;
 
 use super::credential::Credential;
-use super::{ConnectError, Source, Target};
+use super::{ConnectError, Source, Target, starting_server};
 
 /// The timeout for one answer of the API.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -28,11 +29,13 @@ pub(super) struct RenewingClient {
     source: Source,
     target: Target,
     login: Mutex<Login>,
+    /// Whether the API has allowed a request. Until then, the user may really have no right at all.
+    was_allowed: AtomicBool,
 }
 
 /// A client with one credential.
 #[derive(Clone)]
-struct Login {
+pub(super) struct Login {
     client: kube::Client,
     credential: Credential,
     number: u64,
@@ -45,18 +48,41 @@ impl RenewingClient {
         let client = target.client(credential.identity.as_ref())?;
         let login = Mutex::new(Login { client, credential, number: 0 });
         let namespace = target.selected.namespace.clone();
-        let renewing = Arc::new(RenewingClient { source, target, login });
+        let renewing =
+            Arc::new(RenewingClient { source, target, login, was_allowed: AtomicBool::new(false) });
         let service = tower::service_fn(move |request| renewing.clone().send(request));
         Ok(kube::Client::new(service, namespace))
     }
 
+    /// Sends a request. If the roles refuse it, makes sure that the API server has read them.
+    async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        let (request, again) = with_copy(request);
+        let answer = self.clone().send_with_login(request).await?;
+        if answer.status().is_success() {
+            self.was_allowed.store(true, Ordering::Relaxed);
+        }
+
+        let Some(again) = again else { return Ok(answer) };
+        if answer.status() != StatusCode::FORBIDDEN || !self.was_allowed.load(Ordering::Relaxed) {
+            return Ok(answer);
+        }
+        let (head, body) = answer.into_parts();
+        let refusal = body.collect_bytes().await?;
+        if !starting_server::is_refusal_by_roles(&refusal) {
+            return Ok(Response::from_parts(head, Body::from(refusal)));
+        }
+
+        let mut login = self.clone().current(None).await?;
+        login.client = self.target.client(login.credential.identity.as_ref()).map_err(in_one_line)?;
+        starting_server::ask_again(&login, again).await
+    }
+
     /// Sends a request. If the API rejects the credential, the request had no effect, so it is sent again
     /// with the next credential.
-    async fn send(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    async fn send_with_login(self: Arc<Self>, request: Request<Body>) -> Result<Response<Body>, BoxError> {
         let login = self.clone().current(None).await?;
-        let (head, body) = request.into_parts();
-        let again = body.try_clone().map(|body| Request::from_parts(head.clone(), body));
-        let answer = login.send(Request::from_parts(head, body)).await?;
+        let (request, again) = with_copy(request);
+        let answer = login.send(request).await?;
         let Some(again) = again.filter(|_| answer.status() == StatusCode::UNAUTHORIZED) else {
             return Ok(answer);
         };
@@ -100,12 +126,19 @@ impl Login {
         refused != Some(self.number) && !self.credential.has_ended()
     }
 
-    async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
+    pub(super) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
         if let Some(header) = &self.credential.header {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
         }
         send_within(TIMEOUT, &self.client, request).await
     }
+}
+
+/// Returns a request, and a copy of it unless its body is a stream.
+fn with_copy(request: Request<Body>) -> (Request<Body>, Option<Request<Body>>) {
+    let (head, body) = request.into_parts();
+    let copy = body.try_clone().map(|body| Request::from_parts(head.clone(), body));
+    (Request::from_parts(head, body), copy)
 }
 
 /// Sends a request and reads the whole answer within a time limit. kube has no timeout for answers, and a control

@@ -11,7 +11,7 @@ clusters: [{name: one, cluster: {server: 'http://127.0.0.1:1'}}]
 contexts: [{name: a, context: {cluster: one}}, {name: b, context: {cluster: gone}}]
 ";
 
-async fn with(text: &str, context: Option<&str>) -> Result<Cluster, ConnectError> {
+pub(super) async fn with(text: &str, context: Option<&str>) -> Result<Cluster, ConnectError> {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("config");
     std::fs::write(&path, text).unwrap();
@@ -75,7 +75,7 @@ async fn an_api_that_is_not_there_is_told_with_its_address() {
 }
 
 /// Returns a listener, and a kubeconfig with its address.
-async fn unsteady() -> (TcpListener, String) {
+pub(super) async fn unsteady() -> (TcpListener, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let text = TWO.replace("127.0.0.1:1", &listener.local_addr().unwrap().to_string());
     (listener, text)
