@@ -25,5 +25,6 @@ pub mod real;
 pub mod script;
 pub mod secret;
 pub mod session;
+pub mod shell_script;
 pub mod syntax;
 pub mod yaml;

@@ -1,3 +1,6 @@
+# shellcheck shell=sh
+# The functions of a persistent shell. They collect the output in the variable `said`, so it is always lines of text.
+# `kup_cat` reads plain files without a new process. If it fails, `said` is as before.
 kup_say() { said="$said$1
 "; }
 kup_run() {

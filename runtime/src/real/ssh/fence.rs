@@ -4,14 +4,14 @@
 
 use super::persistent_shell::RawOutput;
 use crate::port::{Command, ShellError};
+use crate::shell_script::ShellScript;
 
 /// The exit code of a refused command, and its error message, which ends with the name of the file.
 const REFUSED: i32 = 76;
 const MESSAGE: &str = "kup: refused because of ";
 
-/// Compares the numbers, and then runs the command. If the file cannot be written, the command still runs. The explicit
-/// `exit` has the same reason as in `quote::WRAP`.
-const SCRIPT: &str = include_str!("fence.sh").trim_ascii_end();
+/// Compares the numbers, and then runs the command.
+const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("fence.sh"));
 
 /// The number of this process.
 pub(super) struct Fence {
@@ -33,7 +33,7 @@ impl Fence {
         if !command.changes || !command.root {
             return None;
         }
-        let check = ["sh", "-c", SCRIPT, "sh", &self.file, &self.number.to_string()].map(String::from);
+        let check = SCRIPT.argv(&[&self.file, &self.number.to_string()]);
         let argv = check.into_iter().chain(command.argv.iter().cloned()).collect();
         Some(Command { argv, ..command.clone() })
     }

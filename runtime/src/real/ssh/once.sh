@@ -1,3 +1,9 @@
+# shellcheck shell=sh
+# kup_once MARKER COMMAND...: runs the command unless the marker file exists. It first says `new` or `was`.
+# Only the process that creates the marker runs the command: `set -C` lets only one process create it, which writes into it a
+# moment later. The functions `kup_say` and `kup_run` come from collect.sh or print.sh.
+# shellcheck disable=SC2174 # only the last folder must be private
+# shellcheck disable=SC2320 # `made` is the result of the redirection
 kup_once() {
 m=$1; shift
 if [ -e "$m" ]; then IFS= read -r word < "$m"; [ "$word" != none ] || rm -f -- "$m"; fi

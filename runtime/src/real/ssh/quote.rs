@@ -3,11 +3,11 @@
 
 use super::sudo::SudoMarks;
 use crate::port::{Command, OnceOutput, Output, ShellError};
+use crate::shell_script::{ShellScript, code};
 
-/// Runs its arguments and passes on the exit code. The explicit `exit` prevents the shell from replacing
-/// itself with the program. So if a signal kills the program, the exit code is 128 + n, and this does not
-/// look like a lost connection.
-const WRAP: &str = r#""$@"; exit $?"#;
+/// Runs its arguments and passes on the exit code. The scripts of this folder are named `sh`, because their errors are shown as
+/// those of the user's command.
+const WRAP: ShellScript = ShellScript::sh("sh", include_str!("wrap.sh"));
 
 const HAS_NUL: &str = "an argument contains a NUL byte";
 
@@ -153,31 +153,27 @@ impl Invocation {
 
 /// Returns the words of a shell that runs a command at most once.
 fn once_words(marker: String, words: Vec<String>) -> Vec<String> {
-    let script = format!("{PRINT}\n{ONCE}\nkup_once \"$@\"");
+    let script = code(&format!("{PRINT}{ONCE}kup_once \"$@\""));
     ["sh".to_string(), "-c".into(), script, "sh".into(), marker].into_iter().chain(words).collect()
 }
 
 fn line(words: &[String]) -> Result<String, ShellError> {
-    join(["sh", "-c", WRAP, "sh", "env", "LC_ALL=C"].into_iter().chain(words.iter().map(String::as_str)))
+    let wrap = WRAP.argv(&["env", "LC_ALL=C"]);
+    join(wrap.iter().chain(words).map(String::as_str))
 }
 
 fn join<'w>(words: impl Iterator<Item = &'w str>) -> Result<String, ShellError> {
     shlex::try_join(words).or_else(|_| refuse(HAS_NUL))
 }
 
-/// Finds the id of the user. A user who can change the host name is root (0). For others, Linux provides the
-/// id without a new process (proc(5), the second number of `Uid`), and other systems through `id`.
-const USER: &str = r#"if [ -w /proc/sys/kernel/hostname ]; then user=0; else
-while read -r key _ user _; do [ "$key" != Uid: ] || break; done 2> /dev/null < /proc/self/status
-fi"#;
+/// Finds the id of the user on Linux. Other systems provide it through `id`.
+const USER: &str = include_str!("user.sh");
 
 /// Shell functions that print a line, and that run a command.
-const PRINT: &str = r#"kup_say() { echo "$1"; }
-kup_run() { (exec "$@"); }"#;
+const PRINT: &str = include_str!("print.sh");
 
-/// Shell functions that collect the output in a variable. This output is always lines of text. Plain files
-/// are read without a new process.
-const COLLECT: &str = include_str!("collect.sh").trim_ascii_end();
+/// Shell functions that collect the output in a variable.
+const COLLECT: &str = include_str!("collect.sh");
 
 /// Returns the first lines for a persistent shell. From then on, its output is file descriptor 4. The shell
 /// prints the id of its user after [`began`], and the answer to `first`, both in one write. This answer ends
@@ -185,8 +181,9 @@ const COLLECT: &str = include_str!("collect.sh").trim_ascii_end();
 pub(super) fn greeting(mark: &str, first: Option<&Invocation>) -> Result<String, ShellError> {
     let nothing = || Ok(format!("printf '%s\\n{mark} end\\n' \"$said\"; said=\n"));
     let first = first.map_or_else(nothing, |first| first.persistent_line(mark))?;
-    let hello = format!("{USER}\nsaid='{}'${{user:-$(id -u)}}'\n'", began(mark));
-    Ok(format!("exec 4>&1; export LC_ALL=C\n{COLLECT}\n{ONCE}\n{hello}\n{first}"))
+    let definitions = code(&[COLLECT, ONCE, USER].concat());
+    let hello = format!("said='{}'${{user:-$(id -u)}}'\n'", began(mark));
+    Ok(format!("exec 4>&1; export LC_ALL=C\n{definitions}\n{hello}\n{first}"))
 }
 
 /// Returns the text before the first answer of a persistent shell. Everything before this text was printed by
@@ -195,27 +192,25 @@ pub(super) fn began(mark: &str) -> String {
     format!("\n{mark} begin\n")
 }
 
-/// The exit code of a script that reads a file, if the file does not exist.
+/// The exit code of `read.sh` if the file does not exist.
 pub(super) const MISSING: i32 = 66;
 
 /// Returns a command that prints a file.
 pub(super) fn cat(path: &str) -> Result<Command, ShellError> {
-    let script = format!(r#"test -e "$1" || exit {MISSING}; exec cat -- "$1""#);
-    Ok(Command::read(["sh", "-c", &script, "sh", absolute(path)?]).as_root())
+    const READ: ShellScript = ShellScript::sh("sh", include_str!("read.sh"));
+    Ok(Command::read(READ.argv(&[absolute(path)?])).as_root())
 }
 
 /// Returns a command that replaces a file by its standard input.
 pub(super) fn replace(path: &str, content: &[u8], mode: u32) -> Result<Command, ShellError> {
-    let script = r#"umask 077; cat > "$1.kup-new" && chmod -- "$2" "$1.kup-new" && mv -f -- "$1.kup-new" "$1" || { rm -f -- "$1.kup-new"; exit 1; }"#;
+    const REPLACE: ShellScript = ShellScript::sh("sh", include_str!("replace.sh"));
     let mode = format!("{mode:04o}");
-    let command = Command::change(["sh", "-c", script, "sh", absolute(path)?, &mode]);
+    let command = Command::change(REPLACE.argv(&[absolute(path)?, &mode]));
     Ok(Command { stdin: content.to_vec(), ..command })
 }
 
-/// Runs a command unless its marker file exists. The first line of the output says whether it ran. Only the
-/// process that creates the marker file runs the command: `set -C` lets only one process create it, which
-/// writes into it a moment later.
-const ONCE: &str = include_str!("once.sh").trim_ascii_end();
+/// Runs a command unless its marker file exists. The first line of the output says whether it ran.
+const ONCE: &str = include_str!("once.sh");
 
 /// Parses the output of such a command. Returns `None` if the command has not run, neither now nor before.
 pub(super) fn once_output(output: Output) -> Option<OnceOutput> {

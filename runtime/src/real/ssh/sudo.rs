@@ -21,6 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 use super::login_gate::{Attempt, LoginGate};
 use super::persistent_shell::random;
+use crate::shell_script::ShellScript;
 
 /// The passwords for sudo, by the ssh name of a node.
 #[derive(Clone, Debug, Default)]
@@ -116,10 +117,10 @@ impl SudoMarks {
 
     /// Returns the words that run a command as root.
     pub(super) fn around(&self, words: Vec<String>) -> Vec<String> {
-        let script = r#"printf %s%s "$1" "$2" >&2; shift 2; "$@"; exit $?"#;
+        const SCRIPT: ShellScript = ShellScript::sh("sh", include_str!("sudo.sh"));
         let [one, two] = &self.begun;
-        let sudo = ["sudo", "-S", "-p", &self.ask, "--", "sh", "-c", script, "sh", one, two];
-        sudo.into_iter().map(String::from).chain(words).collect()
+        let sudo = ["sudo", "-S", "-p", &self.ask, "--"].map(String::from);
+        sudo.into_iter().chain(SCRIPT.argv(&[one, two])).chain(words).collect()
     }
 
     /// Reads the messages of sudo until it asks for a password, starts the command, or ends. `known` is the
