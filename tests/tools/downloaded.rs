@@ -184,7 +184,7 @@ impl Shell for Machine {
                 };
                 Ok(self.execute(&command.argv.iter().map(moved).collect::<Vec<_>>(), &command.stdin))
             }
-            ["sh", "-c", script, _, images @ ..] if script.contains("crictl pull") => {
+            ["sh", "-c", _, "kup-pull", images @ ..] => {
                 self.put("/pulled", &images.join(" "));
                 Ok(Output::default())
             }

@@ -72,7 +72,7 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
     all.into_iter().map(|(.., id)| id).collect()
 }
 
-/// Pulls images as `for image; do crictl pull "$image" || exit; done` does.
+/// Pulls images as the script `kup-pull` does.
 pub(super) async fn pull_all(process: &Process, images: &[&str]) -> ToolResult {
     let mut stdout = String::new();
     for image in images {

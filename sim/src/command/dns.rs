@@ -1,4 +1,4 @@
-//! A DNS query to the cluster's DNS, sent as a datagram by `bash -c SCRIPT NAME SERVER QUERY`. The script
+//! A DNS query to the cluster's DNS, sent as a datagram by `bash -c CODE kup-dns SERVER QUERY`. The script
 //! writes QUERY to /dev/udp and prints the response with `od`. The answers come from the Services in the
 //! store. There is an answer only if a CoreDNS pod is Ready and kube-proxy works on the node.
 
@@ -12,17 +12,10 @@ use crate::node::process::Process;
 use crate::object::{self, pod};
 use crate::world::World;
 
-/// The path that bash opens to send a datagram.
-const DEVICE: &str = "/dev/udp/";
 /// The DNS suffix of every simulated cluster.
 const DOMAIN: &str = ".svc.cluster.local";
 /// How long the script waits for a response, in milliseconds.
 const TIMEOUT: (u64, u64) = (3000, 3050);
-
-/// Returns whether a script sends a DNS query.
-pub(super) fn is_query(script: &str) -> bool {
-    script.contains(DEVICE)
-}
 
 /// Runs the script. Prints the response of the server, or nothing after a timeout.
 pub(super) async fn ask(process: &Process, server: &str, query: &str) -> ToolResult {
@@ -105,7 +98,7 @@ mod tests {
                     .concat()
             }
         );
-        let words = ["bash", "-c", "exec 3<>/dev/udp/$1/53; ...", "x", server, &query];
+        let words = ["bash", "-c", "", "kup-dns", server, &query];
         cluster.ports().shells.on("cp1").run(&Command::read(words)).await.unwrap().stdout
     }
 

@@ -22,6 +22,7 @@ mod kubectl;
 pub(crate) mod outline;
 mod pod_logs;
 mod rancher;
+mod scripts;
 mod service;
 mod sh;
 mod shell_syntax;
@@ -232,22 +233,8 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 process.busy(20, 60).await?;
                 etcd::tool(process, program, args).await
             }
-            ("bash", ["-c", script, _, server, query]) if dns::is_query(script) => {
-                dns::ask(process, server, query).await
-            }
-            ("sh", ["-c", _, "kup-archive", args @ ..]) => containerd::archive(process, args).await,
-            ("sh", ["-c", script, _, images @ ..]) if script.contains("crictl pull") => {
-                crictl::pull_all(process, images).await
-            }
-            ("sh", ["-c", script, _, path]) if script.starts_with("head -c -32 ") => {
-                Ok(process.on(|n| etcd::hashes(n, path)))
-            }
-            ("sh", ["-c", script]) if script.contains("/var/log/pods/kube-system_etcd-") => {
-                Ok(process.on(etcd::last_error))
-            }
-            ("sh", ["-c", script, _, pod]) if script.starts_with("find /var/log/pods ") => {
-                let now = process.world(|w| w.clock.stamp());
-                Ok(process.on(|n| pod_logs::tail(n, pod, &now)))
+            ("sh" | "bash", ["-c", code, name, args @ ..]) if name.starts_with("kup-") => {
+                scripts::run(process, name, code, args, command).await
             }
             _ if sh::is_shell(program) => Ok(sh::shell(sh::Machine::Node(process), args, command).await?),
             ("curl", _) => curl::curl(process, args, command).await,

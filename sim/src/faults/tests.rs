@@ -333,7 +333,7 @@ fn f19_the_new_etcd_exits_and_kubeadm_restores_the_old_one() {
         let said = "fatal error upgrading local etcd cluster, rolled the state back to pre-upgrade state";
         s.fails("cp1", APPLY, 1, said).await;
         s.world(|w| assert!(w.etcd.is_up("cp1") && w.etcd.members["cp1"].version == "3.5.24"));
-        let search = "sh -c 'grep -hs disallowed /var/log/pods/kube-system_etcd-*/etcd/*.log'";
+        let search = "sh -c CODE kup-etcd-log";
         assert!(s.succeeds("cp1", search).await.contains("custom content in v2store"));
         s.fails("cp2", search, 1, "").await;
     });

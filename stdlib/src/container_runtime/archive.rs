@@ -1,6 +1,8 @@
 //! The releases of a containerd or a crictl that are plain files. Each release has a folder next to the programs, such as
 //! `/usr/local/bin/.kup/containerd-2.3.4`. An installation and its undo both copy from such a folder.
 
+use runtime::shell_script::ShellScript;
+
 use super::installed::{CRICTL, Installed, release_of};
 use super::releases::step_to;
 use crate::host::binary;
@@ -100,7 +102,8 @@ impl<'a> Store<'a> {
 }
 
 fn script(args: &[&str]) -> Command {
-    Command::change(["sh", "-c", include_str!("archive.sh"), "kup-archive"].iter().chain(args).copied())
+    const SCRIPT: ShellScript = ShellScript::sh("kup-archive", include_str!("archive.sh"));
+    Command::change(SCRIPT.argv(args))
 }
 
 /// Returns the address that stands for [`GITHUB`]. A path is a folder on each node.

@@ -7,6 +7,7 @@
 use std::path::PathBuf;
 
 use runtime::port::Encryption;
+use runtime::shell_script::ShellScript;
 
 use crate::components::etcd::cluster::Etcd;
 use crate::components::etcd::member::Member;
@@ -129,8 +130,8 @@ async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u6
 
 /// Checks that a snapshot ends with the SHA-256 hash of its database. This needs no tool of etcd.
 async fn compare_hash(host: &Host, file: &str) -> Result<()> {
-    const SCRIPT: &str = r#"head -c -32 "$1" | sha256sum; tail -c 32 "$1" | od -An -v -tx1"#;
-    let said = host.ask(Command::read(["sh", "-c", SCRIPT, "sh", file]).as_root()).await?;
+    const SCRIPT: ShellScript = ShellScript::sh("kup-snapshot-hash", include_str!("snapshot_hash.sh"));
+    let said = host.ask(Command::read(SCRIPT.argv(&[file])).as_root()).await?;
     let (computed, stored) = said.split_once('\n').unwrap_or_default();
     let stored: String = stored.split_whitespace().collect();
     if !stored.is_empty() && hash::in_line(computed) == stored {

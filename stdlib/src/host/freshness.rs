@@ -83,7 +83,7 @@ mod tests {
              ExecStart={{ path=/usr/bin/app ; argv[]=/usr/bin/app --config=/etc/app.yaml ; }}\n\
              FragmentPath=/lib/app.service\nDropInPaths=\nEnvironmentFiles=/etc/default/app (ignore_errors=yes)\n"
         );
-        let look = format!("sh -c date +%s; cat /proc/uptime; systemctl show app -p {PROPERTIES}");
+        let look = systemd::show_with_times("app", PROPERTIES).argv.join(" ");
         let fixture = Fixture::default().says(&look, &shown).ends(STAT, 1, times, "stat: cannot statx");
         let cx = fixture.step(&[]);
         check(&cx, &Host::of(&cx).unwrap(), "app", &[], "app runs".to_string()).await.unwrap()

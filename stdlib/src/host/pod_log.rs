@@ -2,21 +2,19 @@
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
 use jiff::Timestamp;
+use runtime::shell_script::ShellScript;
 
 use crate::basics::*;
 use crate::host::{Host, cause};
 
-/// Prints the end of each log of a pod, the newest last. The kubelet restarts a container at least every five minutes, so an
-/// older log belongs to another problem.
-const SCRIPT: &str =
-    "find /var/log/pods -path \"*/$1_*.log\" -mmin -10 -exec ls -tr {} + | xargs -r tail -q -n 100";
+const SCRIPT: ShellScript = ShellScript::sh("kup-pod-log", include_str!("pod_log.sh"));
 
 /// Returns the end of the logs of a pod. The log only explains a problem, so errors are ignored.
 pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
     if !host.has_systemd() {
         return String::new();
     }
-    let command = Command::read(["sh", "-c", SCRIPT, "sh", &format!("{namespace}_{pod}")]);
+    let command = Command::read(SCRIPT.argv(&[&format!("{namespace}_{pod}")]));
     host.run(command.as_root()).await.map(|output| output.stdout).unwrap_or_default()
 }
 

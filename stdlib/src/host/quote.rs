@@ -1,5 +1,5 @@
-//! Quotes the values in the short shell scripts that kup writes, for example to save round trips. All other commands are
-//! lists of arguments.
+//! Quotes the values in the lists of commands that kup joins, for example to save round trips. All other commands are lists
+//! of arguments.
 
 use crate::basics::*;
 
@@ -48,8 +48,9 @@ mod tests {
     #[test]
     fn the_name_of_a_unit_stays_one_argument() {
         for unit in WORDS {
-            let show = systemd::show_with_times(unit, "MainPID");
-            let said = output(&format!("systemctl() {{ printf '[%s]' \"$@\"; }}; {}", show.argv[2]));
+            let mut show = systemd::show_with_times(unit, "MainPID").argv;
+            show[2].insert_str(0, "systemctl() { printf '[%s]' \"$@\"; }; ");
+            let said = output(&in_one_shell(&[show], ";").unwrap().argv[2]);
             assert!(said.ends_with(&format!("[show][{unit}][-p][MainPID]")), "{said}");
         }
     }

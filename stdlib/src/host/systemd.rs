@@ -1,11 +1,11 @@
 //! Reads and restarts the systemd units of a host.
 
 use runtime::port::ShellError;
+use runtime::shell_script::ShellScript;
 
 use crate::basics::*;
 use crate::host::binary::exec_words;
 use crate::host::flags::{self, Flags};
-use crate::host::quote::quoted_if_needed;
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure};
 
@@ -15,10 +15,9 @@ pub fn show(unit: &str, properties: &str) -> Command {
 }
 
 /// Returns the command that shows properties of a unit after the clocks of its host, which [`times`] needs.
-pub(crate) fn show_with_times(unit: &str, properties: &'static str) -> Command {
-    let unit = quoted_if_needed(unit);
-    let script = format!("date +%s; cat /proc/uptime; systemctl show {unit} -p {properties}");
-    Command::read(["sh", "-c", &script])
+pub(crate) fn show_with_times(unit: &str, properties: &str) -> Command {
+    const SCRIPT: ShellScript = ShellScript::sh("kup-show-unit", include_str!("show_unit.sh"));
+    Command::read(SCRIPT.argv(&[unit, properties]))
 }
 
 /// Returns a property in the output of `systemctl show`; empty if it is not there.

@@ -86,9 +86,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
 
 /// Records the socket of the runtime, the kubelet if it is a file, and the installer that its unit shows.
 async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
-    let show = "systemctl show kubelet -p ExecStart,FragmentPath,EnvironmentFiles";
-    let script = format!("{show}; {}", runtime_socket::query());
-    let answer = host.run(Command::read(["sh", "-c", &script])).await?;
+    let answer = host.run(runtime_socket::query()).await?;
     node.runtime_socket = runtime_socket::read(host, &answer).await;
 
     let shown = answer.stdout;

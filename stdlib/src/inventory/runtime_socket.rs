@@ -1,5 +1,7 @@
 //! Reads the socket through which the kubelet of a node reaches its container runtime. crictl and ctr must use the same one.
 
+use runtime::shell_script::ShellScript;
+
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::host::{binary, systemd};
 use crate::verb::*;
@@ -20,13 +22,13 @@ const USUAL_FILES: [&str; 8] = [
     "/etc/kubernetes/kubelet.env",
 ];
 
-/// Returns a command line that prints the lines with the socket in the usual files.
-pub(super) fn query() -> String {
-    format!("cat {} | grep 'container-runtime-endpoint\\|{FIELD}'", USUAL_FILES.join(" "))
+/// Returns the command that prints the properties of the kubelet's unit, and the lines with the socket in the usual files.
+pub(super) fn query() -> Command {
+    const SCRIPT: ShellScript = ShellScript::sh("kup-kubelet", include_str!("kubelet.sh"));
+    Command::read(SCRIPT.argv(&USUAL_FILES))
 }
 
-/// Returns the socket, unless it is the one that crictl and ctr use by themselves. `answer` has the properties of the kubelet's
-/// unit and the output of [`query`].
+/// Returns the socket, unless it is the one that crictl and ctr use by themselves. `answer` is the output of [`query`].
 pub(super) async fn read(host: &Host, answer: &Output) -> Option<String> {
     let shown = &answer.stdout;
     let mut files: Vec<&str> = systemd::environment_files(shown).collect();

@@ -1,6 +1,8 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
+use runtime::shell_script::ShellScript;
+
 use crate::api::without_tag;
 use crate::components::configuration::CLUSTER;
 use crate::host::runtimes::{self, Runtime};
@@ -13,7 +15,7 @@ const WHAT: &str = "the download";
 const LIST: [&str; 4] = ["crictl", "images", "-o", "json"];
 
 /// A script that pulls the given images one after another.
-const PULL: &str = r#"for image; do echo "pulls $image"; crictl pull "$image" || exit; done"#;
+const PULL: ShellScript = ShellScript::sh("kup-pull", include_str!("pull.sh"));
 
 /// The approximate size of the images of a minor release.
 const CONTROL_PLANE_SIZE: u64 = 2 << 30;
@@ -75,8 +77,7 @@ impl Action for DownloadImages {
 
 /// Starts to pull images.
 pub(super) async fn pull(cx: &Context, host: &Host, images: Vec<String>) -> Result<Progress> {
-    let script = ["sh", "-c", PULL, "sh"].map(String::from);
-    let command = Command::change(script.into_iter().chain(images));
+    let command = Command::change(PULL.argv(&[]).into_iter().chain(images));
     if cx.long {
         return background::start(cx, host, &command, WHAT).await;
     }

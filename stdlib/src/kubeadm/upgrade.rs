@@ -1,6 +1,7 @@
 //! Shared code of the kubeadm verbs: it reads the versions of a control plane node, and runs kubeadm as a detached command.
 
 use k8s_openapi::api::core::v1::Pod;
+use runtime::shell_script::ShellScript;
 
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
@@ -290,12 +291,12 @@ const ONLY_ETCD: &str = "hash for component etcd ";
 /// Adds the cause from the log of the new etcd, if kubeadm has restored the old one. The kubelet deletes this log about a minute
 /// later.
 async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
-    const SEARCH: &str = "grep -hs 'detected disallowed' /var/log/pods/kube-system_etcd-*/etcd/*.log";
+    const SEARCH: ShellScript = ShellScript::sh("kup-etcd-log", include_str!("etcd_log.sh"));
     let is_unexplained = said.contains("local etcd cluster") && failure.hint.is_empty();
     if !is_unexplained && !said.contains(ONLY_ETCD) {
         return failure;
     }
-    let found = host.run(Command::read(["sh", "-c", SEARCH]).as_root()).await;
+    let found = host.run(Command::read(SEARCH.argv(&[])).as_root()).await;
     let found = found.map(|output| output.stdout).unwrap_or_default();
     if let Some(known) = failure::known(&found) {
         // kubeadm would stop etcd for some minutes again, and fail in the same way.

@@ -207,7 +207,7 @@ mod tests {
 
     /// Returns a step in a cluster with a control plane node, whose kubeadm accepts everything.
     fn with_kubeadm(fixture: Fixture) -> (Fixture, Context) {
-        let script = include_str!("../packages/ask.sh");
+        let script = runtime::shell_script::code(include_str!("../packages/ask.sh"));
         let command = format!("sh -c {script} kup-ask kubeadm kubeadm config validate --config /dev/stdin");
         let fixture = fixture.says(&command, "ok\n");
         let mut cx = fixture.step(&[from()]);

@@ -1,6 +1,7 @@
 //! Finds the leftovers on a host. One command lists kup's folders, and only their files lead to further questions.
 
 use runtime::session::Session;
+use runtime::shell_script::ShellScript;
 
 use super::Leftover;
 use crate::components::etcd::member::STOPPED;
@@ -13,7 +14,7 @@ use crate::verb::*;
 /// How long a host has for its answers.
 const TIMEOUT: Duration = Duration::from_secs(45);
 
-/// The line after the files of each folder. No file can have this name.
+/// The line that `list.sh` prints after the files of each folder. No file can have this name.
 const END: &str = "/";
 
 /// Returns the leftovers on a host, in the order in which kup returns them. There are none on a machine of a provider, or on Windows.
@@ -57,8 +58,8 @@ async fn ask(host: &Host) -> Result<Vec<Leftover>> {
 
 /// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
 async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
-    let script = folders.map(|folder| format!("ls -A {folder}; echo {END}")).join("; ");
-    let output = host.run(Command::read(["sh", "-c", &script]).as_root()).await?;
+    const SCRIPT: ShellScript = ShellScript::sh("kup-list", include_str!("list.sh"));
+    let output = host.run(Command::read(SCRIPT.argv(&folders)).as_root()).await?;
     let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");
     if !output.ok() || output.stderr.lines().any(has_failed) {
         return Err(failure::classify("ls", &output));

@@ -364,7 +364,9 @@ mod tests {
 
     #[tokio::test]
     async fn the_kubelet_must_run_although_the_api_shows_a_ready_node() {
-        const LOOK: &str = "sh -c date +%s; cat /proc/uptime; systemctl show kubelet -p LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
+        let properties =
+            "LoadState,ActiveState,SubState,NRestarts,ExecMainStatus,ActiveEnterTimestampMonotonic";
+        let look = crate::host::systemd::show_with_times("kubelet", properties).argv.join(" ");
         let cluster = cluster();
         let (mut cx, mut handle) = waiting(&cluster, "node").await;
         testing::fixture::node(&mut cx).cgroup = "v2".to_string();
@@ -374,7 +376,7 @@ mod tests {
                 "1795262400\n5000.00 9000.00\nNRestarts=0\nExecMainStatus=1\nLoadState=loaded\n{state}\n\
                  ActiveEnterTimestampMonotonic=1000000000\n"
             );
-            healthy_servers().on("cp1").says(LOOK, &said).ports(Some(&cluster))
+            healthy_servers().on("cp1").says(&look, &said).ports(Some(&cluster))
         };
         let ready = |status: &'static str| {
             change(&cluster, "/api/v1/nodes/cp1", |node| {

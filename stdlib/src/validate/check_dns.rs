@@ -6,14 +6,13 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
+use runtime::shell_script::ShellScript;
 
 use crate::host::everywhere;
 use crate::verb::*;
 
-/// Sends `$2` as one datagram to port 53 of `$1`, and prints the response as hexadecimal digits. Prints nothing if there is no
-/// response within three seconds. The query goes through a file, because it can contain newline characters, and both bash and
-/// `dd` of uutils before 0.6 write line by line.
-const ASK: &str = r#"exec 3<>"/dev/udp/$1/53" && f=$(mktemp) && trap 'rm -f "$f"' EXIT && printf "$2" >"$f" && cat "$f" >&3 && timeout 3 dd bs=4096 count=1 status=none <&3 | od -An -v -tx1"#;
+/// Sends a query to a server, and prints the response.
+const ASK: ShellScript = ShellScript::bash("kup-dns", include_str!("dns.sh"));
 
 /// The name that is resolved. Every cluster has it.
 const NAME: &str = "kubernetes.default.svc";
@@ -99,7 +98,7 @@ enum Answer {
 }
 
 async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
-    let words = ["bash", "-c", ASK, "kup-dns", &server.to_string(), &query.escaped()];
+    let words = ASK.argv(&[&server.to_string(), &query.escaped()]);
     let output = host.run(Command::read(words)).await?;
     if output.code == 127 {
         return Ok(Answer::NoBash);
@@ -232,7 +231,7 @@ mod tests {
         let name = format!("kubernetes.default.svc.{domain}");
         let query = Query { name: &name, v6: false }.escaped();
         let fixture = cluster(Fixture::default().ends(
-            &format!("bash -c {ASK} kup-dns 10.96.0.10 {query}"),
+            &ASK.argv(&["10.96.0.10", &query]).join(" "),
             code,
             stdout,
             stderr,
@@ -293,7 +292,7 @@ mod tests {
     fn the_query_is_one_datagram_even_if_dd_writes_it_in_parts() {
         let server = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         server.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
-        let script = ASK.replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
+        let script = ASK.argv(&[])[2].replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
         let script = format!("dd() {{ command dd bs=13 status=none; }}; {script}");
         let mut bash = std::process::Command::new("bash");
         bash.args(["-c", &script, "kup-dns", "127.0.0.1", &QUERY.escaped()]);

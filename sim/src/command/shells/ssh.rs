@@ -89,10 +89,7 @@ impl SshShell {
 impl Shell for SshShell {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         // Released versions did not send this query of the inventory. It takes no time, so that their runs repeat exactly.
-        if command
-            .argv
-            .last()
-            .is_some_and(|last| last.contains(" -p ExecStart,FragmentPath,EnvironmentFiles;"))
+        if command.argv.get(3).is_some_and(|name| name == "kup-kubelet")
             && let Some(process) = Process::begin(&self.shared, &self.node)
         {
             return run_recorded(&process, command).await.map_err(|_| self.lost("the host is down"));

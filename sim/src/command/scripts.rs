@@ -1,0 +1,49 @@
+//! kup's own scripts, which run as `sh -c CODE NAME ARGUMENTS...`. The simulator knows each one by its name, and
+//! `tests/tools/scripts/` runs their code in real shells. `kup-ask` answers at once, so it is in `run_instant`.
+
+use runtime::port::{Command, Output};
+
+use super::sh::{self, Machine};
+use super::{containerd, crictl, dns, etcd, pod_logs, run_instant};
+use crate::cli::{ToolResult, success};
+use crate::node::process::Process;
+
+/// Runs a script. The simulated shell gets the code of those that only list a few commands.
+pub(super) async fn run(
+    process: &Process,
+    name: &str,
+    code: &str,
+    args: &[&str],
+    command: &Command,
+) -> ToolResult {
+    match (name, args) {
+        ("kup-archive", _) => containerd::archive(process, args).await,
+        ("kup-dns", [server, query]) => dns::ask(process, server, query).await,
+        ("kup-etcd-log", []) => Ok(process.on(etcd::last_error)),
+        ("kup-kubelet", files) => {
+            // The simulated shell has no `$@`.
+            let code = code.replace("\"$@\"", &files.join(" "));
+            Ok(sh::run(Machine::Node(process), &code, &[], command).await?)
+        }
+        ("kup-list", folders) => Ok(list(process, folders, command)),
+        ("kup-pod-log", [pod]) => {
+            let now = process.world(|w| w.clock.stamp());
+            Ok(process.on(|n| pod_logs::tail(n, pod, &now)))
+        }
+        ("kup-pull", images) => crictl::pull_all(process, images).await,
+        ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
+        _ => Ok(sh::run(Machine::Node(process), code, args, command).await?),
+    }
+}
+
+/// Lists the files of each folder, and ends each list with the line `/`.
+fn list(process: &Process, folders: &[&str], command: &Command) -> Output {
+    let mut all = success("");
+    for &folder in folders {
+        let listed = run_instant(process, &["ls", "-A", folder], command).unwrap_or_default();
+        all.stdout.push_str(&listed.stdout);
+        all.stdout.push_str("/\n");
+        all.stderr.push_str(&listed.stderr);
+    }
+    all
+}
