@@ -2,6 +2,7 @@
 //! dependencies in the `Cargo.toml` files, the imports within a crate, and some rules for all files.
 
 mod circles;
+mod scripts;
 mod verbs;
 
 use std::collections::BTreeSet;

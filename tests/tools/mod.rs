@@ -5,7 +5,6 @@
 mod alertmanager;
 mod apply;
 mod apt;
-mod archive;
 mod collector;
 mod dnf;
 mod downloaded;
@@ -24,6 +23,7 @@ mod prometheus;
 mod recorded;
 mod registry;
 mod release_notes;
+mod scripts;
 mod server_certificates;
 mod signer;
 mod treesitter;

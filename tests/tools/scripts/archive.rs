@@ -1,0 +1,41 @@
+//! The script that installs containerd from the archive of a release, with curl and tar.
+
+use super::{script, shells};
+use crate::support::tool;
+use crate::tools::program;
+
+#[test]
+fn an_archive_with_the_right_hash_replaces_the_programs_and_the_old_ones_return() {
+    if program("curl").is_none() {
+        return tool::missing("curl");
+    }
+    let code = script("stdlib/src/container_runtime/archive.sh");
+    for sh in shells() {
+        for name in ["containerd", "ctr", "containerd-stress"] {
+            sh.put_program(&format!("release/bin/{name}"), "new");
+        }
+        for name in ["containerd", "ctr", "runc"] {
+            sh.put_program(&format!("bin/{name}"), "old");
+        }
+        sh.ask("tar -czf a.tar.gz -C release bin && sha256sum a.tar.gz > right && echo 00 > wrong", &[]);
+
+        let address = |name: &str| format!("file://{}", sh.path(name).display());
+        let fetch =
+            |hash: &str| sh.run(&code, &["fetch", "bin/.kup/new", &address("a.tar.gz"), &address(hash)]);
+        for (hash, cause) in [("wrong", "is not the file of its release"), ("missing", "curl: ")] {
+            let refused = fetch(hash);
+            assert!(refused.code != 0 && refused.stderr.contains(cause));
+            assert_eq!(sh.ask("ls -A bin/.kup", &[]), "");
+        }
+        assert_eq!(fetch("right").code, 0);
+
+        let contents = || ["containerd", "ctr", "runc"].map(|name| sh.text(&format!("bin/{name}")));
+        // A second attempt must not keep the new programs as the old ones.
+        for _ in 0..2 {
+            sh.ask(&code, &["put", "bin/.kup/new", "bin", "containerd", "bin/.kup/old"]);
+            assert_eq!(contents(), ["new", "new", "old"]);
+        }
+        sh.ask(&code, &["put", "bin/.kup/old", "bin", "containerd", ""]);
+        assert_eq!(contents(), ["old", "old", "old"]);
+    }
+}
