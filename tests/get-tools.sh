@@ -29,7 +29,7 @@ from_conda() {
   "$conda" create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "${conda_packages[@]}"
 }
 
-debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux iproute2 e2fsprogs jq gpg gpg-agent openssl
+debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux procps iproute2 e2fsprogs jq gpg gpg-agent openssl
   python3 python3-venv neovim tmux prometheus prometheus-alertmanager etcd-server etcd-client
   dnf dnf-plugins-core rpm createrepo-c busybox-static curl docker-registry skopeo ansible-core)
 from_debian() {
