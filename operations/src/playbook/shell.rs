@@ -19,7 +19,7 @@ static ANSWERS: Mutex<BTreeMap<String, Result<(), String>>> = Mutex::new(BTreeMa
 pub(crate) fn check(line: &str) -> Result<(), String> {
     let is_plain = !line.contains(['\'', '"', '`', '(', ')', '{', '}', ';', '&', '|', '<', '>', '\n'])
         && !line.split_whitespace().next().is_some_and(|first| KEYWORDS.contains(&first));
-    if is_plain {
+    if is_plain || is_simple(line) {
         return Ok(());
     }
 
@@ -38,6 +38,48 @@ pub(crate) fn check(line: &str) -> Result<(), String> {
     };
     answers.insert(line.to_string(), answer.clone());
     answer
+}
+
+/// Returns whether a line has only simple commands, with pipes, conditions and files between them. Each shell can parse it.
+fn is_simple(line: &str) -> bool {
+    let Some(line) = without_quotes(line) else { return false };
+    let is_usual = |c: char| c.is_ascii_alphanumeric() || "-_./=:,+%@*~$".contains(c);
+
+    let mut needs_word = true;
+    for token in line.split(' ').filter(|token| !token.is_empty()) {
+        let is_operator = matches!(token, "&&" | "||" | "|" | ">" | ">>" | "<");
+        let is_word = token.chars().all(is_usual);
+        if needs_word && (is_operator || KEYWORDS.contains(&token)) {
+            return false;
+        }
+        if !is_operator && !is_word {
+            return false;
+        }
+        needs_word = is_operator;
+    }
+    !needs_word
+}
+
+/// Replaces each quoted text by a letter. Returns `None` if only a shell can tell where one of them ends.
+fn without_quotes(line: &str) -> Option<String> {
+    let mut bare = String::new();
+    let mut rest = line;
+    while let Some(start) = rest.find(['\'', '"']) {
+        let before = &rest[..start];
+        let quote = &rest[start..start + 1];
+        let (quoted, after) = rest[start + 1..].split_once(quote)?;
+
+        // bash has escapes in `$'...'`.
+        let can_nest = quote == "\"" && quoted.contains(['\\', '`', '(', '{', '[']);
+        if can_nest || before.ends_with('$') {
+            return None;
+        }
+
+        bare.push_str(before);
+        bare.push('x');
+        rest = after;
+    }
+    Some(bare + rest)
 }
 
 /// Returns the answer of a shell, or `None` if it gives none.
@@ -62,4 +104,31 @@ fn ask(shell: &str, line: &str) -> Option<Result<(), String>> {
     let said = String::from_utf8_lossy(&output.stderr);
     let why = said.lines().next()?.splitn(3, ": ").last()?;
     Some(Err(why.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn usual_commands_need_no_shell() {
+        assert!(is_simple("printf '%s\\n' x > n0"));
+        assert!(is_simple(r#"test -f "$HOME/version" && cat "$HOME/version" | grep -q 'a (b'"#));
+    }
+
+    #[test]
+    fn the_shell_can_parse_each_simple_line() {
+        let pieces = ["a", " && ", " > ", "'", "\"", "fi", "\\", " #", "$(", "`", "${"];
+        let mut lines = vec![String::new()];
+        let mut simple = Vec::new();
+        for _ in 0..4 {
+            lines = lines.iter().flat_map(|line| pieces.map(|piece| format!("{line}{piece}"))).collect();
+            simple.extend(lines.iter().filter(|line| is_simple(line)).cloned());
+        }
+
+        assert!(simple.len() > 100, "{simple:?}");
+        for line in simple {
+            assert_eq!(ask("sh", &line), Some(Ok(())), "{line}");
+        }
+    }
 }
