@@ -34,3 +34,7 @@ mod support;
 mod tools;
 mod unusual_hops;
 mod user_settings;
+
+// Many tests simulate a cluster in this process, which is faster with the allocator of kup.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

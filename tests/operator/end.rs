@@ -52,7 +52,7 @@ pub(super) fn inspect(kup: &Kup, first_run: &str, repaired: &[String], goal: Opt
     let environment = Environment::new(&cx, &args).unwrap();
     let simulation = environment.simulation().unwrap();
 
-    sim::runtime().block_on(async {
+    sim::runtime_without_io().block_on(async {
         simulation.connect(&cx, None).await.unwrap();
         let cluster = simulation.started().unwrap();
         let world = lock(&cluster.world);
