@@ -42,8 +42,12 @@ impl PlanView<'_> {
     pub(crate) fn change_request(&self, people: &People) -> String {
         let mut page = Page::default();
         let mut appendix = Page::default();
+
         self.summary(&mut page, people);
         self.open_points(&mut page, &mut appendix);
+        if self.planned.plan.has_work() {
+            self.rehearsal(&mut page);
+        }
         self.impact(&mut page, &mut appendix);
         if self.planned.plan.has_work() {
             self.schedule(&mut page);
@@ -55,26 +59,32 @@ impl PlanView<'_> {
         } else {
             page.paragraph(&sentence(super::nothing(self.planned)));
         }
+
         self.details(&mut appendix);
         format!("{}# Appendix\n\n{}", page.text, appendix.text.trim_end())
     }
 
     fn summary(&self, page: &mut Page, people: &People) {
         let Planned { plan, session, cluster, times, .. } = self.planned;
-        let title =
-            self.upgrade().map_or(plan.title.clone(), |(now, new)| format!("Kubernetes {now} to {new}"));
+        let title = match self.upgrade() {
+            Some((now, new)) => format!("Kubernetes {now} to {new}"),
+            None => plan.title.clone(),
+        };
         page.paragraph(&format!("# {}: {}", literal(&cluster.short()), literal(&title)));
-        self.status().into_iter().for_each(|status| page.paragraph(&format!("Status: {}", prose(status))));
-        let given = |text: &Option<String>| text.as_deref().map_or(BLANK.to_string(), literal);
-        let (rating, reasons) = self.risk();
-        let reasons: Vec<String> = reasons.iter().map(|reason| sentence(reason)).collect();
+        if let Some(status) = self.status() {
+            page.paragraph(&format!("Status: {}", prose(status)));
+        }
+
+        let reason = people.reason.clone().or_else(|| self.end_of_support());
+        let (rating, risks) = self.risk();
+        let risks: Vec<String> = risks.iter().map(|risk| sentence(risk)).collect();
         page.facts(&[
-            ("ticket", given(&people.ticket)),
-            ("owner", given(&people.owner)),
-            ("approver", given(&people.approver)),
-            ("on call", given(&people.on_call)),
-            ("reason", given(&people.reason.clone().or_else(|| self.end_of_support()))),
-            ("risk", format!("**{rating}**. {}", reasons.join(" "))),
+            ("ticket", or_blank(people.ticket.as_deref())),
+            ("owner", or_blank(people.owner.as_deref())),
+            ("approver", or_blank(people.approver.as_deref())),
+            ("on call", or_blank(people.on_call.as_deref())),
+            ("reason", or_blank(reason.as_deref())),
+            ("risk", format!("**{rating}**. {}", risks.join(" "))),
             ("preflight", prose(&self.verdict.text())),
             ("duration", times.as_ref().map(|times| times.with_range()).unwrap_or_default()),
             ("cluster", literal(&cluster.with_size(&session.inventory))),
@@ -88,137 +98,158 @@ impl PlanView<'_> {
 
     /// Returns the usual reason for an upgrade to a new minor version.
     fn end_of_support(&self) -> Option<String> {
-        let (now, _) =
-            self.upgrade().filter(|(now, new)| now.minor() < new.minor() && now.vendor.is_empty())?;
+        let (now, new) = self.upgrade()?;
+        if now.minor() >= new.minor() || !now.vendor.is_empty() {
+            return None;
+        }
+
         let day = stdlib::release::end_of_support(now.minor())?;
         Some(format!("Kubernetes {} gets no security fixes after {day}.", now.minor()))
     }
 
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
-        let Planned { plan, rehearsed, is_rehearsed, .. } = self.planned;
-        let verdict = self.verdict;
-        let blockers = verdict.blockers.iter();
-        let mut points: Vec<String> =
-            blockers.map(|why| format!("**forbids the run** {}", open_point(why, appendix))).collect();
-        let (first, others) =
-            verdict.warnings.split_at(verdict.warnings.partition_point(|why| why.topic < Topic::Check));
-        points.extend(first.iter().map(|why| open_point(why, appendix)));
-        points.extend(impact::single_replicas(self.planned).map(|why| prose(&why.line())));
-        points.extend(plan.accepted.iter().map(|finding| literal(&accepted(finding))));
-        points.extend(laws::notes(plan, &self.request.sources).iter().map(|note| prose(note)));
+        let plan = &self.planned.plan;
+        let warnings = &self.verdict.warnings;
+        let (urgent, others) = warnings.split_at(warnings.partition_point(|why| why.topic < Topic::Check));
 
+        // The board must see each of these.
+        let mut points = Vec::new();
+        for blocker in &self.verdict.blockers {
+            points.push(format!("**forbids the run** {}", open_point(blocker, appendix)));
+        }
+        for warning in urgent {
+            points.push(open_point(warning, appendix));
+        }
+        if let Some(outage) = impact::single_replicas(self.planned) {
+            points.push(prose(&outage.line()));
+        }
+        for finding in &plan.accepted {
+            points.push(literal(&accepted(finding)));
+        }
+        for note in laws::notes(plan, &self.request.sources) {
+            points.push(prose(&note));
+        }
+
+        // The other warnings continue in the appendix.
         let (shown, more) = most_urgent(others, WARNINGS_SHOWN);
         points.extend(shown.iter().map(|why| prose(&why.line())));
-        let more: Vec<String> = more.iter().map(|why| prose(&why.line())).collect();
         if !more.is_empty() {
             points.push(format!("and {} more in the appendix", more.len()));
+            let more: Vec<String> = more.iter().map(|why| prose(&why.line())).collect();
             appendix.heading("More open points");
             appendix.list(&more);
         }
+
         page.heading("Open points");
-        match points.is_empty() {
-            true => page.paragraph("kup has found none."),
-            false => page.list(&points),
+        if points.is_empty() {
+            page.paragraph("kup has found none.");
+        } else {
+            page.list(&points);
         }
-        if !plan.has_work() {
-            return;
-        }
-        let has_findings = verdict.is_blocked() || !rehearsed.warnings.is_empty();
-        let result = match (is_rehearsed, has_findings) {
-            (false, _) => "kup has not rehearsed this plan.",
-            (true, true) => {
-                "kup has rehearsed these steps on a small simulated cluster; the open points have its findings."
-            }
-            (true, false) => "On a small simulated cluster, these steps broke no safety rule.",
+    }
+
+    /// Adds the result of the plan's rehearsal, and the command for a rehearsal with faults.
+    fn rehearsal(&self, page: &mut Page) {
+        let Planned { rehearsed, is_rehearsed, .. } = self.planned;
+        let has_findings = self.verdict.is_blocked() || !rehearsed.warnings.is_empty();
+        let result = if !is_rehearsed {
+            "kup has not rehearsed this plan."
+        } else if has_findings {
+            "kup has rehearsed these steps on a small simulated cluster; the open points have its findings."
+        } else {
+            "On a small simulated cluster, these steps broke no safety rule."
         };
         let notes: String = rehearsed.notes.iter().map(|note| sentence(note) + " ").collect();
         page.paragraph(&format!(
             "**Rehearsal:** {result} {notes}To rehearse on a copy of the cluster, with faults:"
         ));
-        let options =
-            RunOptions { hosts: None, no_cluster: false, approval_codes: false, ..self.args.clone() };
-        page.code(&RunOptions { fault: Vec::new(), seed: None, ..options }.command("rehearse", self.global));
+
+        let options = RunOptions {
+            hosts: None,
+            no_cluster: false,
+            approval_codes: false,
+            fault: Vec::new(),
+            seed: None,
+            ..self.args.clone()
+        };
+        page.code(&options.command("rehearse", self.global));
     }
 
     fn impact(&self, page: &mut Page, appendix: &mut Page) {
         let drains = &self.planned.drains;
-        let table = |page: &mut Page, apps: &[Impact]| {
-            let rows: Vec<[String; 4]> =
-                apps.iter().map(|app| impact::row(app).map(|cell| literal(&cell))).collect();
-            page.table(impact::COLUMNS, &rows);
-        };
+        let all = &drains.applications;
+        let stopping = all.iter().rposition(|app| app.at_worst == 0).map_or(0, |last| last + 1);
+        let (first, more) = all.split_at(stopping.max(APPLICATIONS_SHOWN).min(all.len()));
+
         page.heading("Impact");
-        let stopping =
-            drains.applications.iter().rposition(|app| app.at_worst == 0).map_or(0, |last| last + 1);
-        let (first, more) =
-            drains.applications.split_at(stopping.max(APPLICATIONS_SHOWN).min(drains.applications.len()));
-        let mut notes = interruptions(self.planned);
         if !first.is_empty() {
-            table(page, first);
+            impact_table(page, first);
             page.paragraph(
                 "The last column is the likely time. kup chooses the next node during the run, so tell the owners of an \
                  application the whole time of the change.",
             );
         }
         if !more.is_empty() {
-            notes.insert(0, format!("the appendix has {}", count(more.len(), "more application")));
             appendix.heading("More applications");
-            table(appendix, more);
+            impact_table(appendix, more);
         }
+
+        let mut notes = Vec::new();
+        if !more.is_empty() {
+            notes.push(format!("the appendix has {}", count(more.len(), "more application")));
+        }
+        notes.extend(interruptions(self.planned));
         notes.extend(drains.order.as_ref().map(drain_problems::order_line));
-        match notes.is_empty() {
-            true => page.paragraph("kup knows of no interruption."),
-            false => page.list(&notes.iter().map(|note| sentence(note)).collect::<Vec<String>>()),
+        if notes.is_empty() {
+            page.paragraph("kup knows of no interruption.");
+        } else {
+            page.list(&notes.iter().map(|note| sentence(note)).collect::<Vec<String>>());
         }
     }
 
     fn schedule(&self, page: &mut Page) {
         let Planned { plan, times, cluster, .. } = self.planned;
         let Some(times) = times else { return };
+
         let mut rows = vec![
             ("window", prose(&windows(self.planned))),
             ("duration", times.with_range()),
             ("of this", times.parts().unwrap_or_default()),
-            (
-                "approvals",
-                plan.approval_count()
-                    .map(|asks| format!("the run {asks}, and waits for the answer"))
-                    .unwrap_or_default(),
-            ),
         ];
+        if let Some(asks) = plan.approval_count() {
+            rows.push(("approvals", format!("the run {asks}, and waits for the answer")));
+        }
         if let Some(clock) = &times.in_windows {
+            let at_worst = clock.ends_at_worst.as_deref().unwrap_or("unknown");
             let closes =
                 "kup finishes the nodes that it has begun. The others wait until the window opens again.";
-            rows.extend([
-                ("expected end", clock.ends.clone()),
-                (
-                    "end in the worst case",
-                    clock.ends_at_worst.clone().unwrap_or_else(|| "unknown".to_string()),
-                ),
-                ("if the window closes", closes.to_string()),
-            ]);
-            rows.extend(cluster.simulated.then(|| ("dates", "those of the simulated cluster".to_string())));
+            rows.push(("expected end", clock.ends.clone()));
+            rows.push(("end in the worst case", at_worst.to_string()));
+            rows.push(("if the window closes", closes.to_string()));
+            if cluster.simulated {
+                rows.push(("dates", "those of the simulated cluster".to_string()));
+            }
         }
         page.heading("Schedule");
         page.facts(&rows);
-        let without = times.not_included().map(|text| format!(" {}", sentence(&text))).unwrap_or_default();
-        page.paragraph(&format!("{}{without}", prose(&times.explanation())));
+
+        let mut explanation = prose(&times.explanation());
+        if let Some(text) = times.not_included() {
+            explanation += &format!(" {}", sentence(&text));
+        }
+        page.paragraph(&explanation);
     }
 
     fn procedure(&self, page: &mut Page) {
-        let describe = |kind: node_kinds::NodeKind| {
-            let steps = format!("steps: {}", kind.steps.join("; "));
-            let lines: String =
-                kind.order.iter().chain([&steps]).map(|line| format!("\n  - {}", literal(line))).collect();
-            format!("**{}** {}", kind.name, literal(&kind.nodes)).trim_end().to_string() + &lines
-        };
+        let kinds: Vec<String> = node_kinds::all(self.planned).iter().map(kind_item).collect();
         page.heading("Procedure");
-        page.list(&node_kinds::all(self.planned).into_iter().map(describe).collect::<Vec<String>>());
+        page.list(&kinds);
         if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
             page.paragraph(
                 "`smooth` adds flags to the API servers, which stay after the run: `kup doc control-plane`.",
             );
         }
+
         page.paragraph(&format!(
             "{}. This command runs only the reviewed plan. It refuses if the steps have changed, or if the forecast has become worse. It tolerates two differences. An outage in the table may last twice as long, because chance decides how often a pod moves. And an application with several replicas may always lack one pod, or a quarter of them:",
             self.counts()
@@ -227,15 +258,15 @@ impl PlanView<'_> {
     }
 
     fn when_to_stop(&self, page: &mut Page, people: &People) {
-        let who = people
-            .owner
-            .as_ref()
-            .or(people.on_call.as_ref())
-            .map_or("The owner".to_string(), |name| literal(name));
+        let stops: Vec<String> =
+            safeguards::stops(&self.planned.plan).iter().map(|text| prose(text)).collect();
         page.heading("When to stop");
-        page.list(
-            &safeguards::stops(&self.planned.plan).iter().map(|text| prose(text)).collect::<Vec<String>>(),
-        );
+        page.list(&stops);
+
+        let who = match people.owner.as_ref().or(people.on_call.as_ref()) {
+            Some(name) => literal(name),
+            None => "The owner".to_string(),
+        };
         page.paragraph(&format!(
             "Also pause if an application has fewer ready pods than this request says. {who} then decides whether to continue or to go back."
         ));
@@ -251,11 +282,13 @@ impl PlanView<'_> {
         let Some(backup) = self.afterwards().backup() else {
             return page.paragraph("The run saves no snapshot of etcd on the machine that runs kup.");
         };
+
         page.paragraph(&format!(
             "The run saves etcd in this file, on the machine that runs kup. `{RUN}` is the ID of the run, which `kup runs` shows. \
              The file has all Secrets, but not the data in volumes."
         ));
         page.code(&backup.file);
+
         let warning = "Restore it only if objects of the cluster are lost. The API is down meanwhile, and all later writes are lost";
         match &backup.restore {
             Some(command) => {
@@ -284,6 +317,7 @@ impl PlanView<'_> {
                 None => page.paragraph(&format!("**{when}** There is no way back. {loses}")),
             }
         }
+
         if phases.iter().any(|phase| phase.is_new_run) {
             let extensions = if self.planned.plan.attachments.is_empty() {
                 ""
@@ -296,6 +330,7 @@ impl PlanView<'_> {
             ));
             page.code(&self.global.complete("kup abort --why 'going back'"));
         }
+
         if let Some(replace) = self.afterwards().replacement() {
             page.paragraph(
                 "**If a control plane node is lost.** Do not restart another one. Start its machine again if you can, and enter \
@@ -307,39 +342,55 @@ impl PlanView<'_> {
     }
 
     fn verification(&self, page: &mut Page) {
+        let verifications = safeguards::verifications(&self.planned.plan);
         page.heading("Verification");
-        page.list(
-            &safeguards::verifications(&self.planned.plan)
-                .iter()
-                .map(|text| prose(text))
-                .collect::<Vec<String>>(),
-        );
+        page.list(&verifications.iter().map(|text| prose(text)).collect::<Vec<String>>());
+
         page.paragraph("On the morning after:");
         let mut commands = vec![
             ("it must say `done`, and name no exception", self.global.complete("kup status")),
             ("the record for the ticket", self.global.complete("kup report") + " > report.html"),
         ];
-        commands.extend(
-            self.afterwards()
-                .validation()
-                .map(|command| ("check health, versions, DNS and workloads again", command)),
-        );
+        if let Some(command) = self.afterwards().validation() {
+            commands.push(("check health, versions, DNS and workloads again", command));
+        }
         page.commands(&commands);
     }
 
     fn details(&self, appendix: &mut Page) {
         if let Some(times) = &self.planned.times {
-            let rows = times
-                .stages
-                .iter()
-                .map(|stage| [&stage.name, &stage.nodes, &stage.takes.text()].map(|cell| literal(cell)));
+            let mut rows = Vec::new();
+            for stage in &times.stages {
+                rows.push([literal(&stage.name), literal(&stage.nodes), literal(&stage.takes.text())]);
+            }
             appendix.heading("Stages");
-            appendix.table(["stage", "nodes", "takes"], &rows.collect::<Vec<_>>());
+            appendix.table(["stage", "nodes", "takes"], &rows);
         }
+
         appendix.heading("Steps");
         appendix.paragraph(&format!("The SHA-256 of the plan is {}.", self.planned.hash()));
         appendix.code(&self.steps());
     }
+}
+
+/// Escapes what the author has given, or leaves a place to fill in.
+fn or_blank(text: Option<&str>) -> String {
+    text.map_or(BLANK.to_string(), literal)
+}
+
+fn impact_table(page: &mut Page, apps: &[Impact]) {
+    let rows: Vec<[String; 4]> = apps.iter().map(|app| impact::row(app).map(|cell| literal(&cell))).collect();
+    page.table(impact::COLUMNS, &rows);
+}
+
+/// Describes a kind of node as an item of a list, with its order and its steps below it.
+fn kind_item(kind: &node_kinds::NodeKind) -> String {
+    let mut item = format!("**{}** {}", kind.name, literal(&kind.nodes)).trim_end().to_string();
+    let steps = format!("steps: {}", kind.steps.join("; "));
+    for line in kind.order.iter().chain([&steps]) {
+        item += &format!("\n  - {}", literal(line));
+    }
+    item
 }
 
 /// Describes a warning as an item of a list, with the entries that stand out. The appendix gets all entries, if there are more.
@@ -359,22 +410,40 @@ fn open_point(warning: &Reason, appendix: &mut Page) -> String {
 /// Describes the maintenance windows: for which stages they are, and when they open or close.
 fn windows(planned: &Planned) -> String {
     let now = seconds(planned.session.ports.clock.wall());
-    let mut parts_of: IndexMap<String, IndexSet<String>> = IndexMap::new();
-    for (gate, text) in planned.plan.needed_windows() {
+    let mut stages_of: IndexMap<String, IndexSet<String>> = IndexMap::new();
+    for (gate, window) in planned.plan.needed_windows() {
+        let stages = stages_of.entry(window).or_default();
         let stage = planned.plan.gate_key(gate).split('/').next().unwrap_or_default();
-        parts_of.entry(text).or_default().insert(stage.to_string());
+        if !stage.is_empty() {
+            stages.insert(stage.to_string());
+        }
     }
-    if parts_of.is_empty() {
+    if stages_of.is_empty() {
         return "none, so changes start at once".to_string();
     }
-    let describe = |(text, parts): (String, IndexSet<String>)| {
-        let parts: Vec<String> = parts.into_iter().filter(|stage| !stage.is_empty()).collect();
-        let parts = if parts.is_empty() { String::new() } else { format!(" for {}", parts.join(", ")) };
-        let next = Window::parse(&text).ok().filter(|window| window.at(now).until < i64::MAX).map(|window| {
-            let word = if window.at(now).open { "closes" } else { "opens" };
-            format!(", {word} {}", window.local_time(window.at(now).until))
-        });
-        format!("{text}{parts}{}", next.unwrap_or_default())
-    };
-    parts_of.into_iter().map(describe).collect::<Vec<_>>().join("; ")
+
+    let mut all = Vec::new();
+    for (window, stages) in stages_of {
+        let mut text = window.clone();
+        if !stages.is_empty() {
+            text += &format!(" for {}", Vec::from_iter(stages).join(", "));
+        }
+        if let Some(change) = next_change(&window, now) {
+            text += &format!(", {change}");
+        }
+        all.push(text);
+    }
+    all.join("; ")
+}
+
+/// Returns when a window opens or closes next, if it ever does.
+fn next_change(window: &str, now: i64) -> Option<String> {
+    let window = Window::parse(window).ok()?;
+    let state = window.at(now);
+    if state.until == i64::MAX {
+        return None;
+    }
+
+    let word = if state.open { "closes" } else { "opens" };
+    Some(format!("{word} {}", window.local_time(state.until)))
 }

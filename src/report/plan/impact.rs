@@ -41,10 +41,12 @@ pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
     if all.is_empty() {
         return Vec::new();
     }
+
     let (shown, more) = all.split_at(most.min(all.len()));
     let rows: Vec<[String; 4]> =
         [COLUMNS.map(String::from)].into_iter().chain(shown.iter().map(row)).collect();
     let mut lines: Vec<String> = table(&rows).lines().map(str::to_string).collect();
+
     if !more.is_empty() {
         let down = more.iter().filter(|app| app.at_worst == 0).count();
         let down = if down == 0 { "none".to_string() } else { down.to_string() };
@@ -109,7 +111,6 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
 
 /// Sums up the applications that stop, and counts the others.
 fn of_applications(all: &[Impact]) -> Vec<Headline> {
-    let names = |apps: &[&Impact]| apps.iter().map(|app| app.application.clone()).collect::<Vec<String>>();
     let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|app| app.stays);
     let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
         passing.into_iter().partition(|app| app.at_worst == 0);
@@ -119,15 +120,15 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
     let mut lines = Vec::new();
     if !lasting.is_empty() {
         let text = format!("{} pods even after the run", applications(lasting.len(), "lack"));
-        lines.push(Headline::harm(text, names(&lasting)));
+        lines.push(Headline::harm(text, names_of(&lasting)));
     }
     if let Some(longest) = stopped.iter().map(|app| app.ms).max() {
         let text = format!("{} for up to {}", applications(stopped.len(), "stop"), rounded(longest.max(1)));
-        lines.push(Headline::harm(text, names(&stopped)));
+        lines.push(Headline::harm(text, names_of(&stopped)));
     }
     if !unlucky.is_empty() {
         let text = format!("{} can stop with bad luck", count(unlucky.len(), "application"));
-        lines.push(Headline::harm(text, names(&unlucky)));
+        lines.push(Headline::harm(text, names_of(&unlucky)));
     }
 
     let text = match (lines.is_empty(), weakened.len()) {
@@ -140,6 +141,10 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
     };
     lines.push(Headline::remark(text));
     lines
+}
+
+fn names_of(apps: &[&Impact]) -> Vec<String> {
+    apps.iter().map(|app| app.application.clone()).collect()
 }
 
 /// Sums up the emptyDirs that the drains delete.
@@ -165,13 +170,15 @@ fn applications(number: usize, verb: &str) -> String {
 pub(super) fn single_replicas(planned: &Planned) -> Option<Reason> {
     let single = planned.drains.applications.iter().filter(|app| app.before == 1);
     let names: Vec<String> = single.map(|app| app.application.clone()).collect();
-    let has_no_surge = planned.plan.params.get("surge") == Some(&Value::Bool(false));
-    let surge =
-        if has_no_surge { ". For a Deployment, `--set surge=true` starts the new pod first" } else { "" };
-    (!names.is_empty()).then(|| {
-        Reason::new(Topic::Outage, first_of(&names), "down while the only pod moves")
-            .with_fix(format!("tell the owners, or add a replica{surge}"))
-    })
+    if names.is_empty() {
+        return None;
+    }
+
+    let mut fix = "tell the owners, or add a replica".to_string();
+    if planned.plan.params.get("surge") == Some(&Value::Bool(false)) {
+        fix += ". For a Deployment, `--set surge=true` starts the new pod first";
+    }
+    Some(Reason::new(Topic::Outage, first_of(&names), "down while the only pod moves").with_fix(fix))
 }
 
 /// Returns whether the API does not answer at some time.
@@ -181,60 +188,61 @@ pub(super) fn stops_the_api(planned: &Planned) -> bool {
 
 /// Returns the nodes whose API server may restart.
 fn restarted_servers(planned: &Planned) -> Vec<&str> {
-    let plan = &planned.plan;
-    let inventory = &planned.session.inventory;
-    let is_control_plane = |node: &str| inventory.nodes.get(node).is_some_and(|node| node.control_plane);
-    // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
-    // restarts the API server.
-    nodes_with_step(plan, |step, node| {
-        let ensures = |name| step.ensures.iter().any(|claim| claim.is(name, node));
-        step.effect == Effect::DisruptsNode
-            && is_control_plane(node)
-            && !step.prepares
-            && (ensures(Name::ApiServer) || !ensures(Name::Kubelet))
+    let nodes = &planned.session.inventory.nodes;
+    nodes_with_step(&planned.plan, |step, node| {
+        let is_control_plane = nodes.get(node).is_some_and(|node| node.control_plane);
+        let disrupts = step.effect == Effect::DisruptsNode && !step.prepares;
+        // A drain moves pods, and a restart of the kubelet leaves them running. But a restart of k3s or RKE2 also
+        // restarts the API server.
+        is_control_plane
+            && disrupts
+            && (ensures(step, Name::ApiServer, node) || !ensures(step, Name::Kubelet, node))
     })
+}
+
+fn ensures(step: &Step, name: Name, node: &str) -> bool {
+    step.ensures.iter().any(|claim| claim.is(name, node))
 }
 
 /// Returns one sentence for each kind of interruption. An empty list does not mean that there is none, because kup
 /// does not know what commands do.
 pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
-    let plan = &planned.plan;
-    let inventory = &planned.session.inventory;
-    let empty = nodes_without_pods(&planned.drains);
-    let drained = nodes_with_step(plan, |step, node| {
-        !empty.contains(node) && step.ensures.iter().any(|claim| claim.is(Name::Drained, node))
-    });
-    let servers = restarted_servers(planned);
-    let cluster = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
-    let cluster: IndexSet<&str> = cluster.map(|step| step.action.as_str()).collect();
+    let Planned { plan, session, drains, .. } = planned;
+    let inventory = &session.inventory;
+
     let mut found = Vec::new();
-    if !planned.drains.surged.is_empty() {
-        found.push(format!(
-            "two pods run for a moment instead of one in {}",
-            planned.drains.surged.join(", ")
-        ));
+    if !drains.surged.is_empty() {
+        found.push(format!("two pods run for a moment instead of one in {}", drains.surged.join(", ")));
     }
-    if !planned.drains.starting.is_empty() {
-        let starting = first_of(&planned.drains.starting);
+    if !drains.starting.is_empty() {
+        let starting = first_of(&drains.starting);
         found.push(format!(
             "pods of {starting} are still starting; the forecast assumes that they become Ready"
         ));
     }
-    for gate in &planned.drains.gates {
+    for gate in &drains.gates {
         found.push(format!("gate {gate}"));
     }
+
+    let empty = nodes_without_pods(drains);
+    let drained =
+        nodes_with_step(plan, |step, node| !empty.contains(node) && ensures(step, Name::Drained, node));
     if !drained.is_empty() {
         let again = where_pods_start(inventory);
         found.push(format!("pods on {} stop, and start again {again}", name_or_count(&drained)));
     }
     found.extend(unsafe_moves(plan, inventory));
+
+    let servers = restarted_servers(planned);
     if !servers.is_empty() {
         let alone = outage_of_api(inventory);
         found.push(format!("the API server on {} may stop and start again{alone}", name_or_count(&servers)));
     }
-    if !cluster.is_empty() {
-        let verbs: Vec<&str> = cluster.into_iter().collect();
-        found.push(format!("steps for the whole cluster: {}", verbs.join(", ")));
+
+    let steps = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());
+    let verbs: IndexSet<&str> = steps.map(|step| step.action.as_str()).collect();
+    if !verbs.is_empty() {
+        found.push(format!("steps for the whole cluster: {}", Vec::from_iter(verbs).join(", ")));
     }
     found.extend(changed_settings(plan));
     found
@@ -261,10 +269,9 @@ fn unsafe_moves(plan: &Plan, inventory: &Inventory) -> Vec<String> {
 fn changed_settings(plan: &Plan) -> Vec<String> {
     let mut found = Vec::new();
     for step in &plan.steps {
-        let ensures = |fact: &str| step.ensures.iter().any(|claim| claim.parts() == (fact, "cluster"));
-        let kind = if ensures("configured") {
+        let kind = if ensures_of_cluster(step, "configured") {
             "ClusterConfiguration"
-        } else if ensures("kubelets_configured") {
+        } else if ensures_of_cluster(step, "kubelets_configured") {
             "KubeletConfiguration"
         } else {
             continue;
@@ -279,13 +286,20 @@ fn changed_settings(plan: &Plan) -> Vec<String> {
     found
 }
 
+fn ensures_of_cluster(step: &Step, fact: &str) -> bool {
+    step.ensures.iter().any(|claim| claim.parts() == (fact, "cluster"))
+}
+
 /// Returns the nodes on which such a step has work, in the order of the plan.
 fn nodes_with_step(plan: &Plan, is_meant: impl Fn(&Step, &str) -> bool) -> Vec<&str> {
-    let steps = plan.steps.iter().filter(|step| step.work.is_wanted());
-    let nodes = steps.filter_map(|step| Some((step, step.node.as_deref()?)));
-    let meant: IndexSet<&str> =
-        nodes.filter(|(step, node)| is_meant(step, node)).map(|(_, node)| node).collect();
-    meant.into_iter().collect()
+    let mut nodes = IndexSet::new();
+    for step in &plan.steps {
+        let Some(node) = step.node.as_deref() else { continue };
+        if step.work.is_wanted() && is_meant(step, node) {
+            nodes.insert(node);
+        }
+    }
+    nodes.into_iter().collect()
 }
 
 /// Returns the end of a sentence that says where the pods of a drained node start again.
@@ -300,16 +314,16 @@ fn where_pods_start(inventory: &Inventory) -> &'static str {
 
 /// Returns the end of a sentence that says why the API is down while one server restarts. It is empty if the API stays up.
 fn outage_of_api(inventory: &Inventory) -> &'static str {
-    let members = || inventory.nodes.values().filter(|node| node.etcd);
-    let has_two_members =
-        inventory.excluded.is_empty() && members().count() == 2 && members().any(|node| node.control_plane);
-    match inventory.nodes.values().filter(|node| node.control_plane).count() {
-        1 => "; meanwhile the API does not answer, because there is no other one",
-        _ if has_two_members => {
-            "; meanwhile the API does not answer, because etcd needs both of its two members"
-        }
-        _ => "",
+    if inventory.nodes.values().filter(|node| node.control_plane).count() == 1 {
+        return "; meanwhile the API does not answer, because there is no other one";
     }
+
+    let members: Vec<_> = inventory.nodes.values().filter(|node| node.etcd).collect();
+    let has_two_members = inventory.excluded.is_empty() && members.len() == 2;
+    if has_two_members && members.iter().any(|node| node.control_plane) {
+        return "; meanwhile the API does not answer, because etcd needs both of its two members";
+    }
+    ""
 }
 
 /// The plan names the nodes already, so their number is enough.

@@ -48,11 +48,13 @@ impl Page {
 
     /// Adds a table of names and values, without the empty ones.
     pub(super) fn facts(&mut self, all: &[(&str, String)]) {
-        let rows = all.iter().filter(|(_, value)| !value.is_empty());
-        self.table(
-            ["", ""],
-            &rows.map(|(name, value)| [name.to_string(), value.clone()]).collect::<Vec<_>>(),
-        );
+        let mut rows = Vec::new();
+        for (name, value) in all {
+            if !value.is_empty() {
+                rows.push([name.to_string(), value.clone()]);
+            }
+        }
+        self.table(["", ""], &rows);
     }
 }
 
@@ -60,7 +62,7 @@ impl Page {
 pub(super) fn sentence(text: &str) -> String {
     let mut text = prose(text.trim_end_matches('.')) + ".";
     let is_name = ["kup", "kube", "etcd", "k3s"].iter().any(|name| text.starts_with(name));
-    if let Some(first) = text.get_mut(..1).filter(|_| !is_name) {
+    if !is_name && let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();
     }
     text
@@ -72,9 +74,13 @@ pub(super) fn prose(text: &str) -> String {
     if line.contains("``") || !line.matches('`').count().is_multiple_of(2) {
         return escaped(&line);
     }
-    let part =
-        |(i, part): (usize, &str)| if i.is_multiple_of(2) { escaped(part) } else { format!("`{part}`") };
-    line.split('`').enumerate().map(part).collect()
+
+    let mut text = String::new();
+    for (index, part) in line.split('`').enumerate() {
+        let is_code = !index.is_multiple_of(2);
+        text += &if is_code { format!("`{part}`") } else { escaped(part) };
+    }
+    text
 }
 
 /// Escapes the text of a user, so that Markdown shows each of its characters.

@@ -61,8 +61,8 @@ impl PlanView<'_> {
     pub(crate) fn upgrade(&self) -> Option<(&Version, &Version)> {
         let Some(Value::Version(target)) = self.planned.plan.params.get("target") else { return None };
         let now = self.planned.session.inventory.version.as_ref()?;
-        (now < target && self.planned.plan.steps.iter().any(|step| step.touches_cluster()))
-            .then_some((now, target))
+        let touches_cluster = self.planned.plan.steps.iter().any(|step| step.touches_cluster());
+        if now < target && touches_cluster { Some((now, target)) } else { None }
     }
 
     /// Returns the status of a shipped playbook, such as `experimental. ...`.
@@ -88,8 +88,9 @@ fn with_later_values(text: &str) -> String {
 
 /// Returns why a run would change nothing.
 pub(crate) fn nothing(planned: &Planned) -> &'static str {
-    match planned.plan.steps.is_empty() {
-        true => "nothing to do: the plan has no steps",
-        false => "nothing to change: the work of each step is done or not needed",
+    if planned.plan.steps.is_empty() {
+        "nothing to do: the plan has no steps"
+    } else {
+        "nothing to change: the work of each step is done or not needed"
     }
 }

@@ -3,7 +3,7 @@
 use dsl::program::Kind;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
-use engine::plan::{self, Gate, Plan, ScopeId, Step, StepId, at_a_time};
+use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, StepId, at_a_time};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
 use operations::wording::{count, first_of, with_node_as};
@@ -49,23 +49,21 @@ pub(super) fn all(planned: &Planned) -> Vec<NodeKind> {
     let mut kinds: IndexMap<&'static str, Collected<'_>> = IndexMap::new();
     for id in plan.ids().filter(|id| is_shown(plan, *id)) {
         let node = plan.subject(id).and_then(|node| session.inventory.nodes.get(node));
-        kinds.entry(node.map_or(NO_NODE, kind_of)).or_default().add(
-            plan,
-            id,
-            node.map_or("", |node| &node.name),
-        );
+        let (kind, name) = match node {
+            Some(node) => (kind_of(node), node.name.as_str()),
+            None => (NO_NODE, ""),
+        };
+        kinds.entry(kind).or_default().add(plan, id, name);
     }
     kinds.sort_by_cached_key(|name, _| *name == NO_NODE);
-    let describe = |(name, kind): (&'static str, Collected<'_>)| {
+
+    let mut all = Vec::new();
+    for (name, kind) in kinds {
         let order: IndexSet<String> = kind.eaches.iter().filter_map(|each| kind.order(plan, *each)).collect();
-        NodeKind {
-            name,
-            nodes: kind.nodes(planned),
-            order: order.into_iter().take(3).collect(),
-            steps: kind.steps(),
-        }
-    };
-    kinds.into_iter().map(describe).collect()
+        let order = order.into_iter().take(3).collect();
+        all.push(NodeKind { name, nodes: kind.nodes(planned), order, steps: kind.steps() });
+    }
+    all
 }
 
 /// Returns whether a reviewer needs a step: a change, a wait, or a step of the user.
@@ -98,26 +96,23 @@ pub(super) fn text_of(step: &Step, node: &str) -> String {
 impl<'p> Collected<'p> {
     fn add(&mut self, plan: &'p Plan, id: StepId, node: &'p str) {
         let step = plan.step(id);
-        if step.changes() {
-            let versions = step.args.values().filter_map(|value| match value {
-                Value::Version(version) => Some(version),
-                _ => None,
-            });
-            self.target = versions.chain(self.target).max();
-            let is_download = step.prepares && !step.drains();
-            self.eaches.extend(
-                plan.lane_of(step.scope).and_then(|lane| plan.each_of(lane)).filter(|_| !is_download),
-            );
-        }
-        let text = text_of(step, node);
         self.nodes.insert(node);
+
+        if step.changes() {
+            for value in step.args.values() {
+                if let Value::Version(version) = value {
+                    self.target = Some(version).max(self.target);
+                }
+            }
+            let is_download = step.prepares && !step.drains();
+            if !is_download && let Some(lane) = plan.lane_of(step.scope) {
+                self.eaches.extend(plan.each_of(lane));
+            }
+        }
+
+        let text = text_of(step, node);
         if !self.steps.contains_key(&text) && self.steps.len() < MOST_STEPS {
-            // It follows the earlier steps of its node.
-            let own = self.steps.values().rposition(|same| same.nodes.contains(node));
-            let place = own.map_or(self.steps.len(), |own| own + 1);
-            // It also follows the step that an earlier node has instead, such as `kubeadm upgrade apply`.
-            let is_variant = |(other, _): (&String, _)| other.split(' ').take(2).eq(text.split(' ').take(2));
-            let place = place + usize::from(self.steps.get_index(place).is_some_and(is_variant));
+            let place = self.place_for(&text, node);
             self.steps.shift_insert(place, text.clone(), SameSteps::default());
         }
         match self.steps.get_mut(&text) {
@@ -129,74 +124,125 @@ impl<'p> Collected<'p> {
         }
     }
 
+    /// Returns the place of a new step in the list.
+    fn place_for(&self, text: &str, node: &str) -> usize {
+        // It follows the earlier steps of its node.
+        let last_own = self.steps.values().rposition(|same| same.nodes.contains(node));
+        let place = last_own.map_or(self.steps.len(), |last| last + 1);
+
+        // It also follows the step that an earlier node has instead, such as `kubeadm upgrade apply`.
+        let Some((other, _)) = self.steps.get_index(place) else { return place };
+        let is_variant = other.split(' ').take(2).eq(text.split(' ').take(2));
+        if is_variant { place + 1 } else { place }
+    }
+
     fn steps(&self) -> Vec<String> {
-        let describe = |(text, same): (&String, &SameSteps<'_>)| {
-            let only = match same.nodes.len() {
-                all if all == self.nodes.len() => None,
-                1..=3 => Some(format!("on {}", plan::names(&Vec::from_iter(same.nodes.iter().copied())))),
-                some => Some(format!("on {some} of them")),
-            };
-            let notes: Vec<String> =
-                only.into_iter().chain((!same.is_certain).then(|| "if needed".into())).collect();
-            if notes.is_empty() { text.clone() } else { format!("{text} ({})", notes.join(", ")) }
-        };
-        self.steps.iter().map(describe).chain(self.has_more.then(|| "and more".to_string())).collect()
+        let mut all = Vec::new();
+        for (text, same) in &self.steps {
+            let mut notes = Vec::new();
+            match same.nodes.len() {
+                number if number == self.nodes.len() => {}
+                1..=3 => {
+                    notes.push(format!("on {}", plan::names(&Vec::from_iter(same.nodes.iter().copied()))))
+                }
+                number => notes.push(format!("on {number} of them")),
+            }
+            if !same.is_certain {
+                notes.push("if needed".to_string());
+            }
+            all.push(if notes.is_empty() { text.clone() } else { format!("{text} ({})", notes.join(", ")) });
+        }
+
+        if self.has_more {
+            all.push("and more".to_string());
+        }
+        all
     }
 
     fn nodes(&self, planned: &Planned) -> String {
         let nodes: Vec<&Node> =
             self.nodes.iter().filter_map(|name| planned.session.inventory.nodes.get(*name)).collect();
+
         let mut pools: IndexMap<&str, Vec<&str>> = IndexMap::new();
-        nodes.iter().for_each(|node| pools.entry(node.pool()).or_default().push(&node.name));
+        for node in &nodes {
+            pools.entry(node.pool()).or_default().push(&node.name);
+        }
         let names = match pools.len() {
             0..=4 => pools.values().map(|names| plan::names(names)).collect::<Vec<String>>().join(", "),
             pools => format!("{} nodes in {pools} pools", nodes.len()),
         };
+
         let versions = nodes.iter().filter_map(|node| node.kubelet.as_ref().or(node.server_version()));
         let versions: IndexSet<String> = versions.map(Version::to_string).collect();
-        match self.target.filter(|_| !versions.is_empty()) {
-            Some(target) => format!("{names}, from {} to {target}", Vec::from_iter(versions).join(" and ")),
-            None => names,
+        match self.target {
+            Some(target) if !versions.is_empty() => {
+                format!("{names}, from {} to {target}", Vec::from_iter(versions).join(" and "))
+            }
+            Some(_) | None => names,
         }
     }
 
     /// Describes how the nodes of this kind go through an `each`.
     fn order(&self, plan: &Plan, id: ScopeId) -> Option<String> {
-        let each = plan.lanes(id).filter(|each| each.lanes.len() > 1)?;
-        let is_own = |lane: &ScopeId| plan.node_of(*lane).is_none_or(|node| self.nodes.contains(node));
+        let each = plan.lanes(id)?;
+        if each.lanes.len() <= 1 {
+            return None;
+        }
+
         let mut parts = Vec::new();
         let canaries = &each.lanes[..each.canary.min(each.lanes.len())];
-        if canaries.iter().any(is_own) {
+        if canaries.iter().any(|lane| self.has_lane(plan, *lane)) {
             parts.push(format!("{} first as a canary", count(canaries.len(), "node")));
-            parts.extend((each.soak > 0).then(|| format!("a soak of {}", Value::Duration(each.soak))));
-            parts.extend(plan.approvals.contains_key(&Gate::Scope(id)).then(|| "an approval".to_string()));
+            if each.soak > 0 {
+                parts.push(format!("a soak of {}", Value::Duration(each.soak)));
+            }
+            if plan.approvals.contains_key(&Gate::Scope(id)) {
+                parts.push("an approval".to_string());
+            }
         }
-        let first = each.lanes.iter().find(|lane| is_own(lane));
+        parts.push(self.pace(plan, each));
+
+        let first = each.lanes.iter().find(|lane| self.has_lane(plan, **lane));
         let is_later = first.is_some_and(|first| each.pools.barriers.contains(first));
-        let pools: Vec<_> = each.pools.all.iter().filter(|pool| pool.lanes.iter().any(is_own)).collect();
-        let limited = pools.iter().filter(|pool| pool.limits(each));
-        let mut by_size: IndexMap<String, Vec<String>> = IndexMap::new();
-        limited.for_each(|pool| by_size.entry(at_a_time(&pool.batches)).or_default().push(pool.name.clone()));
-        let limits: Vec<String> =
-            by_size.iter().map(|(size, pools)| format!("{size} in {}", first_of(pools))).collect();
-        parts.push(match pools.as_slice() {
-            _ if limits.is_empty() => at_a_time(&each.batches),
-            [pool] => at_a_time(&pool.batches),
-            _ => format!("{} ({})", at_a_time(&each.batches), limits.join("; ")),
-        });
-        let is_parallel =
-            parts.last().is_some_and(|last| last.starts_with(|first: char| first.is_ascii_digit()));
+        let start = if is_later { "after the others, " } else { "" };
+        let mut text = format!("order: {start}{}", parts.join(", then "));
+        if let Some(question) = each.questions.first() {
+            text += &format!("; asks `{}` before each lane: yes goes last", question.task);
+        }
+        Some(text)
+    }
+
+    /// Describes how many nodes of this kind go at a time, with the limits of their pools.
+    fn pace(&self, plan: &Plan, each: &Lanes) -> String {
+        let mut pools = Vec::new();
+        let mut limited: IndexMap<String, Vec<String>> = IndexMap::new();
+        for pool in &each.pools.all {
+            if !pool.lanes.iter().any(|lane| self.has_lane(plan, *lane)) {
+                continue;
+            }
+            pools.push(pool);
+            if pool.limits(each) {
+                limited.entry(at_a_time(&pool.batches)).or_default().push(pool.name.clone());
+            }
+        }
+
+        let pace = if limited.is_empty() {
+            at_a_time(&each.batches)
+        } else if let [pool] = pools.as_slice() {
+            at_a_time(&pool.batches)
+        } else {
+            let limits: Vec<String> =
+                limited.iter().map(|(size, names)| format!("{size} in {}", first_of(names))).collect();
+            format!("{} ({})", at_a_time(&each.batches), limits.join("; "))
+        };
+
         // Nodes with the same application wait for each other.
-        parts.last_mut().filter(|_| is_parallel).into_iter().for_each(|last| last.insert_str(0, "at most "));
-        let asks = each
-            .questions
-            .first()
-            .map(|question| format!("; asks `{}` before each lane: yes goes last", question.task));
-        let asks = asks.unwrap_or_default();
-        Some(format!(
-            "order: {}{}{asks}",
-            if is_later { "after the others, " } else { "" },
-            parts.join(", then ")
-        ))
+        let is_parallel = pace.starts_with(|first: char| first.is_ascii_digit());
+        if is_parallel { format!("at most {pace}") } else { pace }
+    }
+
+    /// Returns whether a lane is for a node of this kind. A lane without a node counts for each kind.
+    fn has_lane(&self, plan: &Plan, lane: ScopeId) -> bool {
+        plan.node_of(lane).is_none_or(|node| self.nodes.contains(node))
     }
 }

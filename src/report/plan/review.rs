@@ -31,24 +31,8 @@ impl PlanView<'_> {
     /// Returns the title, the verdict and the warnings. The findings that block the run follow on stderr.
     pub(crate) fn verdict_and_warnings(&self, is_whole: bool) -> String {
         let plan = &self.planned.plan;
-        let mut lines = vec![format!("plan: {}", one_line(&plan.title))];
-        lines.extend(self.status().map(printable).map(|status| status.to_string()));
-        let params = plan::params(plan);
-        lines.extend((!params.is_empty()).then(|| format!("  {}", one_line(&params))));
-        lines.extend(self.choices().iter().map(|line| format!("  {}", one_line(line))));
-        lines.push(format!("\n{BOLD}verdict{RESET}: {}{}{RESET}", color(self.verdict), self.verdict.text()));
-        let blockers: IndexSet<String> =
-            self.verdict.blockers.iter().map(|why| one_line(&why.about)).collect();
-        lines.extend(
-            (!blockers.is_empty()).then(|| {
-                format!("  - blocked by {}; the details follow", first_of(&Vec::from_iter(blockers)))
-            }),
-        );
-        if is_whole {
-            // The details on stderr have only the first entries.
-            let entries = self.verdict.blockers.iter().flat_map(|blocker| &blocker.entries);
-            lines.extend(entries.map(|entry| format!("      {}", one_line(&entry.line()))));
-        }
+        let mut lines = self.title_lines();
+        lines.extend(self.verdict_lines(is_whole));
 
         // These have their own lines on stderr.
         let mut warnings = self.verdict.warnings.clone();
@@ -61,10 +45,47 @@ impl PlanView<'_> {
             lines.push(format!("  - {}; `kup plan --steps` shows all", count(more.len(), "more warning")));
         }
 
-        lines.extend(
-            laws::notes(plan, &self.request.sources).iter().map(|note| format!("  - {}", one_line(note))),
-        );
+        for note in laws::notes(plan, &self.request.sources) {
+            lines.push(format!("  - {}", one_line(&note)));
+        }
         lines.join("\n")
+    }
+
+    /// Returns the title, and below it the parameters and the other choices of the user.
+    fn title_lines(&self) -> Vec<String> {
+        let plan = &self.planned.plan;
+        let mut lines = vec![format!("plan: {}", one_line(&plan.title))];
+        if let Some(status) = self.status() {
+            lines.push(printable(status).to_string());
+        }
+
+        let params = plan::params(plan);
+        if !params.is_empty() {
+            lines.push(format!("  {}", one_line(&params)));
+        }
+        for choice in self.choices() {
+            lines.push(format!("  {}", one_line(&choice)));
+        }
+        lines
+    }
+
+    /// Returns the verdict, and what blocks the run.
+    fn verdict_lines(&self, is_whole: bool) -> Vec<String> {
+        let verdict = self.verdict;
+        let mut lines = vec![format!("\n{BOLD}verdict{RESET}: {}{}{RESET}", color(verdict), verdict.text())];
+
+        let blockers: IndexSet<String> = verdict.blockers.iter().map(|why| one_line(&why.about)).collect();
+        if !blockers.is_empty() {
+            lines.push(format!("  - blocked by {}; the details follow", first_of(&Vec::from_iter(blockers))));
+        }
+
+        // The details on stderr have only the first entries.
+        if is_whole {
+            for entry in verdict.blockers.iter().flat_map(|blocker| &blocker.entries) {
+                lines.push(format!("      {}", one_line(&entry.line())));
+            }
+        }
+        lines
     }
 
     /// Returns the rest of the details. With `is_whole`, each step replaces the kinds of nodes.
@@ -74,16 +95,26 @@ impl PlanView<'_> {
             application_lines(&planned.drains.applications, if is_whole { usize::MAX } else { SHOWN });
         impact.extend(interruptions(planned));
         impact.extend(planned.drains.order.as_ref().map(drain_problems::order_line));
-        let mut blocks = Vec::from_iter((!impact.is_empty()).then(|| block("impact", "", &impact)));
+
+        let mut blocks = Vec::new();
+        if !impact.is_empty() {
+            blocks.push(block("impact", "", &impact));
+        }
         blocks.extend(self.duration(is_whole));
-        blocks.extend(planned.plan.has_work().then(|| self.way_back()));
+        if planned.plan.has_work() {
+            blocks.push(self.way_back());
+        }
+
         if is_whole {
             blocks.push(self.steps());
         } else {
             let kinds: Vec<String> =
                 node_kinds::all(planned).iter().map(|kind| node_block(kind, self.list_width())).collect();
-            blocks.extend((!kinds.is_empty()).then(|| kinds.join("\n")));
+            if !kinds.is_empty() {
+                blocks.push(kinds.join("\n"));
+            }
         }
+
         let mut last = stdlib::tables::Tables::in_use().notes();
         last.push(self.counts() + if is_whole { "" } else { "; `kup plan --steps` shows each step" });
         blocks.push(printable(&last.join("\n")).to_string());
@@ -102,32 +133,40 @@ impl PlanView<'_> {
         let mut lines = Vec::new();
         lines.extend(plan::own_values(plan));
         lines.extend(plan.accepted.iter().map(accepted));
-        lines.extend(
-            (!inventory.excluded.is_empty()).then(|| format!("left out: {}", inventory.excluded.join(", "))),
-        );
-        lines.extend((!inventory.only.is_empty()).then(|| format!("only for {}", inventory.only.join(", "))));
+
+        if !inventory.excluded.is_empty() {
+            lines.push(format!("left out: {}", inventory.excluded.join(", ")));
+        }
+        if !inventory.only.is_empty() {
+            lines.push(format!("only for {}", inventory.only.join(", ")));
+        }
+
         let hooks: IndexSet<String> = plan.hooks.iter().map(|hook| format!("on {}", hook.text)).collect();
-        lines.extend((!hooks.is_empty()).then(|| format!("hooks: {}", first_of(&Vec::from_iter(hooks)))));
+        if !hooks.is_empty() {
+            lines.push(format!("hooks: {}", first_of(&Vec::from_iter(hooks))));
+        }
         lines
     }
 
     fn duration(&self, is_whole: bool) -> Option<String> {
         let times = self.planned.times.as_ref()?;
         let mut lines = Vec::from_iter(times.parts());
-        let stages = times.stages.iter().filter(|stage| is_whole || stage.takes.time >= 60_000);
-        let stages: Vec<String> =
-            stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
+
+        let mut stages = Vec::new();
+        for stage in &times.stages {
+            if is_whole || stage.takes.time >= 60_000 {
+                stages.push(format!("{} {}", stage.name, stage.takes.text()));
+            }
+        }
         if stages.len() > 1 {
             lines.extend(wrapped("stages: ", &stages, self.list_width()));
         }
+
         lines.extend(times.not_included());
         lines.extend(times.wait_for_windows());
-        lines.extend(
-            self.planned
-                .plan
-                .approval_count()
-                .map(|asks| format!("the run also waits for approvals: it {asks}")),
-        );
+        if let Some(asks) = self.planned.plan.approval_count() {
+            lines.push(format!("the run also waits for approvals: it {asks}"));
+        }
         lines.extend(if is_whole { Some(times.explanation()) } else { times.measured_by() });
         Some(block("duration", &times.with_range(), &lines))
     }
@@ -145,15 +184,14 @@ impl PlanView<'_> {
                 None => format!("{when}: no way back: {}", phase.loses),
             });
         }
+
         if phases.len() > 1 && self.planned.plan.params.get("way_back") == Some(&Value::Duration(0)) {
             lines.push("with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`".into());
         }
+
         let has_id = self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run);
-        block(
-            "way back",
-            &if has_id { format!("({RUN} is the ID of the run)") } else { String::new() },
-            &lines,
-        )
+        let head = if has_id { format!("({RUN} is the ID of the run)") } else { String::new() };
+        block("way back", &head, &lines)
     }
 
     /// Counts the checks that have passed.
@@ -165,18 +203,21 @@ impl PlanView<'_> {
     /// Counts the steps.
     pub(super) fn counts(&self) -> String {
         let plan = &self.planned.plan;
-        let number =
-            |is_meant: fn(&plan::Step) -> bool| plan.steps.iter().filter(|step| is_meant(step)).count();
-        let mut parts = vec![match (plan.changes(), number(plan::Step::changes)) {
-            (certain, most) if certain == most => count(most, "change"),
-            // During the run, a `when` decides about the others.
-            (certain, most) => format!("{certain} to {most} changes"),
-        }];
-        let done = number(plan::Step::was_done);
+        let certain = plan.changes();
+        let most = plan.steps.iter().filter(|step| step.changes()).count();
+        // During the run, a `when` decides about the changes that are not certain.
+        let mut text =
+            if certain == most { count(most, "change") } else { format!("{certain} to {most} changes") };
+
+        let done = plan.steps.iter().filter(|step| step.was_done()).count();
+        if done > 0 {
+            text += &format!(", {done} done already");
+        }
         let passed = self.passed_checks();
-        parts.extend((done > 0).then(|| format!("{done} done already")));
-        parts.extend((passed > 0).then(|| format!("{} passed", count(passed, "check"))));
-        parts.join(", ")
+        if passed > 0 {
+            text += &format!(", {} passed", count(passed, "check"));
+        }
+        text
     }
 }
 
@@ -203,9 +244,11 @@ pub(super) fn accepted(Accepted { finding, by, why, found }: &Accepted) -> Strin
 
 fn node_block(kind: &NodeKind, width: usize) -> String {
     let steps = wrapped("steps: ", &kind.steps, width);
-    match kind.nodes.is_empty() && kind.order.is_empty() && steps.len() == 1 {
-        true => block(kind.name, &kind.steps.join("; "), &[]),
-        false => block(kind.name, &kind.nodes, &[kind.order.clone(), steps].concat()),
+    let is_one_line = kind.nodes.is_empty() && kind.order.is_empty() && steps.len() == 1;
+    if is_one_line {
+        block(kind.name, &kind.steps.join("; "), &[])
+    } else {
+        block(kind.name, &kind.nodes, &[kind.order.clone(), steps].concat())
     }
 }
 

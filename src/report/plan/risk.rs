@@ -11,62 +11,91 @@ use super::impact::stops_the_api;
 impl PlanView<'_> {
     /// Returns `high`, `medium` or `low`, and the reasons, the worst first.
     pub(super) fn risk(&self) -> (&'static str, Vec<String>) {
-        let Planned { plan, drains, .. } = self.planned;
-        let with_names = |text: &str, names: Vec<String>| {
-            (!names.is_empty()).then(|| format!("{text} {}", first_of(&names)))
-        };
-        let danger = |text: &str, kind: DangerKind, certain: bool| {
-            let all = drains
-                .dangers
-                .iter()
-                .filter(|danger| danger.kind == kind && danger.certain == certain && !danger.accepted);
-            with_names(text, all.map(|danger| danger.application.clone()).collect())
-        };
-        let impact = |text: &str, is_meant: fn(&&Impact) -> bool| {
-            with_names(
-                text,
-                drains.applications.iter().filter(is_meant).map(|app| app.application.clone()).collect(),
-            )
-        };
-        let fact = |is_true: bool, text: &str| is_true.then(|| text.to_string());
-        let has_step = |kind: Kind| plan.steps.iter().any(|step| step.changes() && step.kind == kind);
-        let high = [
-            fact(self.verdict.is_blocked(), "kup refuses to start the run"),
-            fact(has_step(Kind::Restore), "loss of data: all writes to etcd since the snapshot"),
-            danger("loss of data in", DangerKind::DataLoss, true),
-            danger("the run will pause because of", DangerKind::Pause, true),
-            fact(
-                drains.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked),
-                "a drain cannot finish",
-            ),
-            impact("all replicas can stop in", |app| app.at_worst == 0 && app.before > 1),
-            fact(
-                drains.cluster.is_none() && has_step(Kind::Drain),
-                "kup has no forecast for the applications",
-            ),
-        ];
-        let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
-        let medium = [
-            with_names(
-                "accepted loss of data in",
-                accepted.map(|danger| danger.application.clone()).collect(),
-            ),
-            danger("the run can pause because of", DangerKind::Pause, false),
-            impact("the only replica stops in", |app| app.at_worst == 0 && app.before == 1),
-            fact(stops_the_api(self.planned), "the API does not answer while its server restarts"),
-            fact(self.verdict.overrun.is_some(), "the work does not fit into the window"),
-            fact(!plan.ends_of_way_back().is_empty(), "`kup rollback` cannot undo all steps"),
-            fact(has_step(Kind::Command), "kup cannot foresee what your own commands do"),
-            fact(!plan.accepted.is_empty(), "a finding of a check was accepted"),
-            fact(!self.verdict.warnings.is_empty(), "there are open points"),
-        ];
-        let rating = match [&high, &medium[..]].map(|reasons| reasons.iter().any(Option::is_some)) {
-            [true, _] => "high",
-            [false, true] => "medium",
-            [false, false] => {
-                return ("low", vec!["no application stops, and no step ends the way back".into()]);
-            }
-        };
-        (rating, high.into_iter().chain(medium).flatten().collect())
+        let high = self.high_risks();
+        let medium = self.medium_risks();
+
+        if !high.is_empty() {
+            ("high", [high, medium].concat())
+        } else if !medium.is_empty() {
+            ("medium", medium)
+        } else {
+            ("low", vec!["no application stops, and no step ends the way back".into()])
+        }
     }
+
+    fn high_risks(&self) -> Vec<String> {
+        let drains = &self.planned.drains;
+        let mut risks = Vec::new();
+        if self.verdict.is_blocked() {
+            risks.push("kup refuses to start the run".to_string());
+        }
+
+        if self.has_change(Kind::Restore) {
+            risks.push("loss of data: all writes to etcd since the snapshot".to_string());
+        }
+        risks.extend(naming("loss of data in", &self.endangered(DangerKind::DataLoss, true)));
+
+        risks.extend(naming("the run will pause because of", &self.endangered(DangerKind::Pause, true)));
+        if drains.drains.iter().any(|drain| drain.verdict == DrainVerdict::Blocked) {
+            risks.push("a drain cannot finish".to_string());
+        }
+
+        risks.extend(naming("all replicas can stop in", &self.stopping(|app| app.before > 1)));
+        if drains.cluster.is_none() && self.has_change(Kind::Drain) {
+            risks.push("kup has no forecast for the applications".to_string());
+        }
+        risks
+    }
+
+    fn medium_risks(&self) -> Vec<String> {
+        let Planned { plan, drains, .. } = self.planned;
+        let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
+        let accepted: Vec<String> = accepted.map(|danger| danger.application.clone()).collect();
+
+        let mut risks = Vec::new();
+        risks.extend(naming("accepted loss of data in", &accepted));
+        risks.extend(naming("the run can pause because of", &self.endangered(DangerKind::Pause, false)));
+        risks.extend(naming("the only replica stops in", &self.stopping(|app| app.before == 1)));
+
+        let facts = [
+            (stops_the_api(self.planned), "the API does not answer while its server restarts"),
+            (self.verdict.overrun.is_some(), "the work does not fit into the window"),
+            (!plan.ends_of_way_back().is_empty(), "`kup rollback` cannot undo all steps"),
+            (self.has_change(Kind::Command), "kup cannot foresee what your own commands do"),
+            (!plan.accepted.is_empty(), "a finding of a check was accepted"),
+            (!self.verdict.warnings.is_empty(), "there are open points"),
+        ];
+        for (applies, text) in facts {
+            if applies {
+                risks.push(text.to_string());
+            }
+        }
+        risks
+    }
+
+    fn has_change(&self, kind: Kind) -> bool {
+        self.planned.plan.steps.iter().any(|step| step.changes() && step.kind == kind)
+    }
+
+    /// Returns the applications with such a danger, unless the user has accepted it.
+    fn endangered(&self, kind: DangerKind, is_certain: bool) -> Vec<String> {
+        let mut names = Vec::new();
+        for danger in &self.planned.drains.dangers {
+            if danger.kind == kind && danger.certain == is_certain && !danger.accepted {
+                names.push(danger.application.clone());
+            }
+        }
+        names
+    }
+
+    /// Returns those of some applications that can be without a ready pod.
+    fn stopping(&self, is_meant: fn(&Impact) -> bool) -> Vec<String> {
+        let apps = self.planned.drains.applications.iter();
+        apps.filter(|app| app.at_worst == 0 && is_meant(app)).map(|app| app.application.clone()).collect()
+    }
+}
+
+/// Ends a text with the first names. Without names, there is no such risk.
+fn naming(text: &str, names: &[String]) -> Option<String> {
+    if names.is_empty() { None } else { Some(format!("{text} {}", first_of(names))) }
 }

@@ -30,6 +30,7 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
         let node = plan.subject(*id).unwrap_or_default();
         steps_of.entry(node).or_default().insert(text_of(plan.step(*id), node));
     }
+
     let mut nodes_of: IndexMap<Vec<String>, Vec<String>> = IndexMap::new();
     for (node, steps) in steps_of {
         let name = if node.is_empty() { "cluster" } else { node };

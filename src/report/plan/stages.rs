@@ -52,24 +52,20 @@ impl PlanView<'_> {
         }
 
         let plan = &self.planned.plan;
-        let name_of = |scope: ScopeId| match version_of(plan, scope) {
-            Some(version) => one_line(version),
-            None => one_line(&names::stage(plan, scope).unwrap_or_default().replace('_', " ")),
-        };
         let shown = if all.len() > MOST_STAGES { MOST_STAGES - 1 } else { all.len() };
-        let widest = all.keys().take(shown).map(|scope| width_of(&name_of(*scope))).max().unwrap_or(0);
+        let names: Vec<String> = all.keys().map(|scope| row_name(plan, *scope)).collect();
+        let (names, others) = names.split_at(shown);
+        let widest = names.iter().map(|name| width_of(name)).max().unwrap_or(0);
 
         let mut rows = Vec::new();
-        for (scope, changes) in all.iter().take(shown) {
-            let name = name_of(*scope);
-            let text = self.describe(&name, changes, widest + OTHER_COLUMNS);
+        for ((scope, changes), name) in all.iter().zip(names) {
+            let text = self.describe(name, changes, widest + OTHER_COLUMNS);
             rows.push([format!("{BOLD}{name}{RESET}"), text, self.time_of(*scope)]);
         }
         let mut table = self.layout.table("  ", &rows, 1);
 
-        let others: Vec<String> = all.keys().skip(shown).map(|scope| name_of(*scope)).collect();
         if !others.is_empty() {
-            table += &format!("\n  {}", with_names(self.layout, 2, "then ", &others, 1));
+            table += &format!("\n  {}", with_names(self.layout, 2, "then ", others, 1));
         }
         table
     }
@@ -190,6 +186,14 @@ impl NodesInLanes<'_> {
 fn is_major(step: &Step) -> bool {
     let changes_cluster = step.touches_cluster() && !step.only_downloads();
     step.changes() && (changes_cluster || step.is_custom() || Name::Snapshot.is_in(&step.ensures))
+}
+
+/// Returns the name of a stage, or the version of a lane.
+fn row_name(plan: &Plan, scope: ScopeId) -> String {
+    match version_of(plan, scope) {
+        Some(version) => one_line(version),
+        None => one_line(&names::stage(plan, scope).unwrap_or_default().replace('_', " ")),
+    }
 }
 
 /// Returns the version of a scope, if it is a lane for one version of several.

@@ -35,6 +35,13 @@ struct Remark {
     text: String,
 }
 
+impl Remark {
+    /// Returns the remark in at most `most` rows.
+    fn rows(&self, layout: Layout, most: usize) -> Vec<String> {
+        clipped(layout, &format!("{}{} ", label(""), self.mark), &one_line(&self.text), most)
+    }
+}
+
 impl PlanView<'_> {
     /// Returns the summary. Its warnings and notes are shortened, so that it has about `room` rows.
     pub(crate) fn screen(&self, notes: &[String], room: usize) -> String {
@@ -102,9 +109,10 @@ impl PlanView<'_> {
         // `Impact` has the emptyDirs. It also has the outages, and on a single node no advice prevents them.
         let is_single = self.planned.session.inventory.nodes.len() == 1;
         let mut warnings = verdict.warnings.clone();
-        warnings.retain(|warning| {
-            warning.topic != Topic::DataLoss && !(is_single && warning.topic == Topic::Outage)
-        });
+        warnings.retain(|warning| warning.topic != Topic::DataLoss);
+        if is_single {
+            warnings.retain(|warning| warning.topic != Topic::Outage);
+        }
 
         let mut parts = Vec::new();
         let fails_now = !verdict.warnings_about(Topic::FailsNow).is_empty();
@@ -135,13 +143,16 @@ impl PlanView<'_> {
     fn impact_rows(&self) -> Vec<String> {
         let mut rows = Vec::new();
         for Headline { text, names, is_harm } in headlines(self.planned) {
-            let text = if is_harm { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
             // The worst impact gets a second row for its names.
             let (head, most) = if rows.is_empty() { (label("Impact"), 2) } else { (label(""), 1) };
-            let text = match names.is_empty() {
-                true => text,
-                false => with_names(self.layout, LABEL_WIDTH, &format!("{text}: "), &names, most),
-            };
+
+            let mut text = one_line(&text);
+            if is_harm {
+                text = format!("{YELLOW}{text}{RESET}");
+            }
+            if !names.is_empty() {
+                text = with_names(self.layout, LABEL_WIDTH, &format!("{text}: "), &names, most);
+            }
             rows.extend(clipped(self.layout, &head, &text, 3));
         }
         rows
@@ -154,9 +165,11 @@ impl PlanView<'_> {
             let text = format!("{}; not measured yet: ", lines[0]);
             lines[0] = with_names(self.layout, LABEL_WIDTH, &text, &times.unknown, 1);
         }
+
         lines.extend(times.wait_for_windows());
-        let approvals = self.planned.plan.approval_count();
-        lines.extend(approvals.map(|asks| format!("the run also waits for approvals: it {asks}")));
+        if let Some(asks) = self.planned.plan.approval_count() {
+            lines.push(format!("the run also waits for approvals: it {asks}"));
+        }
         vec![self.layout.wrap(&label("Duration"), &lines.join("\n"))]
     }
 
@@ -165,11 +178,11 @@ impl PlanView<'_> {
         let Some((first, later)) = phases.split_first() else { return Vec::new() };
 
         // The time is only of interest if one can make use of it.
-        let is_soon =
-            self.planned.times.as_ref().and_then(|times| times.no_return).is_some_and(|at| at < 60_000);
-        let mut text = match end_of_rollback(&self.planned.plan).filter(|_| is_soon) {
-            Some(end) => format!("`kup rollback` works until {end}"),
-            None => format!("`kup rollback` works {}", first.when),
+        let no_return = self.planned.times.as_ref().and_then(|times| times.no_return);
+        let is_soon = no_return.is_some_and(|at| at < 60_000);
+        let mut text = match end_of_rollback(&self.planned.plan) {
+            Some(end) if is_soon => format!("`kup rollback` works until {end}"),
+            Some(_) | None => format!("`kup rollback` works {}", first.when),
         };
         if !first.loses.is_empty() {
             text += &format!("; {}", first.loses);
@@ -230,33 +243,37 @@ fn remarks(warnings: &[Reason], notes: &[String]) -> Vec<Remark> {
 
 /// Returns remarks in at most `room` rows. Each gets one row, and the more urgent ones get the rows that are left first.
 fn fitted(layout: Layout, remarks: &[Remark], room: usize) -> Vec<String> {
+    // If not all fit, the last place is for the number of the others.
     let places = room.min(MOST_REMARKS);
     let shown = if remarks.len() > places { &remarks[..places - 1] } else { remarks };
     let others = remarks.len() - shown.len();
-    let rows_of = |remark: &Remark, most: usize| {
-        clipped(layout, &format!("{}{} ", label(""), remark.mark), &one_line(&remark.text), most)
-    };
 
-    let wanted: Vec<usize> = shown.iter().map(|remark| rows_of(remark, usize::MAX).len()).collect();
-    let mut given = vec![1; shown.len()];
-    let mut left = room - shown.len() - usize::from(others > 0);
+    let wanted: Vec<usize> = shown.iter().map(|remark| remark.rows(layout, usize::MAX).len()).collect();
+    let given = share_rows(&wanted, room - usize::from(others > 0));
+
+    let mut rows = Vec::new();
+    for (remark, most) in shown.iter().zip(given) {
+        rows.extend(remark.rows(layout, most));
+    }
+    if others > 0 {
+        rows.push(format!("{}  and {others} more", label("")));
+    }
+    rows
+}
+
+/// Gives each text one row, and then one more in each round, until it has what it wants or `room` is used up.
+fn share_rows(wanted: &[usize], room: usize) -> Vec<usize> {
+    let mut given = vec![1; wanted.len()];
+    let mut left = room - wanted.len();
     while left > 0 && given != wanted {
-        for (given, wanted) in given.iter_mut().zip(&wanted) {
+        for (given, wanted) in given.iter_mut().zip(wanted) {
             if left > 0 && *given < *wanted {
                 *given += 1;
                 left -= 1;
             }
         }
     }
-
-    let mut rows = Vec::new();
-    for (remark, most) in shown.iter().zip(given) {
-        rows.extend(rows_of(remark, most));
-    }
-    if others > 0 {
-        rows.push(format!("{}  and {others} more", label("")));
-    }
-    rows
+    given
 }
 
 /// Returns the beginning of a row, up to its text.

@@ -32,10 +32,12 @@ pub(crate) fn verdict_line(verdict: &Verdict) -> String {
 
 /// Returns the color of a verdict.
 pub(super) fn color(verdict: &Verdict) -> &'static str {
-    match verdict.warnings.is_empty() {
-        _ if verdict.is_blocked() || verdict.overrun.is_some() => RED,
-        true => GREEN,
-        false => YELLOW,
+    if verdict.is_blocked() || verdict.overrun.is_some() {
+        RED
+    } else if verdict.warnings.is_empty() {
+        GREEN
+    } else {
+        YELLOW
     }
 }
 
