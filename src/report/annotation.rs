@@ -22,7 +22,10 @@ pub(super) fn level(severity: Severity) -> &'static str {
 
 fn annotation(file: &str, sources: &Sources, d: &Diagnostic) -> String {
     let mut message = d.message.clone();
-    d.hints.iter().for_each(|hint| message.push_str(&format!("\n{hint}")));
+    for hint in &d.hints {
+        message.push_str(&format!("\n{hint}"));
+    }
+
     let title = format!("title={}", property(d.code));
     let at = match d.span {
         None => format!("file={},{title}", property(file)),

@@ -42,12 +42,14 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
     };
     let message = printable(&d.message);
     let mut group = Group::with_title(level.primary_title(message).id(d.code));
+
     if let Some(span) = d.span {
         let Window { text, line, start, end } = Window::around(sources, span);
-        let label = (!d.label.is_empty()).then(|| printable(&d.label));
+        let label = if d.label.is_empty() { None } else { Some(printable(&d.label)) };
         let snippet = Snippet::source(text).line_start(line).path(printable(sources.path(span.file)));
         group = group.element(snippet.annotation(AnnotationKind::Primary.span(start..end).label(label)));
     }
+
     for hint in &d.hints {
         group = group.element(match Hint::parse(hint).about_law {
             Some((name, text)) => Level::NOTE.with_name(name).message(printable(text)),
@@ -55,6 +57,18 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
         });
     }
     Renderer::styled().render(&[group])
+}
+
+/// Returns a part of a text. Each control character becomes exactly one character, so that the underline stays at the right
+/// position.
+fn visible(text: &str, from: usize, to: usize) -> String {
+    let mut out = String::new();
+    for (offset, c) in text[from..to].char_indices() {
+        if !text[from + offset..].starts_with("\r\n") {
+            out.push(if is_unsafe(c) { '\u{fffd}' } else { c });
+        }
+    }
+    out
 }
 
 /// The source lines around a span. For a large file, only these are rendered.
@@ -75,19 +89,22 @@ impl Window {
         let text = sources.text(span.file);
         let start = text.floor_char_boundary(span.start as usize);
         let end = text.floor_char_boundary((span.end as usize).max(start));
-        let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
-        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(Window::REACH)));
+
+        // A long span is cut.
         let shown: usize = text[start..end].split_inclusive('\n').take(Window::LINES).map(str::len).sum();
         let end = text.floor_char_boundary(end.min(start + shown).min(start + Window::REACH));
+
+        // So are the lines before and after it.
+        let line_start = text[..start].rfind('\n').map_or(0, |i| i + 1);
+        let from = line_start.max(text.floor_char_boundary(start.saturating_sub(Window::REACH)));
         let line_end = text[end..].find('\n').map_or(text.len(), |i| end + i);
         let to = line_end.min(text.floor_char_boundary(end + Window::REACH));
-        // Replace each control character with exactly one character, so that the underline stays at the right position.
-        let shown = |until: usize| -> String {
-            let chars =
-                text[from..until].char_indices().filter(|(i, _)| !text[from + i..].starts_with("\r\n"));
-            chars.map(|(_, c)| if is_unsafe(c) { '\u{fffd}' } else { c }).collect()
-        };
-        let line = sources.line_col(span.file, span.start).0;
-        Window { text: shown(to), line, start: shown(start).len(), end: shown(end).len() }
+
+        Window {
+            text: visible(text, from, to),
+            line: sources.line_col(span.file, span.start).0,
+            start: visible(text, from, start).len(),
+            end: visible(text, from, end).len(),
+        }
     }
 }

@@ -76,19 +76,21 @@ impl FailureRows<'_> {
         let room = if self.has_output { usize::MAX } else { MOST_ROWS_OF_CAUSE * self.rows.text_width() };
         for (index, cause) in causes.iter().enumerate() {
             let text = self.rows.layout.shorten(&one_line(cause), room);
+            let arrow = if index == 0 { "" } else { "<- " };
             let color = if index + 1 == causes.len() { RED } else { "" };
-            lines
-                .push(self.rows.below(if index == 0 { "" } else { "<- " }, &format!("{color}{text}{RESET}")));
+            lines.push(self.rows.below(arrow, &format!("{color}{text}{RESET}")));
         }
 
         // kup knows the decisive line of its own tools, but not that of a user's command.
         let output: Vec<&str> =
             failed.failure.output.lines().filter(|line| !line.trim().is_empty()).collect();
         let is_custom = matches!(self.scheduler.plan().step(step).kind, Kind::Command | Kind::Query);
-        let shown = match (self.has_output, is_custom && output.len() > 1) {
-            (true, _) => output.len(),
-            (false, true) => output.len().min(LINES_OF_COMMAND),
-            (false, false) => 0,
+        let shown = if self.has_output {
+            output.len()
+        } else if is_custom && output.len() > 1 {
+            output.len().min(LINES_OF_COMMAND)
+        } else {
+            0
         };
         for line in &output[output.len() - shown..] {
             let line = self.rows.layout.shorten(printable(line).trim(), room);
@@ -181,11 +183,17 @@ fn describe(saved: &RunRecord, step: StepId, failed: &FailedAttempt, output: &st
     let name = one_line(&step_name(saved.plan(), step));
     let chain = cause::chain(&failed.failure);
     let last = format!("<- {}", root_cause(&failed.failure));
+
     // The last cause gets its own line, so that a reader finds it.
     let start = chain.strip_suffix(&last);
     let mut lines = vec![format!("  {RED}✗{RESET} {name} {how}: {}", one_line(start.unwrap_or(&chain)))];
-    lines.extend(start.map(|_| format!("      {RED}{}{RESET}", one_line(&last))));
-    lines.extend(output.lines().map(|line| format!("      {DIM}{}{RESET}", printable(line))));
+    if start.is_some() {
+        lines.push(format!("      {RED}{}{RESET}", one_line(&last)));
+    }
+
+    for line in output.lines() {
+        lines.push(format!("      {DIM}{}{RESET}", printable(line)));
+    }
     let hint = failed.hint(saved.state());
     if !hint.is_empty() {
         lines.push(format!("      {CYAN}hint{RESET}: {}", one_line(hint)));

@@ -2,35 +2,40 @@
 
 use jiff::tz::TimeZone;
 use operations::fleet::Progress;
-use operations::fleet::progress::{ClusterLine, WaveLine, word};
+use operations::fleet::progress::{ClusterLine, word};
+
+/// Returns the further labels and the value of a gauge, if a cluster has one.
+type Sample = fn(&ClusterLine) -> Option<(String, i64)>;
+
+/// The gauges of a cluster, each with its name and its help.
+const CLUSTER_GAUGES: [(&str, &str, Sample); 4] = [
+    ("cluster_state", "The state of a cluster.", state),
+    ("cluster_info", "The oldest version in a cluster, and its target.", info),
+    ("cluster_behind", "1 if a cluster is older than its target.", behind),
+    ("cluster_behind_since_timestamp_seconds", "The day of the first release that a cluster lacks.", since),
+];
 
 /// Returns the metrics. Names and versions have no characters that a label must escape.
 pub(crate) fn metrics(fleet: &str, progress: &Progress) -> String {
-    let mut text = String::new();
-    let mut gauge = |name: &str, help: &str, samples: Vec<(String, i64)>| {
-        text += &format!("# HELP kup_fleet_{name} {help}\n# TYPE kup_fleet_{name} gauge\n");
-        for (labels, value) in samples {
-            text += &format!("kup_fleet_{name}{{fleet=\"{fleet}\",{labels}}} {value}\n");
+    let mut lines = vec![heading("wave_state", "The state of a wave.")];
+    for wave in &progress.waves {
+        let labels = format!("fleet=\"{fleet}\",wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state));
+        lines.push(format!("kup_fleet_wave_state{{{labels}}} 1"));
+    }
+
+    for (name, help, sample) in CLUSTER_GAUGES {
+        lines.push(heading(name, help));
+        for line in progress.clusters() {
+            let Some((own_labels, value)) = sample(line) else { continue };
+            let labels = format!("fleet=\"{fleet}\",wave=\"{}\",cluster=\"{}\"", line.wave, line.cluster);
+            lines.push(format!("kup_fleet_{name}{{{labels}{own_labels}}} {value}"));
         }
-    };
-    let of_clusters = |sample: fn(&ClusterLine) -> Option<(String, i64)>| {
-        let named = |line: &ClusterLine| {
-            let (labels, value) = sample(line)?;
-            Some((format!("wave=\"{}\",cluster=\"{}\"{labels}", line.wave, line.cluster), value))
-        };
-        progress.clusters().filter_map(named).collect()
-    };
-    let of_wave = |wave: &WaveLine| (format!("wave=\"{}\",state=\"{}\"", wave.wave, word(wave.state)), 1);
-    gauge("wave_state", "The state of a wave.", progress.waves.iter().map(of_wave).collect());
-    gauge("cluster_state", "The state of a cluster.", of_clusters(state));
-    gauge("cluster_info", "The oldest version in a cluster, and its target.", of_clusters(info));
-    gauge("cluster_behind", "1 if a cluster is older than its target.", of_clusters(behind));
-    gauge(
-        "cluster_behind_since_timestamp_seconds",
-        "The day of the first release that a cluster lacks.",
-        of_clusters(since),
-    );
-    text.trim_end().to_string()
+    }
+    lines.join("\n")
+}
+
+fn heading(name: &str, help: &str) -> String {
+    format!("# HELP kup_fleet_{name} {help}\n# TYPE kup_fleet_{name} gauge")
 }
 
 fn state(line: &ClusterLine) -> Option<(String, i64)> {

@@ -77,39 +77,44 @@ pub(super) struct WorkloadLine {
 impl HarmLine {
     /// Returns the harm of a run, with at most so many workloads. Returns `None` if the run has measured nothing.
     pub(crate) fn of(plan: &Plan, run: &RunSummary, most_workloads: usize) -> Option<HarmLine> {
-        let harm: &Harm = Some(&run.harm).filter(|harm| !harm.periods.is_empty())?;
+        let harm = &run.harm;
         let settings = plan.applications.as_ref()?;
-        let address =
-            |(name, Outages { failed, measured, not_measured, longest }): (&str, Outages)| AddressLine {
-                address: name.to_string(),
-                failed: (measured > 0).then_some(failed),
-                measured,
-                not_measured,
-                longest: longest.map_or(0, |(_, length)| length),
-                during: longest.map(|(from, _)| running_at(plan, run, from)).unwrap_or_default(),
-                budget: if name == API { settings.api_harm } else { settings.harm },
-            };
-        let workload = |(name, Lowest { ready, before, from, lasted }): (&str, Lowest)| WorkloadLine {
-            workload: name.to_string(),
-            lowest: ready,
-            before,
-            lasted,
-            during: running_at(plan, run, from),
-            drains: drains_at(plan, run, name, from),
-            still: harm.missing(name).is_some_and(|now| now.ready == ready),
-            now: harm.missing(name),
-            is_repeated: harm.periods[name]
-                .iter()
-                .any(|period| period.from > from && period.state == Reading::Low { ready, before }),
-        };
+        if harm.periods.is_empty() {
+            return None;
+        }
+
+        let mut addresses = Vec::new();
+        for (name, outages) in harm.outages() {
+            let budget = if name == API { settings.api_harm } else { settings.harm };
+            addresses.push(AddressLine::new(plan, run, name, outages, budget));
+        }
+
+        let mut workloads = Vec::new();
+        for (name, lowest) in harm.lowest().into_iter().take(most_workloads) {
+            workloads.push(WorkloadLine::new(plan, run, name, lowest));
+        }
+
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
-            addresses: harm.outages().map(address).collect(),
-            workloads: harm.lowest().into_iter().take(most_workloads).map(workload).collect(),
+            addresses,
+            workloads,
             workloads_measured: sight.measured,
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
         })
+    }
+
+    /// Describes how well kup has seen the workloads, unless their own rows say enough.
+    fn sight(&self) -> Option<String> {
+        if self.workloads_measured == 0 {
+            Some("not measured".to_string())
+        } else if self.workloads_not_measured >= SHORTEST_GAP {
+            Some(format!("not measured for {}", took(self.workloads_not_measured)))
+        } else if self.workloads.is_empty() {
+            Some("none has lacked a ready pod".to_string())
+        } else {
+            None
+        }
     }
 
     /// Returns a name and a sentence for each address and workload, and for what was not measured. What is missing now comes first.
@@ -121,12 +126,9 @@ impl HarmLine {
         rows.extend(self.addresses.iter().map(|line| (line.address.clone(), line.text())));
         rows.extend(recovered.iter().map(|line| (line.workload.clone(), line.text())));
 
-        let sight = match (self.workloads_measured, self.workloads_not_measured) {
-            (0, _) => Some("not measured".to_string()),
-            (_, unseen @ SHORTEST_GAP..) => Some(format!("not measured for {}", took(unseen))),
-            _ => self.workloads.is_empty().then(|| "none has lacked a ready pod".to_string()),
-        };
-        rows.extend(sight.map(|text| (WORKLOADS.to_string(), text)));
+        if let Some(text) = self.sight() {
+            rows.push((WORKLOADS.to_string(), text));
+        }
         if self.gaps > 0 {
             rows.push((
                 "not measured".to_string(),
@@ -138,20 +140,54 @@ impl HarmLine {
 }
 
 impl AddressLine {
+    fn new(plan: &Plan, run: &RunSummary, name: &str, outages: Outages, budget: Option<u64>) -> AddressLine {
+        let Outages { failed, measured, not_measured, longest } = outages;
+        AddressLine {
+            address: name.to_string(),
+            failed: if measured > 0 { Some(failed) } else { None },
+            measured,
+            not_measured,
+            longest: longest.map_or(0, |(_, length)| length),
+            during: longest.map(|(from, _)| running_at(plan, run, from)).unwrap_or_default(),
+            budget,
+        }
+    }
+
     fn text(&self) -> String {
         let Some(failed) = self.failed else { return "not measured".to_string() };
+
         let mut parts = vec![format!("{} of {} failed", took(failed), took(self.measured))];
-        parts.extend((failed > 0).then(|| format!("longest {}{}", took(self.longest), during(&self.during))));
-        parts.extend(
-            (self.not_measured >= SHORTEST_GAP)
-                .then(|| format!("not measured for {}", took(self.not_measured))),
-        );
-        parts.extend(self.budget.map(|budget| format!("budget {}", took(budget))));
+        if failed > 0 {
+            parts.push(format!("longest {}{}", took(self.longest), during(&self.during)));
+        }
+        if self.not_measured >= SHORTEST_GAP {
+            parts.push(format!("not measured for {}", took(self.not_measured)));
+        }
+        if let Some(budget) = self.budget {
+            parts.push(format!("budget {}", took(budget)));
+        }
         parts.join(", ")
     }
 }
 
 impl WorkloadLine {
+    fn new(plan: &Plan, run: &RunSummary, name: &str, lowest: Lowest) -> WorkloadLine {
+        let Lowest { ready, before, from, lasted } = lowest;
+        let now = run.harm.missing(name);
+        let mut later = run.harm.periods[name].iter().filter(|period| period.from > from);
+        WorkloadLine {
+            workload: name.to_string(),
+            lowest: ready,
+            before,
+            lasted,
+            during: running_at(plan, run, from),
+            drains: drains_at(plan, run, name, from),
+            still: now.as_ref().is_some_and(|now| now.ready == ready),
+            now,
+            is_repeated: later.any(|period| period.state == Reading::Low { ready, before }),
+        }
+    }
+
     fn text(&self) -> String {
         let first = if self.is_repeated { "first " } else { "" };
         let cause = match self.drains.as_slice() {
@@ -161,6 +197,7 @@ impl WorkloadLine {
         };
         let lowest =
             format!("lowest {} of {} ready, for {}{cause}", self.lowest, self.before, took(self.lasted));
+
         match self.now {
             None => lowest,
             Some(_) if self.still && !self.is_repeated => format!("not recovered yet: {lowest}"),
@@ -181,14 +218,17 @@ fn during(steps: &[String]) -> String {
 
 /// Returns the steps that were running or being undone at a time.
 fn steps_at<'p>(plan: &'p Plan, run: &RunSummary, at: u64) -> Vec<&'p Step> {
-    let steps = run.steps.iter().filter(|(_, step)| {
-        let mut periods = step
+    let mut steps = Vec::new();
+    for (id, step) in &run.steps {
+        let mut work = step
             .periods
             .iter()
             .filter(|period| matches!(period.activity, Activity::Running | Activity::Undoing));
-        periods.any(|period| period.from <= at && period.to.is_none_or(|to| at <= to))
-    });
-    steps.map(|(id, _)| plan.step(*id)).collect()
+        if work.any(|period| period.from <= at && period.to.is_none_or(|to| at <= to)) {
+            steps.push(plan.step(*id));
+        }
+    }
+    steps
 }
 
 /// Returns the nodes whose drains were taking pods of a workload at a time.
@@ -214,9 +254,13 @@ pub(crate) fn harm_lines(plan: &Plan, run: &RunSummary) -> Vec<String> {
         let place = harm.addresses.len() + harm.workloads.len();
         rows.insert(place, (count(more, "more workload"), "`kup report` has them".to_string()));
     }
+
     let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0);
-    let lines = rows.iter().map(|(name, text)| format!("  {:<width$}  {}", one_line(name), one_line(text)));
-    ["harm:".to_string()].into_iter().chain(lines).collect()
+    let mut lines = vec!["harm:".to_string()];
+    for (name, text) in &rows {
+        lines.push(format!("  {:<width$}  {}", one_line(name), one_line(text)));
+    }
+    lines
 }
 
 /// Returns `NAMESPACE/NAME` for `NAMESPACE/KIND/NAME`, as people call a workload.
@@ -253,8 +297,13 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     sentences.extend(address_sentences(harm, is_over));
 
     // The first sentence has those that are still down.
-    let is_down = |name: &str| harm.missing(name).is_some_and(|now| now.ready == 0);
-    let stopped: Vec<_> = lowest.iter().filter(|(name, low)| low.ready == 0 && !is_down(name)).collect();
+    let mut stopped = Vec::new();
+    for (name, low) in &lowest {
+        let is_still_down = harm.missing(name).is_some_and(|now| now.ready == 0);
+        if low.ready == 0 && !is_still_down {
+            stopped.push((name, low));
+        }
+    }
     if let Some((name, longest)) = stopped.iter().max_by_key(|(_, low)| low.lasted) {
         let which = if stopped.len() == 1 { "" } else { ", the longest" };
         let earlier = if is_over { "" } else { "Earlier, " };
@@ -304,22 +353,26 @@ fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     sentences
 }
 
+/// Returns whether a reading is an outage. If kup cannot see the workloads, they can still be up.
+fn is_down(name: &str, state: Reading) -> bool {
+    match state {
+        Reading::Failed => name != WORKLOADS,
+        Reading::Low { ready, .. } | Reading::Short { ready, .. } => ready == 0,
+        Reading::Ok | Reading::NotMeasured => false,
+    }
+}
+
 /// Says in a few words whether something is down now. Returns `None` if the run measures nothing.
 pub(crate) fn harm_now(harm: &Harm) -> Option<String> {
     let mut down = Vec::new();
     let mut has_been_down = false;
     let mut is_measured = false;
     for (name, periods) in &harm.periods {
-        let is_down = |state: Reading| match state {
-            Reading::Failed => name != WORKLOADS,
-            Reading::Low { ready, .. } | Reading::Short { ready, .. } => ready == 0,
-            Reading::Ok | Reading::NotMeasured => false,
-        };
-        has_been_down |= periods.iter().any(|period| is_down(period.state));
+        has_been_down |= periods.iter().any(|period| is_down(name, period.state));
 
         let Some(now) = periods.last().filter(|last| last.to.is_none()) else { continue };
         is_measured |= now.state != Reading::NotMeasured;
-        if is_down(now.state) {
+        if is_down(name, now.state) {
             down.push(name.as_str());
         }
     }

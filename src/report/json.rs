@@ -232,19 +232,20 @@ struct StepLine {
 /// Returns the line for a plan with its failed preflight checks, its broken laws and its estimated times.
 pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict) -> String {
     let Planned { plan, blockers, fails_now, violations, session, .. } = planned;
-    let failed = |(id, failure): &(StepId, Failure)| Blocker {
-        step: plan.step(*id).key.clone(),
-        text: plan.step(*id).text.clone(),
-        message: failure.message.clone(),
-        hint: failure.hint.clone(),
-        findings: failure.findings.iter().map(FindingLine::from).collect(),
-    };
-    let allowed = |(law, why): (&str, &str)| AllowedLine { law: law.to_string(), why: why.to_string() };
-    let questions = plan.needed_approvals().into_iter();
-    let questions =
-        questions.map(|(gate, question)| Question { gate: plan.gate_key(gate).to_string(), question });
-    let windows = plan.needed_windows().into_iter();
-    let windows = windows.map(|(gate, window)| Waits { gate: plan.gate_key(gate).to_string(), window });
+
+    let mut allowed = Vec::new();
+    for (law, why) in laws::allowed(plan) {
+        allowed.push(AllowedLine { law: law.to_string(), why: why.to_string() });
+    }
+    let mut questions = Vec::new();
+    for (gate, question) in plan.needed_approvals() {
+        questions.push(Question { gate: plan.gate_key(gate).to_string(), question });
+    }
+    let mut windows = Vec::new();
+    for (gate, window) in plan.needed_windows() {
+        windows.push(Waits { gate: plan.gate_key(gate).to_string(), window });
+    }
+
     let fields = PlanLine {
         title: plan.title.clone(),
         cluster: planned.cluster.clone(),
@@ -253,17 +254,17 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
         origins: plan.origins.clone(),
         wanted: plan.steps.iter().filter(|s| s.work.is_wanted()).count(),
         maybe: plan.steps.iter().filter(|s| s.maybe).count(),
-        blockers: blockers.iter().map(failed).collect(),
-        fails_now: fails_now.iter().map(failed).collect(),
+        blockers: blockers.iter().map(|(id, failure)| blocker(plan.step(*id), failure)).collect(),
+        fails_now: fails_now.iter().map(|(id, failure)| blocker(plan.step(*id), failure)).collect(),
         accepted: plan.accepted.iter().map(AcceptedLine::from).collect(),
         violations: violations.iter().map(|broken| violation_line(plan, sources, broken)).collect(),
-        allowed: laws::allowed(plan).into_iter().map(allowed).collect(),
+        allowed,
         unjudged: law::unjudged(plan).iter().map(|id| unjudged_line(sources, plan.step(*id))).collect(),
         tables: stdlib::tables::Tables::in_use().newer.values().map(Into::into).collect(),
         left_out: session.inventory.excluded.clone(),
         only: session.inventory.only.clone(),
-        questions: questions.collect(),
-        windows: windows.collect(),
+        questions,
+        windows,
         verdict: verdict.word().to_string(),
         warnings: verdict.warnings.clone(),
         estimate: planned.times.as_ref().map(EstimateLine::from),
@@ -289,6 +290,16 @@ impl From<&Timetable> for EstimateLine {
             stages: stages.map(|of| StageTime { stage: of.name.clone(), ms: of.takes.time }).collect(),
             unknown: times.unknown.clone(),
         }
+    }
+}
+
+fn blocker(step: &Step, failure: &Failure) -> Blocker {
+    Blocker {
+        step: step.key.clone(),
+        text: step.text.clone(),
+        message: failure.message.clone(),
+        hint: failure.hint.clone(),
+        findings: failure.findings.iter().map(FindingLine::from).collect(),
     }
 }
 
@@ -324,6 +335,7 @@ fn step_line(plan: &Plan, id: StepId) -> StepLine {
         Undo::Itself | Undo::Steps(_) => "reversible",
         Undo::OneWay(_) => "one_way",
     };
+
     StepLine {
         step: step.key.clone(),
         action: step.action.clone(),
@@ -394,41 +406,46 @@ pub(crate) fn diagnostics_line(
     found: &[Diagnostic],
     fixed: &[Change],
 ) -> String {
-    let patched = |patch: &Patch| {
-        let span = patch.span;
-        let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
-        PatchPlace {
-            line: from.line,
-            column: from.column,
-            end_line: to.line,
-            end_column: to.column,
-            with: patch.with.clone(),
-        }
-    };
-    let changed = |change: &Change| FixedPlace {
+    let diagnostics = found.iter().map(|diagnostic| finding(sources, diagnostic)).collect();
+    let fixed = fixed.iter().map(fixed_place).collect();
+    typed_line("checked", &CheckedLine { file: file.to_string(), ok: errors(found) == 0, diagnostics, fixed })
+}
+
+fn finding(sources: &Sources, diagnostic: &Diagnostic) -> Finding {
+    let at = diagnostic.span.map(|span| place(sources, span));
+    Finding {
+        code: diagnostic.code.to_string(),
+        severity: level(diagnostic.severity).to_string(),
+        message: diagnostic.message.clone(),
+        label: diagnostic.label.clone(),
+        hints: diagnostic.hints.clone(),
+        file: at.as_ref().map(|at| at.file.clone()),
+        line: at.as_ref().map(|at| at.line),
+        column: at.as_ref().map(|at| at.column),
+        patch: diagnostic.patch.as_deref().map(|patch| patch_place(sources, patch)),
+    }
+}
+
+fn patch_place(sources: &Sources, patch: &Patch) -> PatchPlace {
+    let span = patch.span;
+    let (from, to) = (place(sources, span), place(sources, Span { start: span.end, ..span }));
+    PatchPlace {
+        line: from.line,
+        column: from.column,
+        end_line: to.line,
+        end_column: to.column,
+        with: patch.with.clone(),
+    }
+}
+
+fn fixed_place(change: &Change) -> FixedPlace {
+    FixedPlace {
         code: change.code.to_string(),
         line: change.place.line,
         column: change.place.column,
         was: change.was.clone(),
         is: change.is.clone(),
-    };
-    let finding = |d: &Diagnostic| {
-        let at = d.span.map(|span| place(sources, span));
-        Finding {
-            code: d.code.to_string(),
-            severity: level(d.severity).to_string(),
-            message: d.message.clone(),
-            label: d.label.clone(),
-            hints: d.hints.clone(),
-            file: at.as_ref().map(|p| p.file.clone()),
-            line: at.as_ref().map(|p| p.line),
-            column: at.as_ref().map(|p| p.column),
-            patch: d.patch.as_deref().map(patched),
-        }
-    };
-    let diagnostics = found.iter().map(finding).collect();
-    let fixed = fixed.iter().map(changed).collect();
-    typed_line("checked", &CheckedLine { file: file.to_string(), ok: errors(found) == 0, diagnostics, fixed })
+    }
 }
 
 /// The result of `kup fmt` for a file.
@@ -492,14 +509,16 @@ pub(crate) fn typed_line(kind: &str, fields: &impl Serialize) -> String {
 /// direction of text are escaped here.
 pub(crate) fn line<T: Serialize>(object: &T) -> String {
     let text = serde_json::to_string(object).expect("mirrors hold nothing that JSON cannot say");
-    text.chars().fold(String::with_capacity(text.len()), |mut out, c| {
+
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
         if operations::escape::is_unsafe(c) {
             out.push_str(&format!("\\u{:04x}", c as u32));
         } else {
             out.push(c);
         }
-        out
-    })
+    }
+    out
 }
 
 #[cfg(test)]

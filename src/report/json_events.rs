@@ -3,7 +3,7 @@
 //! type `Event`.
 
 use dsl::value::Value;
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Failure, Fired, Outcome};
 use engine::exceptions::Exceptions;
 use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
@@ -29,75 +29,102 @@ pub(super) struct JsonEvents {
 impl Report for JsonEvents {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         self.except.add(plan, event);
-        let mut object = Map::new();
-        let mut put = |name: &str, value: Json| drop(object.insert(name.to_string(), value));
-        put("v", VERSION.into());
-        put("at", at.into());
-        let hook = match event {
-            Event::HookStarted { fired, .. }
-            | Event::HookWaiting { fired, .. }
-            | Event::HookEnded { fired, .. } => Some(fired),
-            _ => None,
-        };
+
+        let mut object = Object::default();
+        object.put("v", VERSION.into());
+        object.put("at", at.into());
         for (name, value) in fields(event) {
-            let index = value.as_u64().unwrap_or_default() as u32;
-            match (name.as_str(), hook) {
-                ("hook", Some(_)) => put("on", json!(plan.hooks[index as usize].text)),
-                ("scope", Some(fired)) => {
-                    put("scope", json!(plan.scope(fired.scope).key));
-                    put("node", json!(node_of_hook(plan, fired)));
+            match event {
+                Event::HookStarted { fired, .. }
+                | Event::HookWaiting { fired, .. }
+                | Event::HookEnded { fired, .. } => {
+                    object.put_field_of_hook(plan, event, fired, &name, value)
                 }
-                ("step", Some(fired)) => put("step", json!(fired.step.map(|step| &plan.step(step).key))),
-                ("attempt", Some(fired)) => put("attempt", json!(fired.step.map(|_| fired.attempt))),
-                ("end", Some(_)) if value == "broke" => put("end", "failed".into()),
-                ("step", None) => {
-                    let step = plan.step(StepId(index));
-                    put("step", json!(step.key));
-                    put("action", json!(step.action));
-                    put("text", json!(step.text));
-                    put("node", json!(step.node));
-                }
-                ("scope", None) => {
-                    let scope = plan.scope(ScopeId(index));
-                    let (kind, name) = kind_and_name(plan, &scope.kind);
-                    put("scope", json!(scope.key));
-                    put("kind", kind.into());
-                    put("name", name.into());
-                }
-                ("to", _) => put("to", json!(plan.step(StepId(index)).key)),
-                ("gate", _) => put("gate", plan.gate_key(read::<Gate>(value)).into()),
-                ("failure", _) => put("failure", failure(&read(value))),
-                ("value", _) => put("value", plain(&read::<Value>(value))),
-                ("warnings", _) if value == json!([]) => {}
-                ("before", _) if matches!(event, Event::Measured(_)) => put(&name, value),
-                // Only kup needs these, to continue the work or to undo it.
-                ("before" | "handle" | "edits" | "awaited" | "causes", _) => {}
-                _ => put(&name, value),
+                _ => object.put_field(plan, event, &name, value),
             }
         }
+
+        // Some events get fields that the journal does not have in this form.
         match event {
             Event::RunStarted => {
-                put("title", json!(plan.title));
-                put("steps", plan.steps.len().into());
+                object.put("title", json!(plan.title));
+                object.put("steps", plan.steps.len().into());
             }
             Event::StepWaiting { reason, .. } if !reason.causes().is_empty() => {
-                put("causes", json!(reason.causes()))
+                object.put("causes", json!(reason.causes()))
             }
             Event::RunFinished { outcome: Outcome::Done } if !self.except.is_empty() => {
-                put("except", json!(self.except))
+                object.put("except", json!(self.except))
             }
-            Event::FindingAccepted(Accepted { found: false, .. }) => put("found", false.into()),
+            Event::FindingAccepted(Accepted { found: false, .. }) => object.put("found", false.into()),
             _ => {}
         }
         if let Event::RunStarted | Event::RunResumed { .. } = event
             && let Some(cluster) = &self.cluster
         {
-            put("cluster", json!(cluster));
+            object.put("cluster", json!(cluster));
         }
+
         if let Some(time) = time {
-            put("time", utc_time(time, 3).into());
+            object.put("time", utc_time(time, 3).into());
         }
-        line(&object)
+        line(&object.0)
+    }
+}
+
+/// The fields of a line, in their order.
+#[derive(Default)]
+struct Object(Map<String, Json>);
+
+impl Object {
+    fn put(&mut self, name: &str, value: Json) {
+        self.0.insert(name.to_string(), value);
+    }
+
+    /// Adds a field of an event. An index into the plan becomes the names that a reader needs.
+    fn put_field(&mut self, plan: &Plan, event: &Event, name: &str, value: Json) {
+        let index = value.as_u64().unwrap_or_default() as u32;
+        match name {
+            "step" => {
+                let step = plan.step(StepId(index));
+                self.put("step", json!(step.key));
+                self.put("action", json!(step.action));
+                self.put("text", json!(step.text));
+                self.put("node", json!(step.node));
+            }
+            "scope" => {
+                let scope = plan.scope(ScopeId(index));
+                let (kind, name) = kind_and_name(plan, &scope.kind);
+                self.put("scope", json!(scope.key));
+                self.put("kind", kind.into());
+                self.put("name", name.into());
+            }
+            "to" => self.put("to", json!(plan.step(StepId(index)).key)),
+            "gate" => self.put("gate", plan.gate_key(read::<Gate>(value)).into()),
+
+            "failure" => self.put("failure", failure(&read(value))),
+            "value" => self.put("value", plain(&read::<Value>(value))),
+            "warnings" if value == json!([]) => {}
+            "before" if matches!(event, Event::Measured(_)) => self.put(name, value),
+            // Only kup needs these, to continue the work or to undo it.
+            "before" | "handle" | "edits" | "awaited" | "causes" => {}
+            _ => self.put(name, value),
+        }
+    }
+
+    /// The same for an event about a hook. Its scope and its step are what has triggered the hook.
+    fn put_field_of_hook(&mut self, plan: &Plan, event: &Event, fired: &Fired, name: &str, value: Json) {
+        match name {
+            "hook" => self.put("on", json!(plan.hooks[fired.hook as usize].text)),
+            "scope" => {
+                self.put("scope", json!(plan.scope(fired.scope).key));
+                self.put("node", json!(node_of_hook(plan, fired)));
+            }
+            "step" => self.put("step", json!(fired.step.map(|step| &plan.step(step).key))),
+            "attempt" => self.put("attempt", json!(fired.step.map(|_| fired.attempt))),
+            "end" if value == "broke" => self.put("end", "failed".into()),
+            _ => self.put_field(plan, event, name, value),
+        }
     }
 }
 

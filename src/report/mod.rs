@@ -88,9 +88,10 @@ pub(crate) fn mode_word(mode: Mode) -> &'static str {
 
 /// Returns the state of a run for people, such as `paused` or `done, except w2`.
 pub(crate) fn state_text(saved: &RunRecord) -> String {
-    match saved.outcome() == Some(Outcome::Done) {
-        true => one_line(&saved.exceptions().done()),
-        false => for_people(mode_word(saved.state().mode)).to_string(),
+    if saved.outcome() == Some(Outcome::Done) {
+        one_line(&saved.exceptions().done())
+    } else {
+        for_people(mode_word(saved.state().mode)).to_string()
     }
 }
 

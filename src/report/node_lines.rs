@@ -8,7 +8,7 @@ use dsl::value::Value;
 use engine::component::versioned;
 use engine::event::Outcome;
 use engine::law;
-use engine::plan::{AttachedBlock, Step};
+use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, State, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
@@ -32,11 +32,12 @@ struct NotRolledBack {
 
 /// Describes each attachment whose `before` has run, but not its `after`.
 pub(super) fn unfinished_pairs(scheduler: &Scheduler) -> Vec<String> {
-    let describe = |after: &AttachedBlock| {
+    let mut texts = Vec::new();
+    for after in scheduler.unfinished_pairs() {
         let place = &scheduler.plan().attachments[after.attachment].place;
-        format!("{}: {place} ran its before, but not its after", after.subject)
-    };
-    scheduler.unfinished_pairs().into_iter().map(describe).collect()
+        texts.push(format!("{}: {place} ran its before, but not its after", after.subject));
+    }
+    texts
 }
 
 /// Returns the nodes that a drain has marked for load balancers and autoscalers, with the keys of their marks.
@@ -50,7 +51,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let scheduler = saved.scheduler();
     let summary = saved.summary();
     let left = not_rolled_back(scheduler, summary);
-    let names = |nodes: &BTreeSet<String>| nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ");
+
     let mut lines = culprits::lines(saved);
     lines.extend([
         ("left the cluster", names(&summary.gone)),
@@ -63,11 +64,13 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("not reached, so not rolled back", names(&left.unreachable)),
         ("not Ready at the start, and not changed", names(&unready_and_unchanged(saved))),
     ]);
-    let marked = marks(scheduler.state()).into_iter();
-    lines.extend(
-        marked.map(|(node, marks)| ("marked by this run", format!("{node} has {}", marks.join(", ")))),
-    );
-    lines.extend(unfinished_pairs(scheduler).into_iter().map(|text| ("unfinished", text)));
+    for (node, marks) in marks(scheduler.state()) {
+        lines.push(("marked by this run", format!("{node} has {}", marks.join(", "))));
+    }
+    for text in unfinished_pairs(scheduler) {
+        lines.push(("unfinished", text));
+    }
+
     // Until the rollback ends, these nodes and steps only wait for their turn.
     if scheduler.state().mode == Mode::Finished(Outcome::Failed) {
         if !left.not_started.is_empty() {
@@ -75,12 +78,18 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         }
         lines.push(("not rolled back yet", first_of(&left.steps)));
     }
+
     // A run that goes forward asks for these results.
     if !alive && !scheduler.state().can_go_forward() {
         lines.extend(unknown_outcomes(scheduler).into_iter().map(|text| ("outcome unknown", text)));
     }
+
     lines.retain(|(_, text)| !text.is_empty());
     lines.into_iter().map(|(what, text)| format!("{what}: {}", one_line(&text))).collect()
+}
+
+fn names(nodes: &BTreeSet<String>) -> String {
+    nodes.iter().map(String::as_str).collect::<Vec<&str>>().join(", ")
 }
 
 /// Returns the warnings of the steps. The same warning for several nodes is one line.
@@ -89,16 +98,23 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
     for (id, summary) in &saved.summary().steps {
         let step = saved.plan().step(*id);
         // The plan already has the warnings of the checks before the run.
-        for warning in summary.outcome.warnings().iter().filter(|_| !step.preflight) {
+        if step.preflight {
+            continue;
+        }
+        for warning in summary.outcome.warnings() {
             nodes_of.entry(format!("{}: {warning}", step.text)).or_default().extend(step.node.as_deref());
         }
     }
-    let line = |(text, nodes): (String, Vec<&str>)| one_line(&format!("{} {text}", nodes.join(", ")));
-    let remains = |(node, id)| {
-        one_line(&format!("{node} is left out, but the change of `{}` remains", saved.plan().step(id).text))
-    };
-    let remaining = saved.scheduler().changes_for_left_out_nodes().into_iter().map(remains);
-    nodes_of.into_iter().map(line).chain(remaining).collect()
+
+    let mut lines = Vec::new();
+    for (text, nodes) in nodes_of {
+        lines.push(one_line(&format!("{} {text}", nodes.join(", "))));
+    }
+    for (node, id) in saved.scheduler().changes_for_left_out_nodes() {
+        let step = &saved.plan().step(id).text;
+        lines.push(one_line(&format!("{node} is left out, but the change of `{step}` remains")));
+    }
+    lines
 }
 
 fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack {
@@ -108,17 +124,21 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
     if !state.rollback_started {
         return left;
     }
+
+    // How far has the rollback come on each node?
     let mut begun: BTreeSet<&str> = BTreeSet::new();
     let mut unreachable: BTreeSet<&str> = BTreeSet::new();
     for id in plan.ids() {
-        let was_not_reached = || summary.steps.get(&id).is_some_and(|step| step.has_only_unreachable_undos());
+        let was_not_reached = summary.steps.get(&id).is_some_and(|step| step.has_only_unreachable_undos());
         let nodes = match state.step(id).state {
-            StepState::Undoing | StepState::UndoFailed if was_not_reached() => &mut unreachable,
+            StepState::Undoing | StepState::UndoFailed if was_not_reached => &mut unreachable,
             StepState::Undoing | StepState::UndoFailed | StepState::Undone => &mut begun,
             _ => continue,
         };
         nodes.extend(plan.step(id).node.as_deref());
     }
+
+    // Sort the changes that remain by this.
     for id in plan.ids().filter(|id| scheduler.can_undo(*id)) {
         let step = plan.step(id);
         let Some(node) = &step.node else {
@@ -169,12 +189,17 @@ fn rolled_back(scheduler: &Scheduler) -> String {
 /// Describes the control plane nodes on which kup has undone an installation by itself. The failure still says that they are down.
 fn restored_servers(saved: &RunRecord) -> String {
     let state = saved.state();
+    if state.goes_back() {
+        return String::new();
+    }
+
     let mut texts = Vec::new();
-    for (id, summary) in saved.summary().steps.iter().filter(|_| !state.goes_back()) {
+    for (id, summary) in &saved.summary().steps {
         let step = saved.plan().step(*id);
         let Some(node) = step.node.as_ref().and_then(|name| saved.stored.inventory.nodes.get(name)) else {
             continue;
         };
+
         let is_restored = state.step(*id).state == StepState::Undone && !summary.failed;
         let was_asked = saved.scheduler().rolled_back_nodes().contains(&node.name.as_str());
         if is_restored && !was_asked && node.control_plane && versioned(step).next().is_some() {
@@ -201,16 +226,19 @@ fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
             nodes_of.entry((step.short_text(), step.long)).or_default().extend(step.node.as_deref());
         }
     }
-    let describe = |((text, is_long), nodes): ((String, bool), Vec<&str>)| {
-        let on = if nodes.is_empty() { String::new() } else { format!(" on {}", nodes.join(", ")) };
-        // Only long commands continue without kup.
-        let look = match is_long && !nodes.is_empty() {
-            true => "; check there whether it is still active: systemctl list-units 'kup-*'",
-            false => "",
-        };
-        format!("{text}{on}{look}")
-    };
-    nodes_of.into_iter().map(describe).collect()
+
+    let mut texts = Vec::new();
+    for ((mut text, is_long), nodes) in nodes_of {
+        if !nodes.is_empty() {
+            text += &format!(" on {}", nodes.join(", "));
+            // Only long commands continue without kup.
+            if is_long {
+                text += "; check there whether it is still active: systemctl list-units 'kup-*'";
+            }
+        }
+        texts.push(text);
+    }
+    texts
 }
 
 /// Describes the static pods that the run has stopped, and has not started since: `etcd on cp1, cp2; kube-apiserver on cp3`.
@@ -223,9 +251,10 @@ fn stopped_pods(scheduler: &Scheduler) -> String {
         let record = state.step(id);
         // A step that has failed may have stopped its pods.
         let has_changed = record.undo_state.is_some() && record.state != StepState::Undone;
-        if let Some(node) = law::stopped(step).filter(|_| has_changed) {
+        if has_changed && let Some(node) = law::stopped(step) {
             pods_of.entry(node).or_default().extend(static_pods(step));
-        } else if let Some(node) = law::started(step).filter(|_| record.state == StepState::Done)
+        } else if record.state == StepState::Done
+            && let Some(node) = law::started(step)
             && let Some(pods) = pods_of.get_mut(node)
         {
             let started = static_pods(step);
@@ -236,17 +265,21 @@ fn stopped_pods(scheduler: &Scheduler) -> String {
             }
         }
     }
+
+    // Nodes with the same pods share a text.
     let mut nodes_of: BTreeMap<BTreeSet<&str>, Vec<&str>> = BTreeMap::new();
     for (node, pods) in pods_of {
         nodes_of.entry(pods).or_default().push(node);
     }
-    let describe = |(pods, nodes): (BTreeSet<&str>, Vec<&str>)| {
-        let pods = pods.into_iter().collect::<Vec<&str>>().join(", ");
+
+    let mut texts = Vec::new();
+    for (pods, nodes) in nodes_of {
+        let pods = Vec::from_iter(pods).join(", ");
         let nodes = nodes.join(", ");
         // A task of the user can stop a node without naming pods.
-        if pods.is_empty() { nodes } else { format!("{pods} on {nodes}") }
-    };
-    nodes_of.into_iter().map(describe).collect::<Vec<String>>().join("; ")
+        texts.push(if pods.is_empty() { nodes } else { format!("{pods} on {nodes}") });
+    }
+    texts.join("; ")
 }
 
 /// Names the API servers whose clients the run has sent away, and has not brought back.
@@ -259,9 +292,11 @@ fn out_of_rotation(scheduler: &Scheduler) -> String {
         let record = state.step(id);
         // A step that has failed may have done a part of its work.
         let has_changed = record.undo_state.is_some() && record.state != StepState::Undone;
-        if let Some(node) = law::rotated_out(step).filter(|_| has_changed) {
+        if has_changed && let Some(node) = law::rotated_out(step) {
             nodes.insert(node);
-        } else if let Some(node) = law::rotated_in(step).filter(|_| record.state == StepState::Done) {
+        } else if record.state == StepState::Done
+            && let Some(node) = law::rotated_in(step)
+        {
             nodes.remove(node);
         }
     }

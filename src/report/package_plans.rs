@@ -37,37 +37,41 @@ pub(crate) fn compare(change: &Change, libraries: &[PathBuf]) -> Result<Vec<Stri
         if is_removed || root_of(&file) != change.old.root {
             continue;
         }
-        let read = |project| Side::read(project, &file, libraries);
-        let text = match (read(&change.old), read(&change.new)) {
+
+        let old = Side::read(&change.old, &file, libraries);
+        let new = Side::read(&change.new, &file, libraries);
+        let text = match (old, new) {
             (Ok(old), Ok(new)) => describe(&old, &new),
             (Err(error), _) | (_, Err(error)) => {
                 Some(format!("cannot be compared: {}", one_line(&error.message)))
             }
         };
-        texts.extend(text.map(|text| format!("{}: {}", one_line(&file.to_string_lossy()), text.trim_end())));
+        if let Some(text) = text {
+            texts.push(format!("{}: {}", one_line(&file.to_string_lossy()), text.trim_end()));
+        }
     }
     Ok(texts)
 }
 
 fn describe(old: &Side, new: &Side) -> Option<String> {
-    let is_known = |error: &&Diagnostic| old.errors.iter().any(|known| known.message == error.message);
-    let broken: Vec<Diagnostic> = new.errors.iter().filter(|error| !is_known(error)).cloned().collect();
-    let errors = match broken.is_empty() {
-        true => String::new(),
-        false => format!("`kup check` will refuse it\n{}\n", draw(&new.checked.sources, &broken)),
-    };
-    let plans = match (&old.checked.program, &new.checked.program) {
-        (Some(before), Some(after)) => {
-            let examples = example_clusters::plans(before).into_iter().zip(example_clusters::plans(after));
-            describe_plans(old, new, examples.collect())
-        }
-        (None, _) if !old.errors.is_empty() => match new.errors.is_empty() {
-            true => "has errors now, and none after the change".to_string(),
-            false => "cannot be compared, because it has errors already; does it need `--path`?".to_string(),
-        },
-        _ => String::new(),
-    };
-    Some(format!("{errors}{}", printable(&plans))).filter(|text| !text.is_empty())
+    let mut text = String::new();
+    let mut broken = new.errors.clone();
+    broken.retain(|error| old.errors.iter().all(|known| known.message != error.message));
+    if !broken.is_empty() {
+        text += &format!("`kup check` will refuse it\n{}\n", draw(&new.checked.sources, &broken));
+    }
+
+    let had_errors = old.checked.program.is_none() && !old.errors.is_empty();
+    if let (Some(before), Some(after)) = (&old.checked.program, &new.checked.program) {
+        let examples = example_clusters::plans(before).into_iter().zip(example_clusters::plans(after));
+        text += &printable(&describe_plans(old, new, examples.collect()));
+    } else if had_errors && new.errors.is_empty() {
+        text += "has errors now, and none after the change";
+    } else if had_errors {
+        text += "cannot be compared, because it has errors already; does it need `--path`?";
+    }
+
+    if text.is_empty() { None } else { Some(text) }
 }
 
 /// Describes the first example cluster on which the plans differ.
@@ -78,10 +82,10 @@ fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> 
                 let shown =
                     diff(&plan::show(first, &before.inventory), &plan::show(second, &after.inventory));
                 let lines = shown + &details((old, first), (new, second));
-                match lines.is_empty() && plan::digest(first) != plan::digest(second) {
-                    true => "the steps look the same, but a condition, a claim or their order changes\n"
-                        .to_string(),
-                    false => lines,
+                if lines.is_empty() && plan::digest(first) != plan::digest(second) {
+                    "the steps look the same, but a condition, a claim or their order changes\n".to_string()
+                } else {
+                    lines
                 }
             }
             (Ok(_), Err(why)) => format!("there will be no plan: {why}\n"),
@@ -92,14 +96,15 @@ fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> 
             return format!("the plan changes ({})\n{lines}", after.description);
         }
     }
+
+    // No plan differs. A file whose sources have changed still gets a line.
     if own_digest(&old.checked.sources) == own_digest(&new.checked.sources) {
         return String::new();
     }
-    match examples.iter().any(|(_, after)| after.plan.is_ok()) {
-        true => {
-            "the plan stays the same on the example clusters, with default and example parameters".to_string()
-        }
-        false => "fits no example cluster; compare `kup plan` before and after the change".to_string(),
+    if examples.iter().any(|(_, after)| after.plan.is_ok()) {
+        "the plan stays the same on the example clusters, with default and example parameters".to_string()
+    } else {
+        "fits no example cluster; compare `kup plan` before and after the change".to_string()
     }
 }
 
@@ -140,6 +145,8 @@ impl<'p> Side<'p> {
             ("its script".to_string(), format!("{script:.12}")),
         ];
         facts.extend(step.args.iter().map(|(name, value)| (name.clone(), value.to_string())));
+
+        // The files of a package that the step or its undo reads.
         let values = step.args.values().chain(step.undo.steps().iter().flat_map(|undo| undo.args.values()));
         for path in values.flat_map(runtime::local_files::items).filter_map(Value::as_text) {
             let file = self.file.parent().unwrap_or(self.file).join(path);

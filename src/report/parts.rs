@@ -99,10 +99,8 @@ impl Parts {
             }
         }
 
-        // A stage that only waits between its lanes gets no row.
-        let has_row =
-            |part: &&Part| !part.encloses || part.steps.iter().any(|id| is_own_work(plan.step(*id)));
-        let longest_name = all.iter().filter(has_row).map(|part| width_of(&part.name)).max().unwrap_or(0);
+        let with_rows = all.iter().filter(|part| part.has_row(plan));
+        let longest_name = with_rows.map(|part| width_of(&part.name)).max().unwrap_or(0);
         Parts { all, longest_name, of_steps, of_scopes }
     }
 
@@ -123,6 +121,11 @@ impl Parts {
 }
 
 impl Part {
+    /// Returns whether it gets a row. A stage that only waits between its lanes gets none.
+    fn has_row(&self, plan: &Plan) -> bool {
+        !self.encloses || self.steps.iter().any(|id| is_own_work(plan.step(*id)))
+    }
+
     /// Returns the number of its lanes that have ended with their node.
     pub(crate) fn done(&self, plan: &Plan, state: &State) -> usize {
         self.scopes.iter().filter(|scope| is_done(plan, state, **scope)).count()

@@ -34,29 +34,42 @@ impl Pools {
     /// Returns a text such as `30 of 43 done, 1 failed`; empty if the run has no steps on nodes.
     pub(super) fn total(&self) -> String {
         let nodes: Vec<&NodeProgress> = self.0.iter().collect();
-        let done = format!("{} of {} done", names(&nodes, NodeState::Done).len(), nodes.len());
-        let others = [NodeState::InProgress, NodeState::ToDo].into_iter().chain(RARE);
-        let others = others.map(|state| (names(&nodes, state).len(), state)).filter(|(count, _)| *count > 0);
-        let text = others.fold(done, |text, (count, state)| format!("{text}, {count} {}", state.words()));
-        if nodes.is_empty() { String::new() } else { text }
+        if nodes.is_empty() {
+            return String::new();
+        }
+
+        let mut text = format!("{} of {} done", names(&nodes, NodeState::Done).len(), nodes.len());
+        for state in [NodeState::InProgress, NodeState::ToDo].into_iter().chain(RARE) {
+            let count = names(&nodes, state).len();
+            if count > 0 {
+                text += &format!(", {count} {}", state.words());
+            }
+        }
+        text
     }
 
     /// Returns a row for each pool.
     pub(super) fn rows(&self) -> Vec<[String; 6]> {
         let mut pools: IndexMap<&str, Vec<&NodeProgress>> = IndexMap::new();
-        self.0.iter().for_each(|node| pools.entry(&node.pool).or_default().push(node));
+        for node in &self.0 {
+            pools.entry(&node.pool).or_default().push(node);
+        }
         pools.iter().map(|(pool, nodes)| row(pool, nodes).map(|cell| one_line(&cell))).collect()
     }
 
     /// Returns a row for each node that needs attention.
     pub(super) fn problems(&self) -> Vec<[String; 5]> {
-        let row = |node: &NodeProgress| {
-            let installed = node.installed.as_ref().map(|version| format!(" ({version} is installed)"));
-            let version =
-                format!("{}{}", node.version.as_deref().unwrap_or("-"), installed.unwrap_or_default());
-            [node.node.as_str(), &node.pool, node.state.words(), &version, &node.problem].map(one_line)
-        };
-        self.0.iter().filter(|node| !node.problem.is_empty()).map(row).collect()
+        let mut rows = Vec::new();
+        for node in self.0.iter().filter(|node| !node.problem.is_empty()) {
+            let mut version = node.version.as_deref().unwrap_or("-").to_string();
+            if let Some(installed) = &node.installed {
+                version += &format!(" ({installed} is installed)");
+            }
+            rows.push(
+                [node.node.as_str(), &node.pool, node.state.words(), &version, &node.problem].map(one_line),
+            );
+        }
+        rows
     }
 
     /// Returns the same in few columns, for a terminal of any width.
@@ -100,6 +113,7 @@ impl Pools {
             return Vec::new();
         }
         let mut lines = vec![format!("\nnodes: {}", self.total()), indented(Pools::HEADS, &self.rows())];
+
         let problems = self.problems();
         let (shown, rest) = problems.split_at(problems.len().min(SHOWN));
         if !shown.is_empty() {
@@ -119,10 +133,15 @@ fn row(pool: &str, nodes: &[&NodeProgress]) -> [String; 6] {
         [] => "0".to_string(),
         names => format!("{} ({})", names.len(), first_of(names)),
     };
-    let rare =
-        RARE.into_iter().map(|state| (state, names(nodes, state))).filter(|(_, names)| !names.is_empty());
-    let rare: Vec<String> =
-        rare.map(|(state, names)| format!("{}: {}", state.words(), first_of(&names))).collect();
+
+    let mut rare = Vec::new();
+    for state in RARE {
+        let names = names(nodes, state);
+        if !names.is_empty() {
+            rare.push(format!("{}: {}", state.words(), first_of(&names)));
+        }
+    }
+
     [
         pool.to_string(),
         format!("{} of {}", names(nodes, NodeState::Done).len(), nodes.len()),
@@ -136,12 +155,15 @@ fn row(pool: &str, nodes: &[&NodeProgress]) -> [String; 6] {
 /// Counts the versions of the kubelets: `v1.37.3 (2), v1.36.8 (4)`.
 fn versions(nodes: &[&NodeProgress]) -> String {
     let mut counts: IndexMap<&str, usize> = IndexMap::new();
-    nodes.iter().for_each(|node| *counts.entry(node.version.as_deref().unwrap_or("-")).or_default() += 1);
-    let text = |(version, count): (&&str, &usize)| match counts.len() {
-        1 => (*version).to_string(),
-        _ => format!("{version} ({count})"),
-    };
-    counts.iter().map(text).collect::<Vec<String>>().join(", ")
+    for node in nodes {
+        *counts.entry(node.version.as_deref().unwrap_or("-")).or_default() += 1;
+    }
+
+    let mut texts = Vec::new();
+    for (version, count) in &counts {
+        texts.push(if counts.len() == 1 { version.to_string() } else { format!("{version} ({count})") });
+    }
+    texts.join(", ")
 }
 
 fn names(nodes: &[&NodeProgress], state: NodeState) -> Vec<String> {

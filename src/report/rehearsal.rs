@@ -107,19 +107,48 @@ fn preparations(one: &Rehearsal) -> Vec<String> {
     if !one.faults.is_empty() || one.seed != 0 {
         return Vec::new();
     }
-    let outage = one.worst.as_ref().filter(|worst| worst.ready == 0).map(|worst| {
+
+    let mut all = Vec::new();
+    for mistake in one.mistakes() {
+        all.push(format!("fix this first: {mistake}"));
+    }
+    if let Some(worst) = &one.worst
+        && worst.ready == 0
+    {
         let time = took(millis(worst.lasted));
-        format!(
+        all.push(format!(
             "{} has no ready replica for {time}: give it more replicas and a disruption budget, or tell its owners",
             worst.workload
-        )
-    });
-    let fixes = one.mistakes().into_iter().map(|mistake| format!("fix this first: {mistake}"));
-    fixes.chain(outage).collect()
+        ));
+    }
+    all
 }
 
 fn fault_names(one: &Rehearsal) -> Vec<String> {
     one.faults.iter().map(ToString::to_string).collect()
+}
+
+/// Groups the rehearsals that did not reach their end by their reason, the most frequent one first.
+fn stopped(all: &[Rehearsal]) -> Vec<Stopped> {
+    let mut groups: BTreeMap<(End, String), Stopped> = BTreeMap::new();
+    for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
+        let key = (one.end, general(&one.reason));
+        if let Some(group) = groups.get_mut(&key) {
+            // Only a single rehearsal keeps the details of its reason.
+            group.reason = key.1;
+            group.count += 1;
+        } else {
+            let reason = shortened(first_part(&one.reason.short));
+            groups.insert(
+                key,
+                Stopped { end: one.end, reason, count: 1, seed: one.seed, faults: fault_names(one) },
+            );
+        }
+    }
+
+    let mut groups: Vec<Stopped> = groups.into_values().collect();
+    groups.sort_by_key(|group| (Reverse(group.count), group.seed));
+    groups
 }
 
 impl Summary {
@@ -127,26 +156,23 @@ impl Summary {
         let mut finished: Vec<(u64, u64)> =
             all.iter().filter(|one| one.end == End::Finished).map(|one| (one.time, one.seed)).collect();
         finished.sort_unstable();
-        let mut stopped: BTreeMap<(End, String), Stopped> = BTreeMap::new();
-        for one in all.iter().filter(|one| !matches!(one.end, End::Finished | End::Stuck)) {
-            let end = one.end;
-            let general = general(&one.reason);
-            let reason = shortened(first_part(&one.reason.short));
-            stopped
-                .entry((end, general.clone()))
-                .and_modify(|group| {
-                    group.reason = general;
-                    group.count += 1;
-                })
-                .or_insert(Stopped { end, reason, count: 1, seed: one.seed, faults: fault_names(one) });
+
+        let mut broken = Vec::new();
+        let mut lost_last_pod = BTreeMap::new();
+        for one in all {
+            let what = one.mistakes();
+            if !what.is_empty() {
+                broken.push(Broken { seed: one.seed, faults: fault_names(one), what });
+            }
+            for workload in &one.outages {
+                lost_last_pod.entry(workload.clone()).or_insert(one.seed);
+            }
         }
-        let mut stopped: Vec<Stopped> = stopped.into_values().collect();
-        stopped.sort_by_key(|group| (Reverse(group.count), group.seed));
-        let broken =
-            all.iter().map(|one| Broken { seed: one.seed, faults: fault_names(one), what: one.mistakes() });
+
         let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
         let without_faults = all.iter().find(|one| one.faults.is_empty());
+
         Summary {
             cluster: String::new(),
             prepare: all.iter().flat_map(preparations).collect(),
@@ -154,14 +180,10 @@ impl Summary {
             finished: finished.len(),
             median_ms: finished.get(finished.len() / 2).map_or(0, |(time, _)| *time),
             longest: finished.last().map(|(ms, seed)| LongestRun { seed: *seed, ms: *ms }),
-            stopped,
-            broken: broken.filter(|one| !one.what.is_empty()).collect(),
+            stopped: stopped(all),
+            broken,
             worst_moment: worst.map(|(seed, worst)| WorstMoment::new(seed, worst)),
-            lost_last_pod: all
-                .iter()
-                .rev()
-                .flat_map(|one| one.outages.iter().map(|name| (name.clone(), one.seed)))
-                .collect(),
+            lost_last_pod,
             estimate,
             applications: Vec::new(),
             lowest_without_faults: without_faults.map(|one| one.lowest.clone()).unwrap_or_default(),
@@ -188,10 +210,14 @@ impl Summary {
     /// Returns the report for people.
     pub(crate) fn text(&self) -> String {
         let mut lines = Vec::new();
-        let longest = self.longest.as_ref().map_or(String::new(), |LongestRun { seed, ms }| {
-            format!(": median {}, longest {} (seed {seed})", took(self.median_ms), took(*ms))
-        });
+        let longest = match &self.longest {
+            Some(LongestRun { seed, ms }) => {
+                format!(": median {}, longest {} (seed {seed})", took(self.median_ms), took(*ms))
+            }
+            None => String::new(),
+        };
         lines.push(format!("{:6} finished{longest}", self.finished));
+
         for Stopped { end, reason, count, seed, faults } in self.stopped.iter().take(SHOWN_REASONS) {
             let faults: String = faults.iter().map(|fault| format!(", {fault}")).collect();
             let reason = printable(reason);
@@ -202,18 +228,17 @@ impl Summary {
         if rest > 0 {
             lines.push(format!("{rest:6} stopped for other reasons; `--json` has all of them"));
         }
+
         let color = if self.is_good() { GREEN } else { RED };
         lines.push(format!("{color}{:6}{RESET} broke a law, lost data or got stuck", self.broken.len()));
         for Broken { seed, faults, what } in self.broken.iter().take(SHOWN_REASONS) {
             let faults = if faults.is_empty() { "no faults".to_string() } else { faults.join(", ") };
             lines.push(format!("       seed {seed} ({faults}): {}", one_line(&what.join("; "))));
         }
-        let lost = self.lost_last_pod.iter();
-        lines.extend(
-            lost.map(|(workload, seed)| {
-                format!("{} lost its last ready pod (seed {seed})", one_line(workload))
-            }),
-        );
+
+        for (workload, seed) in &self.lost_last_pod {
+            lines.push(format!("{} lost its last ready pod (seed {seed})", one_line(workload)));
+        }
         lines.extend(self.worst_moment.as_ref().map(WorstMoment::text));
         lines.join("\n")
     }
@@ -247,6 +272,7 @@ impl WorstMoment {
                 format!(" while {} are cordoned", one_line(&nodes))
             }
         };
+
         let workload = one_line(workload);
         let time = took(*ms);
         format!(
@@ -261,9 +287,10 @@ pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> Stri
     lines.extend(times.parts());
     lines.extend(times.not_included());
     lines.extend(times.measured_by());
-    lines.extend(times.in_windows.as_ref().map(|windows| {
-        format!("the times of the rehearsals also include {} of waiting for the window", about(windows.waits))
-    }));
+    if let Some(windows) = &times.in_windows {
+        let waits = about(windows.waits);
+        lines.push(format!("the times of the rehearsals also include {waits} of waiting for the window"));
+    }
     lines.extend(application_lines(applications, SHOWN_APPLICATIONS));
     printable(&lines.join("\n  ")).to_string()
 }
@@ -272,6 +299,7 @@ pub(crate) fn forecast_lines(times: &Timetable, applications: &[Impact]) -> Stri
 pub(crate) fn details(one: &Rehearsal) -> String {
     let mut lines: Vec<String> =
         one.faults.iter().map(|fault| format!("fault {fault}: {}", fault.kind.meaning())).collect();
+
     let after = if one.end == End::Blocked { String::new() } else { format!(" after {}", took(one.time)) };
     let reason = match one.reason.text.as_str() {
         "" => String::new(),
@@ -279,6 +307,7 @@ pub(crate) fn details(one: &Rehearsal) -> String {
         text => format!(": {} (on {})", one_line(text), one_line(&one.reason.node)),
     };
     lines.push(format!("{}{after}{reason}", end_in_words(one.end)));
+
     lines.extend(one.mistakes().iter().map(|mistake| format!("{RED}wrong{RESET}: {}", one_line(mistake))));
     lines.extend(one.worst.as_ref().map(|worst| WorstMoment::new(one.seed, worst).text()));
     lines.join("\n")
@@ -287,14 +316,18 @@ pub(crate) fn details(one: &Rehearsal) -> String {
 /// Returns a reason without the details that are different in each run: the node, and all words with digits.
 fn general(Reason { short, node, .. }: &Reason) -> String {
     let text = without_node(short, node);
-    let words = first_part(&text).split(' ').map(|word| {
-        let mark = word.trim_start_matches(|c: char| !matches!(c, ':' | ','));
-        match word.contains(|c: char| c.is_ascii_digit()) {
-            true => format!("*{}", if mark.len() == 1 { mark } else { "" }),
-            false => word.to_string(),
+    let mut words = Vec::new();
+    for word in first_part(&text).split(' ') {
+        if !word.contains(|c: char| c.is_ascii_digit()) {
+            words.push(word.to_string());
+            continue;
         }
-    });
-    shortened(&words.collect::<Vec<_>>().join(" "))
+
+        // A colon or a comma at its end belongs to the sentence.
+        let mark = word.trim_start_matches(|c: char| !matches!(c, ':' | ','));
+        words.push(format!("*{}", if mark.len() == 1 { mark } else { "" }));
+    }
+    shortened(&words.join(" "))
 }
 
 fn first_part(text: &str) -> &str {

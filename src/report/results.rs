@@ -71,8 +71,10 @@ impl Report for Results {
         let mut rows = self.rows_for(plan, at, event);
 
         let is_end = matches!(event, Event::RunPaused { .. } | Event::RunFinished { .. });
-        let is_due = |(_, since): &(StepId, u64)| !rows.is_empty() || at >= since + FAILURE_DELAY_MS;
-        if !is_end && self.failed.first().is_some_and(is_due) {
+        let is_late = self.failed.first().is_some_and(|(_, since)| at >= since + FAILURE_DELAY_MS);
+        // A failure must come before the rows of later events.
+        let is_overtaken = !self.failed.is_empty() && !rows.is_empty();
+        if !is_end && (is_late || is_overtaken) {
             rows.splice(..0, self.failures());
         }
         rows.join("\n")
@@ -145,7 +147,7 @@ impl Results {
             Event::WindowAwaited { gate, window, opens } => {
                 let text = one_line(&format!("waits for the window {window}, which opens {opens}"));
                 let is_new = self.troubles.entry("window".to_string()).or_default().insert(text.clone());
-                is_new.then(|| self.rows().long(TROUBLE, &name_of_gate(plan, *gate), &text))
+                if is_new { Some(self.rows().long(TROUBLE, &name_of_gate(plan, *gate), &text)) } else { None }
             }
 
             // These are rare, and have the same words as with `--verbose`.
@@ -239,11 +241,10 @@ impl Results {
             return None;
         }
 
-        let has_ended = |id: &StepId| {
-            matches!(self.scheduler.state().step(*id).state, StepState::Done | StepState::Skipped)
-        };
+        let state = self.scheduler.state();
         let mut work = part.steps.iter().filter(|id| is_own_work(plan.step(**id)));
-        if work.all(has_ended) { self.result(plan, part) } else { None }
+        let has_ended = work.all(|id| matches!(state.step(*id).state, StepState::Done | StepState::Skipped));
+        if has_ended { self.result(plan, part) } else { None }
     }
 
     /// Returns the row of a part, unless it has nothing to report.
@@ -281,8 +282,9 @@ impl Results {
     }
 
     fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
-        let has_result = |id: &StepId| self.summary.steps.get(id).is_some_and(|step| step.result == result);
-        part.steps.iter().copied().filter(has_result).collect()
+        let mut steps = part.steps.clone();
+        steps.retain(|id| self.summary.steps.get(id).is_some_and(|step| step.result == result));
+        steps
     }
 
     /// Returns the time from the start of the first step until now.
@@ -388,10 +390,11 @@ impl Results {
         }
 
         let room = self.rows().text_width().saturating_mul(ROWS_OF_A_WARNING);
-        warnings
-            .iter()
-            .filter_map(|warning| self.trouble(plan, id, "", &first_sentences(warning, room)))
-            .collect()
+        let mut rows = Vec::new();
+        for warning in &warnings {
+            rows.extend(self.trouble(plan, id, "", &first_sentences(warning, room)));
+        }
+        rows
     }
 
     /// Returns the row for the trouble of a step, unless other nodes have had the same one. `what` follows the name of the step.
@@ -423,9 +426,11 @@ impl Results {
             _ => return None,
         };
 
-        let is_new = self.is_new("outage", subject.to_string());
+        if !self.is_new("outage", subject.to_string()) {
+            return None;
+        }
         let text = format!("{} {DIM}(the total is at the end){RESET}", one_line(&text));
-        is_new.then(|| self.rows().long(TROUBLE, "outage", &text))
+        Some(self.rows().long(TROUBLE, "outage", &text))
     }
 
     /// Notes a trouble, and returns whether it gets a row.
@@ -489,7 +494,7 @@ fn names_of(plan: &Plan, steps: &[StepId]) -> IndexSet<String> {
     let is_shared = nodes_of(plan, steps) > 1;
     let mut names = IndexSet::new();
     for id in steps {
-        let node = plan.subject(*id).filter(|_| is_shared).unwrap_or_default();
+        let node = if is_shared { plan.subject(*id).unwrap_or_default() } else { "" };
         names.insert(one_line(&without_node(&plan.step(*id).short_text(), node)));
     }
     names

@@ -53,7 +53,9 @@ impl Snapshot<'_> {
         if saved.state().mode != Mode::Going && !saved.is_paused() {
             return None;
         }
-        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| !saved.is_simulated());
+
+        let time_of_day =
+            if saved.is_simulated() { None } else { SystemTime::now().duration_since(UNIX_EPOCH).ok() };
         time_left(
             saved.scheduler(),
             saved.summary(),

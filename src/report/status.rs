@@ -128,7 +128,7 @@ struct StepCounts {
 impl StepCounts {
     fn add(&mut self, state: StepState) {
         self.all += 1;
-        *match state {
+        let count = match state {
             StepState::Waiting => &mut self.waiting,
             StepState::Running { .. } | StepState::BackingOff { .. } | StepState::Undoing => {
                 &mut self.running
@@ -137,7 +137,8 @@ impl StepCounts {
             StepState::Skipped => &mut self.skipped,
             StepState::Failed | StepState::UndoFailed => &mut self.failed,
             StepState::Undone => &mut self.undone,
-        } += 1;
+        };
+        *count += 1;
     }
 }
 
@@ -152,6 +153,7 @@ pub(crate) fn status_line(
     let header = &run.saved.recorded.header;
     let (steps, stages) = progress(run);
     let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
+
     let fields = StatusLine {
         run: header.run.clone(),
         title: saved.plan().title.clone(),
@@ -203,10 +205,13 @@ pub(crate) fn why_line(
 /// Counts the steps of the run, and of each of its stages.
 fn progress(of: &Snapshot<'_>) -> (StepCounts, Vec<StageLine>) {
     let plan = of.saved.plan();
-    let names = plan.scope_ids().filter_map(|id| Some((id, stage(plan, id)?)));
-    let mut stages: IndexMap<ScopeId, StageLine> = names
-        .map(|(id, name)| (id, StageLine { stage: name.to_string(), steps: StepCounts::default() }))
-        .collect();
+    let mut stages: IndexMap<ScopeId, StageLine> = IndexMap::new();
+    for id in plan.scope_ids() {
+        if let Some(name) = stage(plan, id) {
+            stages.insert(id, StageLine { stage: name.to_string(), steps: StepCounts::default() });
+        }
+    }
+
     let mut run = StepCounts::default();
     for id in plan.ids() {
         let state = of.step_state(id);

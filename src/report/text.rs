@@ -7,6 +7,7 @@ use engine::exceptions::Exceptions;
 use engine::finding::Accepted;
 use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
+use engine::reason::Reason;
 use engine::scheduler::Mode;
 use operations::plan::names::stage;
 use operations::record::summary::{RunSummary, change};
@@ -38,10 +39,17 @@ pub(super) struct Text {
 impl Report for Text {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         let lines = self.lines(plan, at, &stamp(at, time), event);
-        let Some(time) = time.filter(|_| self.is_replay && !lines.is_empty()) else { return lines };
-        let (gap, rows) = lines.split_at(usize::from(lines.starts_with('\n')));
+        let Some(time) = time else { return lines };
+        if !self.is_replay || lines.is_empty() {
+            return lines;
+        }
+
+        // The day gets a row when it changes.
         let before = std::mem::replace(&mut self.day, local_time(time, "%a %F %Z"));
         let day = if before == self.day { String::new() } else { painted(DIM, &self.day) + "\n" };
+
+        // The time comes after the empty row of a new part. Further rows are indented by its width.
+        let (gap, rows) = lines.split_at(usize::from(lines.starts_with('\n')));
         let rows = rows.replace('\n', "\n         ");
         format!("{gap}{day}{} {rows}", painted(DIM, &local_time(time, "%T")))
     }
@@ -67,86 +75,47 @@ impl Text {
     pub(super) fn lines(&mut self, plan: &Plan, at: u64, stamp: &str, event: &Event) -> String {
         self.summary.add(plan, at, event);
         self.except.add(plan, event);
-        let is_log = self.is_log;
-        let rows = self.rows;
-        // Each of these functions gets the text for a person first, and then the word and the text for a log.
-        let line = |node: &str, word: &str, text: &str| {
-            format!("{stamp} {} {}", printable(node), joined(word, " ", text))
-        };
-        let entry = |node: &str, mark: Mark, row: &str, word: &str, text: &str| match rows {
-            _ if is_log => line(node, word, text),
-            Some(rows) => rows.long(mark, &one_line(node), row),
-            None => format!("  {} {:<12} {row}", painted(mark.0, mark.1), one_line(node)),
-        };
-        let of_step = |id: &StepId, mark: Mark, row: &str, word: &str, text: &str| {
-            let step = plan.step(*id);
-            // A log has the whole command line where the step begins or fails.
-            let repeats =
-                matches!(word, "waits" | "slow" | "retries") || (is_log && matches!(word, "done" | "ok"));
-            let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
-            let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
-            let name = one_line(shown);
-            let row = joined(&name, "  ", row);
-            let text = joined(&name, ": ", text);
-            entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
-        };
-        let of_hook = |fired: &Fired, mark: Mark, prefix: &str, word: &str, text: &str| {
-            let name = format!("on {}", one_line(&plan.hooks[fired.hook as usize].text));
-            let text = &one_line(text);
-            let row = if mark.0 == DIM { text.clone() } else { painted(mark.0, &format!("{prefix}{text}")) };
-            let row = joined(&painted(DIM, &name), "  ", &row);
-            entry(node_of_hook(plan, fired).unwrap_or("-"), mark, &row, word, &joined(&name, ": ", text))
-        };
-        let of_gate = |gate: &Gate, mark: Mark, row: &str, word: &str, text: &str| {
-            let key = one_line(plan.gate_key(*gate));
-            match is_log {
-                true => line("-", word, &format!("{key}: {text}")),
-                false => format!("  {} {key}  {row}", painted(mark.0, mark.1)),
-            }
-        };
-        let of_run = |color: &str, title: &str, word: &str, text: &str| match is_log {
-            true => line("-", word, &one_line(text)),
-            false => painted(color, &printable(title)),
-        };
-        let new_part = |color: &str, title: &str, word: &str, text: &str| {
-            format!("{}{}", if is_log { "" } else { "\n" }, of_run(color, title, word, text))
-        };
+        let out = Writer { plan, stamp, is_log: self.is_log, rows: self.rows };
+
         match event {
-            Event::RunStarted => of_run(BOLD, &plan.title, "started", &plan.title),
+            Event::RunStarted => out.of_run(BOLD, &plan.title, "started", &plan.title),
             Event::RunResumed { by, why } => {
                 let said = format!("by {}", said_by(by, why));
-                of_run(BOLD, &format!("{} (resumed {said})", plan.title), "resumed", &said)
+                out.of_run(BOLD, &format!("{} (resumed {said})", plan.title), "resumed", &said)
             }
             Event::ScopeOpened { scope } => match stage(plan, *scope) {
-                Some(name) => new_part(BOLD, name, "stage", name),
+                Some(name) => out.new_part(BOLD, name, "stage", name),
                 None => String::new(),
             },
             Event::WhenDecided { scope, reason, .. } => {
                 let reason = one_line(reason);
                 let row = painted(DIM, &format!("when: {reason}"));
                 let node = plan.around(*scope).find_map(|lane| plan.node_of(lane));
-                entry(node.unwrap_or("-"), (DIM, "?"), &row, "when", &reason)
+                out.entry(node.unwrap_or("-"), (DIM, "?"), &row, "when", &reason)
             }
+
             // The first probe of a step without work only leads to the line that says why it is skipped.
             Event::AttemptStarted { step, attempt }
-                if is_log && !(*attempt == 1 && plan.step(*step).was_done()) =>
+                if self.is_log && !(*attempt == 1 && plan.step(*step).was_done()) =>
             {
                 let attempt = if *attempt > 1 { format!("attempt {attempt}") } else { String::new() };
-                of_step(step, (DIM, ""), "", "begins", &attempt)
+                out.of_step(*step, (DIM, ""), "", "begins", &attempt)
             }
-            Event::WorkFound { step, now, then, .. } if is_log => match change(now, then) {
+            Event::WorkFound { step, now, then, .. } if self.is_log => {
+                let change = change(now, then);
                 // A step that only reads waits for something, but changes nothing.
-                _ if plan.step(*step).effect == Effect::Reads => String::new(),
-                change if change.is_empty() => String::new(),
-                change => of_step(step, (DIM, ""), "", "changes", &change),
-            },
+                if change.is_empty() || plan.step(*step).effect == Effect::Reads {
+                    return String::new();
+                }
+                out.of_step(*step, (DIM, ""), "", "changes", &change)
+            }
             Event::UnplannedWork { step, now, then, first, .. } => {
                 let names: Vec<String> = first.iter().map(|id| format!("`{}`", plan.step(*id).key)).collect();
                 let mut text = joined("has work that the plan did not show", ": ", &change(now, then));
                 if !names.is_empty() {
                     text.push_str(&format!("; kup first runs {}", one_line(&names.join(", "))));
                 }
-                of_step(step, (YELLOW, "!"), &painted(YELLOW, &text), "unplanned", &text)
+                out.of_step(*step, (YELLOW, "!"), &painted(YELLOW, &text), "unplanned", &text)
             }
             // A person sees the step when it ends or waits.
             Event::PreparationNeeded { .. }
@@ -155,153 +124,151 @@ impl Text {
             | Event::WorkFound { .. }
             | Event::WorkBegan { .. }
             | Event::HookStarted { .. } => String::new(),
+
             // The step continues.
             Event::StepWaiting { reason, .. } if reason.is_empty() => String::new(),
             Event::StepSkipped { step, reason } => {
                 let reason = one_line(reason);
-                of_step(step, (DIM, "-"), &painted(DIM, &reason), "skipped", &reason)
+                out.of_step(*step, (DIM, "-"), &painted(DIM, &reason), "skipped", &reason)
             }
-            Event::StepWaiting { step, reason, .. } => {
-                let time = took(self.summary.time_of(*step));
-                // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
-                let is_routine = reason.causes().is_empty() && self.summary.time_of(*step) < ROUTINE_WAIT_MS;
-                let color = if is_routine { DIM } else { YELLOW };
-                let reason = one_line(reason);
-                let row = painted(color, &format!("waits {time}: {reason}"));
-                of_step(step, (color, "…"), &row, "waits", &reason)
-            }
+            Event::StepWaiting { step, reason, .. } => self.waiting(&out, *step, reason),
             Event::StepSlow { step, until, .. } => {
                 let text = format!("fails in {}, unless it ends before", took(until.saturating_sub(at)));
-                of_step(step, (YELLOW, "…"), &painted(YELLOW, &format!("slow: {text}")), "slow", &text)
+                out.of_step(*step, (YELLOW, "…"), &painted(YELLOW, &format!("slow: {text}")), "slow", &text)
             }
             Event::AttemptFailed { step, attempt, failure, until } => {
                 let message = one_line(&failure.message);
                 let left = took(until.saturating_sub(at));
                 let row = format!("attempt {attempt} failed: {message}; again in {left}");
                 let text = format!("{} (attempt {attempt}, again in {left})", reason(failure));
-                of_step(step, (YELLOW, "!"), &painted(YELLOW, &row), "retries", &text)
+                out.of_step(*step, (YELLOW, "!"), &painted(YELLOW, &row), "retries", &text)
             }
-            Event::StepDone { step, changed, .. } => {
-                let outcome =
-                    self.summary.steps.get(step).map(|step| step.outcome.clone()).unwrap_or_default();
-                let time = took(self.summary.time_of(*step));
-                let first = outcome.text();
-                let warnings = outcome.warnings();
-                let text = if first.is_empty() { time.clone() } else { format!("{first} ({time})") };
-                let mut row = joined(first, "  ", &painted(DIM, &time));
-                for warning in warnings {
-                    row.push_str(&format!("\n      {YELLOW}warning{RESET}: {warning}"));
-                }
-                let mark = if warnings.is_empty() { (GREEN, "✓") } else { (YELLOW, "!") };
-                let mut lines = of_step(step, mark, &row, if *changed { "done" } else { "ok" }, &text);
-                for warning in warnings.iter().filter(|_| is_log) {
-                    lines.push_str(&format!("\n{}", of_step(step, mark, "", "warning", warning)));
-                }
-                lines
-            }
+            Event::StepDone { step, changed, .. } => self.done(&out, *step, *changed),
             Event::StepFailed { step, failure, .. } => {
-                of_step(step, (RED, "✗"), &details(failure), "failed", &reason(failure))
+                out.of_step(*step, (RED, "✗"), &details(failure), "failed", &reason(failure))
             }
             Event::DrainGaveWay { step, to, .. } => {
                 let other = one_line(plan.step(*to).node.as_deref().unwrap_or_default());
                 let text = format!(
                     "this drain and that of {other} wait for each other, so kup uncordons this node, and drains it after {other}"
                 );
-                of_step(step, (YELLOW, "…"), &painted(YELLOW, &text), "gives-way", &text)
+                out.of_step(*step, (YELLOW, "…"), &painted(YELLOW, &text), "gives-way", &text)
             }
-            Event::UndoStarted { step, .. } => of_step(step, (YELLOW, "↩"), "is being undone", "undo", ""),
+
+            Event::UndoStarted { step, .. } => {
+                out.of_step(*step, (YELLOW, "↩"), "is being undone", "undo", "")
+            }
             Event::UndoRetried { step, failure, .. } => {
                 let row = format!("undo: {}", one_line(&failure.message));
-                of_step(step, (YELLOW, "!"), &row, "undo-retries", &reason(failure))
+                out.of_step(*step, (YELLOW, "!"), &row, "undo-retries", &reason(failure))
             }
-            Event::UndoDone { step } => of_step(step, (GREEN, "↩"), "undone", "undone", ""),
+            Event::UndoDone { step } => out.of_step(*step, (GREEN, "↩"), "undone", "undone", ""),
             Event::UndoFailed { step, failure } => {
                 let row = format!("cannot be undone: {}", details(failure));
-                of_step(step, (RED, "↩"), &row, "undo-failed", &reason(failure))
+                out.of_step(*step, (RED, "↩"), &row, "undo-failed", &reason(failure))
             }
+
+            // The decisions of people.
             Event::StepWaived { step, by, why } => {
                 let said = one_line(&format!("{by}: {why}"));
                 let row = format!("to be skipped, says {said}");
-                of_step(step, (YELLOW, "-"), &row, "skipped", &format!("by {said}"))
+                out.of_step(*step, (YELLOW, "-"), &row, "skipped", &format!("by {said}"))
             }
             Event::RetryAsked { step, by, why } => {
                 let said = format!("asked by {}", one_line(&said_by(by, why)));
-                of_step(step, (YELLOW, "!"), &format!("tried again, {said}"), "retry", &said)
+                out.of_step(*step, (YELLOW, "!"), &format!("tried again, {said}"), "retry", &said)
             }
-            Event::NodeLeftOut { node, by, why } => match said_by(by, why) {
-                said if is_log => line(&one_line(node), "left-out", &one_line(&format!("by {said}"))),
-                said => painted(YELLOW, &printable(&format!("{node} is left out: {said}"))),
-            },
+            Event::NodeLeftOut { node, by, why } if self.is_log => {
+                out.line(&one_line(node), "left-out", &one_line(&format!("by {}", said_by(by, why))))
+            }
+            Event::NodeLeftOut { node, by, why } => {
+                painted(YELLOW, &printable(&format!("{node} is left out: {}", said_by(by, why))))
+            }
             Event::FindingAccepted(Accepted { finding, by, why, .. }) => {
                 let title = format!("{finding} accepted by {by}: {why}");
-                of_run(YELLOW, &title, "accepted", &format!("{finding} by {by}: {why}"))
+                out.of_run(YELLOW, &title, "accepted", &format!("{finding} by {by}: {why}"))
             }
             Event::SettingsChanged(new) => {
                 let said = format!("{} by {}", new.text(), said_by(&new.by, &new.why));
-                of_run(YELLOW, &format!("set {said}"), "set", &said)
+                out.of_run(YELLOW, &format!("set {said}"), "set", &said)
             }
             Event::RunAborted { by, why } => {
                 let said = format!("by {by}: {why}");
-                new_part(RED, &format!("ended for good {said}"), "aborted", &said)
+                out.new_part(RED, &format!("ended for good {said}"), "aborted", &said)
             }
             Event::LockTaken { by, from, why } => {
                 let title = format!("the lock of {from} was taken by {by}: {why}");
-                of_run(YELLOW, &title, "takeover", &format!("by {by} from {from}: {why}"))
+                out.of_run(YELLOW, &title, "takeover", &format!("by {by} from {from}: {why}"))
             }
+
+            // What happens to nodes outside of their steps.
             Event::NodesJoined { nodes } => {
                 let names = one_line(&nodes.join(", "));
                 let title = format!("{names} joined during the run; the plan has no steps for new nodes");
-                of_run(YELLOW, &title, "joined", &names)
+                out.of_run(YELLOW, &title, "joined", &names)
             }
             Event::NodeCordoned { node, why } => {
                 let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
-                of_run(YELLOW, &text, "cordoned", &text)
+                out.of_run(YELLOW, &text, "cordoned", &text)
             }
             Event::ServersLost { nodes } => {
                 let text = one_line(&format!("no answer from {}", nodes.join(", ")));
-                of_run(RED, &text, "lost", &text)
+                out.of_run(RED, &text, "lost", &text)
             }
+
+            // Windows, approvals and hooks.
             Event::WindowAwaited { gate, window, opens } => {
                 let text = one_line(&format!("for the window {window}, which opens {opens}"));
-                of_gate(gate, (YELLOW, "…"), &painted(YELLOW, &format!("waits {text}")), "waits", &text)
+                out.of_gate(*gate, (YELLOW, "…"), &painted(YELLOW, &format!("waits {text}")), "waits", &text)
             }
             Event::ApprovalAsked { gate, question } => {
                 let question = one_line(question);
                 let row = painted(YELLOW, &format!("asks: {question}"));
-                of_gate(gate, (YELLOW, "?"), &row, "asks", &question)
+                out.of_gate(*gate, (YELLOW, "?"), &row, "asks", &question)
             }
             Event::ApprovalGiven { gate, by, when, why } => {
                 let said = one_line(&format!("by {}", said_by(&format!("{by} at {when}"), why)));
-                of_gate(gate, (GREEN, "✓"), &painted(DIM, &format!("approved {said}")), "approved", &said)
+                out.of_gate(
+                    *gate,
+                    (GREEN, "✓"),
+                    &painted(DIM, &format!("approved {said}")),
+                    "approved",
+                    &said,
+                )
             }
             Event::ApprovalRefused { gate, by, when } => {
                 let said = one_line(&format!("by {by} at {when}"));
-                of_gate(gate, (RED, "✗"), &format!("refused {said}"), "refused", &said)
+                out.of_gate(*gate, (RED, "✗"), &format!("refused {said}"), "refused", &said)
             }
             Event::HookWaiting { fired, reason } => {
-                of_hook(fired, (YELLOW, "…"), "waits: ", "hook-waits", reason)
+                out.of_hook(fired, (YELLOW, "…"), "waits: ", "hook-waits", reason)
             }
             Event::HookEnded { fired, end } => match end {
-                HookEnd::Passed(text) => of_hook(fired, (DIM, "»"), "", "hook", text),
-                HookEnd::Stopped(text) => of_hook(fired, (RED, "✗"), "says stop: ", "hook-stops", text),
-                HookEnd::Failed(text) => of_hook(fired, (YELLOW, "!"), "", "hook-failed", text),
+                HookEnd::Passed(text) => out.of_hook(fired, (DIM, "»"), "", "hook", text),
+                HookEnd::Stopped(text) => out.of_hook(fired, (RED, "✗"), "says stop: ", "hook-stops", text),
+                HookEnd::Failed(text) => out.of_hook(fired, (YELLOW, "!"), "", "hook-failed", text),
             },
+
             // The summary has the workloads, and the time that was not measured.
             Event::Measured(Measured { of, state: Reading::Failed, .. }) => {
                 let text = format!("{of} does not answer");
-                entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
+                out.entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
             }
             Event::Measured(_) | Event::ApplicationsNoted(_) => String::new(),
-            Event::RunPaused { reason } => new_part(YELLOW, &format!("paused: {reason}"), "paused", reason),
+
+            // The ways in which a run ends.
+            Event::RunPaused { reason } => {
+                out.new_part(YELLOW, &format!("paused: {reason}"), "paused", reason)
+            }
             Event::RollbackStarted { by, why } => {
                 let said = format!("asked by {}", said_by(by, why));
                 let title = format!("rolling back, {}", one_line(&said));
-                new_part(YELLOW, &title, "rollback", &said)
+                out.new_part(YELLOW, &title, "rollback", &said)
             }
             Event::NodeRollbackStarted { node, by, why, .. } => {
                 let said = format!("asked by {}", said_by(by, why));
                 let title = one_line(&format!("rolling back {node}, {said}"));
-                new_part(YELLOW, &title, "rollback", &format!("of {node}, {said}"))
+                out.new_part(YELLOW, &title, "rollback", &format!("of {node}, {said}"))
             }
             // The pause that follows has the result.
             Event::NodeRollbackEnded { .. } => String::new(),
@@ -309,17 +276,123 @@ impl Text {
                 let said = format!("asked by {}", said_by(by, why));
                 let title =
                     format!("stopping: running steps finish, and no new ones start, {}", one_line(&said));
-                of_run(YELLOW, &title, "stopping", &said)
+                out.of_run(YELLOW, &title, "stopping", &said)
             }
             // At a terminal, the command prints the outcome itself.
-            Event::RunFinished { .. } if !is_log => String::new(),
+            Event::RunFinished { .. } if !self.is_log => String::new(),
             Event::RunFinished { outcome: Outcome::Done } => {
-                line("-", "finished", &one_line(&self.except.done()))
+                out.line("-", "finished", &one_line(&self.except.done()))
             }
             Event::RunFinished { outcome } => {
-                line("-", "finished", for_people(mode_word(Mode::Finished(*outcome))))
+                out.line("-", "finished", for_people(mode_word(Mode::Finished(*outcome))))
             }
         }
+    }
+
+    fn waiting(&self, out: &Writer<'_>, step: StepId, reason: &Reason) -> String {
+        let waited = self.summary.time_of(step);
+        // Almost each step waits for a moment. In yellow, these rows would hide the warnings.
+        let is_routine = reason.causes().is_empty() && waited < ROUTINE_WAIT_MS;
+        let color = if is_routine { DIM } else { YELLOW };
+
+        let reason = one_line(reason);
+        let row = painted(color, &format!("waits {}: {reason}", took(waited)));
+        out.of_step(step, (color, "…"), &row, "waits", &reason)
+    }
+
+    fn done(&self, out: &Writer<'_>, step: StepId, has_changed: bool) -> String {
+        let outcome = self.summary.steps.get(&step).map(|step| step.outcome.clone()).unwrap_or_default();
+        let result = outcome.text();
+        let warnings = outcome.warnings();
+        let time = took(self.summary.time_of(step));
+
+        // A person gets the warnings below the row.
+        let mut row = joined(result, "  ", &painted(DIM, &time));
+        for warning in warnings {
+            row.push_str(&format!("\n      {YELLOW}warning{RESET}: {warning}"));
+        }
+        let mark = if warnings.is_empty() { (GREEN, "✓") } else { (YELLOW, "!") };
+        let word = if has_changed { "done" } else { "ok" };
+        let text = if result.is_empty() { time } else { format!("{result} ({time})") };
+        let mut lines = out.of_step(step, mark, &row, word, &text);
+
+        // In a log, each warning has a line of its own.
+        if self.is_log {
+            for warning in warnings {
+                lines.push_str(&format!("\n{}", out.of_step(step, mark, "", "warning", warning)));
+            }
+        }
+        lines
+    }
+}
+
+/// Writes an event in one of the two styles. Its functions get the text for a person first, and then the word and the text for a
+/// log.
+struct Writer<'a> {
+    plan: &'a Plan,
+    stamp: &'a str,
+    is_log: bool,
+    rows: Option<Rows>,
+}
+
+impl Writer<'_> {
+    /// Returns a line of a log.
+    fn line(&self, node: &str, word: &str, text: &str) -> String {
+        format!("{} {} {}", self.stamp, printable(node), joined(word, " ", text))
+    }
+
+    fn entry(&self, node: &str, mark: Mark, row: &str, word: &str, text: &str) -> String {
+        if self.is_log {
+            return self.line(node, word, text);
+        }
+        match self.rows {
+            Some(rows) => rows.long(mark, &one_line(node), row),
+            None => format!("  {} {:<12} {row}", painted(mark.0, mark.1), one_line(node)),
+        }
+    }
+
+    fn of_step(&self, id: StepId, mark: Mark, row: &str, word: &str, text: &str) -> String {
+        let step = self.plan.step(id);
+
+        // A log has the whole command line where the step begins or fails.
+        let repeats =
+            matches!(word, "waits" | "slow" | "retries") || (self.is_log && matches!(word, "done" | "ok"));
+        let is_long = matches!(step.kind, Kind::Command | Kind::Query) && step.text.chars().count() > 120;
+        let shown = if repeats && is_long { &format!("{:.60}...", step.text) } else { &step.text };
+        let name = one_line(shown);
+
+        let row = joined(&name, "  ", row);
+        let text = joined(&name, ": ", text);
+        self.entry(step.node.as_deref().unwrap_or("-"), mark, &row, word, &text)
+    }
+
+    fn of_hook(&self, fired: &Fired, mark: Mark, prefix: &str, word: &str, text: &str) -> String {
+        let name = format!("on {}", one_line(&self.plan.hooks[fired.hook as usize].text));
+        let node = node_of_hook(self.plan, fired).unwrap_or("-");
+        let text = one_line(text);
+
+        let row = if mark.0 == DIM { text.clone() } else { painted(mark.0, &format!("{prefix}{text}")) };
+        let row = joined(&painted(DIM, &name), "  ", &row);
+        self.entry(node, mark, &row, word, &joined(&name, ": ", &text))
+    }
+
+    fn of_gate(&self, gate: Gate, mark: Mark, row: &str, word: &str, text: &str) -> String {
+        let key = one_line(self.plan.gate_key(gate));
+        if self.is_log {
+            self.line("-", word, &format!("{key}: {text}"))
+        } else {
+            format!("  {} {key}  {row}", painted(mark.0, mark.1))
+        }
+    }
+
+    fn of_run(&self, color: &str, title: &str, word: &str, text: &str) -> String {
+        if self.is_log { self.line("-", word, &one_line(text)) } else { painted(color, &printable(title)) }
+    }
+
+    /// The same as [`Writer::of_run`], but a person gets an empty row before it.
+    fn new_part(&self, color: &str, title: &str, word: &str, text: &str) -> String {
+        let gap = if self.is_log { "" } else { "\n" };
+        format!("{gap}{}", self.of_run(color, title, word, text))
     }
 }
 

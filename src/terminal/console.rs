@@ -87,11 +87,13 @@ impl Console {
         if self.view.print_above(text) {
             return;
         }
-        to_stdout(|| match has_escapes(text) {
-            true => put(AutoStream::new(std::io::stdout(), *COLORS), text),
+
+        if has_escapes(text) {
+            to_stdout(|| put(AutoStream::new(std::io::stdout(), *COLORS), text));
+        } else {
             // `AutoStream` would take long to search a large plan for colors.
-            false => put(std::io::stdout(), text),
-        });
+            to_stdout(|| put(std::io::stdout(), text));
+        }
     }
 
     /// Prints a result that consists of sentences. On a terminal, they wrap.
@@ -243,6 +245,7 @@ impl Console {
         let mut stderr = anstream::stderr();
         let question = self.layout().line(question);
         let _ = write!(stderr, "{question}").and_then(|()| stderr.flush());
+
         let mut answer = String::new();
         let read = std::io::stdin().read_line(&mut answer);
         self.view.show();
@@ -266,28 +269,36 @@ impl Console {
 
 /// Reads a line from the terminal without showing it. Returns `None` after Ctrl-C or Ctrl-D.
 fn read_unseen() -> std::io::Result<Option<String>> {
+    const CTRL_C: u8 = 0x03;
+    const CTRL_D: u8 = 0x04;
+    const CTRL_U: u8 = 0x15;
+    const BACKSPACE: u8 = 0x08;
+    const DELETE: u8 = 0x7f;
+
     let stdin = std::io::stdin();
     let before = tcgetattr(&stdin)?;
     let mut silent = before.clone();
     // Disable signals too. If a signal ended kup here, the terminal would stay without echo.
     silent.local_modes.remove(LocalModes::ECHO | LocalModes::ICANON | LocalModes::ISIG);
     tcsetattr(&stdin, OptionalActions::Flush, &silent)?;
+
     let mut line = Vec::new();
     let mut lock = stdin.lock();
     let read = loop {
         let mut byte = [0];
         match (lock.read(&mut byte), byte[0]) {
             (Err(e), _) => break Err(e),
-            (Ok(0), _) | (_, 0x03 | 0x04) => break Ok(None),
+            (Ok(0), _) | (_, CTRL_C | CTRL_D) => break Ok(None),
             (_, b'\n' | b'\r') => break Ok(Some(String::from_utf8_lossy(&line).into_owned())),
-            (_, 0x15) => line.clear(),
-            (_, 0x08 | 0x7f) => {
+            (_, CTRL_U) => line.clear(),
+            (_, BACKSPACE | DELETE) => {
                 // Remove all bytes of the last character. Only its first byte is not a continuation byte.
                 while line.pop().is_some_and(|byte| byte & 0xc0 == 0x80) {}
             }
             (_, byte) => line.push(byte),
         }
     };
+
     tcsetattr(&stdin, OptionalActions::Drain, &before)?;
     read
 }

@@ -183,7 +183,11 @@ impl Console {
 
     /// Names the tables that are not built in, and warns of the files that are too old.
     pub(crate) fn tables(&self, tables: &Tables) {
-        tables.notes().iter().for_each(|note| self.note(&one_line(note)));
-        tables.unused.iter().for_each(|unused| self.warn_always(unused));
+        for note in tables.notes() {
+            self.note(&one_line(&note));
+        }
+        for unused in &tables.unused {
+            self.warn_always(unused);
+        }
     }
 }

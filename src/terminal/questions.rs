@@ -68,11 +68,13 @@ fn ask(console: Console, program: &Program, given: &mut Given) -> Result<()> {
     if given.keys().any(|name| !program.params.iter().any(|param| param.name == *name)) {
         return Ok(());
     }
+
     // Do not ask for secrets, because they could not be read again when the run is resumed.
     let open: Vec<&Param> = params::open(program, given).filter(|param| !param.ty.is_secret()).collect();
     if open.is_empty() || !console.can_ask() {
         return Ok(());
     }
+
     let folder = absolute(Path::new("."))?;
     for param in open {
         if let Some(answer) = ask_for(console, param, &folder) {
@@ -92,6 +94,7 @@ fn ask_for(console: Console, param: &Param, folder: &Path) -> Option<GivenValue>
         if text.is_empty() {
             continue;
         }
+
         let given =
             GivenValue { written: RawValue::Text(text), origin: Origin::Asked, folder: folder.to_path_buf() };
         match given.value(&param.ty) {

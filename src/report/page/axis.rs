@@ -37,47 +37,35 @@ impl Axis {
         Axis::new(periods.map(|period| (period.from, period.to.unwrap_or(end))).collect(), end)
     }
 
-    fn new(mut work: Vec<(u64, u64)>, end: u64) -> Axis {
-        work.sort_unstable();
-        let mut changes: Vec<u64> = work.iter().flat_map(|(from, to)| [*from, *to]).chain([0, end]).collect();
-        changes.sort_unstable();
-        // The periods without work: before the first step, between steps, and after the last one.
-        let mut quiet = Vec::new();
-        let mut reached = 0;
-        for (from, to) in work.into_iter().chain([(end, end)]) {
-            if from > reached {
-                quiet.push((reached, from));
-            }
-            reached = reached.max(to);
-        }
-        let busy = end - quiet.iter().map(|(from, to)| to - from).sum::<u64>().min(end);
-        quiet.retain(|(from, to)| to - from > MIN_IDLE_MS.max(busy / IDLE_DIVISOR));
-        let still = changes.windows(2).map(|pair| (pair[0], pair[1]));
-        let still: Vec<(u64, u64)> = still.filter(|(from, to)| to - from > MIN_STILL_MS).collect();
-        let rest = end - still.iter().map(|(from, to)| to - from).sum::<u64>();
-        quiet.extend(still.into_iter().filter(|(from, to)| (1..(to - from) / STILL_FACTOR).contains(&rest)));
-        quiet.sort_unstable();
-        quiet.dedup();
-        let shown = end - quiet.iter().map(|(from, to)| to - from).sum::<u64>();
-        let narrow = (shown as f64 * NARROW).max(1.0);
-        let whole = shown as f64 + narrow * quiet.len() as f64;
-        let mut pieces = Vec::with_capacity(2 * quiet.len() + 1);
+    fn new(work: Vec<(u64, u64)>, end: u64) -> Axis {
+        let mut short = [idle_periods(&work, end), still_periods(&work, end)].concat();
+        short.sort_unstable();
+        short.dedup();
+
+        // The periods at full scale lie between the short ones.
+        let mut periods = Vec::new();
         let mut at = 0;
-        let mut left = 0.0;
-        let mut add = |from: u64, to: u64, is_short: bool| {
-            let width = if is_short { narrow } else { (to - from) as f64 } * 100.0 / whole;
-            pieces.push(Piece { from, to, left, width, is_short });
-            left += width;
-        };
-        for (from, to) in quiet {
+        for &(from, to) in &short {
             if from > at {
-                add(at, from, false);
+                periods.push((at, from, false));
             }
-            add(from, to, true);
+            periods.push((from, to, true));
             at = to;
         }
         if end > at {
-            add(at, end, false);
+            periods.push((at, end, false));
+        }
+
+        let shown = end - total(&short);
+        let narrow = (shown as f64 * NARROW).max(1.0);
+        let whole = shown as f64 + narrow * short.len() as f64;
+        let mut pieces = Vec::new();
+        let mut left = 0.0;
+        for (from, to, is_short) in periods {
+            let length = if is_short { narrow } else { (to - from) as f64 };
+            let width = length * 100.0 / whole;
+            pieces.push(Piece { from, to, left, width, is_short });
+            left += width;
         }
         Axis { pieces }
     }
@@ -103,20 +91,59 @@ impl Axis {
 
     /// Returns the times of the labels. Only periods at full scale have labels.
     pub(super) fn ticks(&self) -> Vec<u64> {
-        let mut ticks: Vec<u64> = Vec::new();
+        let mut ticks = Vec::new();
+        let mut last = f64::NEG_INFINITY;
         for piece in self.pieces.iter().filter(|piece| !piece.is_short) {
             let number = (piece.width / 25.0).round().max(1.0) as u64;
-            ticks.extend((0..=number).map(|tick| piece.from + (piece.to - piece.from) * tick / number));
+            for tick in 0..=number {
+                let at = piece.from + (piece.to - piece.from) * tick / number;
+                // Labels that are closer would overlap.
+                if self.position(at) - last >= 10.0 {
+                    last = self.position(at);
+                    ticks.push(at);
+                }
+            }
         }
-        // Remove labels that would overlap.
-        let mut last = f64::NEG_INFINITY;
-        ticks.retain(|at| {
-            let is_free = self.position(*at) - last >= 10.0;
-            last = if is_free { self.position(*at) } else { last };
-            is_free
-        });
         ticks
     }
+}
+
+/// Returns the long periods without work: before the first step, between steps, and after the last one.
+fn idle_periods(work: &[(u64, u64)], end: u64) -> Vec<(u64, u64)> {
+    let mut work = work.to_vec();
+    work.sort_unstable();
+    work.push((end, end));
+
+    let mut idle = Vec::new();
+    let mut reached = 0;
+    for (from, to) in work {
+        if from > reached {
+            idle.push((reached, from));
+        }
+        reached = reached.max(to);
+    }
+
+    let busy = end.saturating_sub(total(&idle));
+    idle.retain(|(from, to)| to - from > MIN_IDLE_MS.max(busy / IDLE_DIVISOR));
+    idle
+}
+
+/// Returns the long periods in which no step begins or ends.
+fn still_periods(work: &[(u64, u64)], end: u64) -> Vec<(u64, u64)> {
+    let mut changes: Vec<u64> = work.iter().flat_map(|(from, to)| [*from, *to]).chain([0, end]).collect();
+    changes.sort_unstable();
+
+    let mut still: Vec<(u64, u64)> = changes.windows(2).map(|pair| (pair[0], pair[1])).collect();
+    still.retain(|(from, to)| to - from > MIN_STILL_MS);
+
+    // Without a rest, there is nothing to make room for.
+    let rest = end - total(&still);
+    still.retain(|(from, to)| rest > 0 && rest < (to - from) / STILL_FACTOR);
+    still
+}
+
+fn total(periods: &[(u64, u64)]) -> u64 {
+    periods.iter().map(|(from, to)| to - from).sum()
 }
 
 #[cfg(test)]

@@ -17,44 +17,57 @@ const MOST_ROWS: usize = 20;
 /// Draws a row for the API, for each address, and for the workloads that have lacked the most pods.
 pub(super) fn rows(out: &mut String, history: &History, axis: &Axis) {
     let harm = &history.summary.harm;
-    let addresses = harm.outages().map(|(name, _)| name);
-    let workloads = harm.lowest().into_iter().take(MOST_ROWS).map(|(name, _)| name);
-    let sight = harm.periods.contains_key(WORKLOADS).then_some(WORKLOADS);
-    for name in addresses.chain(sight).chain(workloads) {
-        // The end of a name tells more than its beginning.
-        let short =
-            name.split_once("://").map_or_else(|| name.rsplit('/').next().unwrap_or(name), |(_, rest)| rest);
-        let _ = write!(out, "<div class=\"row\"><b title=\"{}\">{}</b><div>", line(name), line(short));
-        for period in &harm.periods[name] {
-            let (class, what) = match period.state {
-                Reading::Ok if name.contains('/') && !name.contains("://") => continue,
-                Reading::Ok => ("measured", "measured".to_string()),
-                Reading::Failed => ("outage", "failed".to_string()),
-                Reading::Low { ready: 0, .. } => ("outage", "no ready pod".to_string()),
-                Reading::Low { ready, before } | Reading::Short { ready, before } => {
-                    ("few-pods", format!("{ready} of {before} pods ready"))
-                }
-                Reading::NotMeasured => continue,
-            };
-            let length = harm.length(period);
-            let title =
-                line(&format!("{name}: {what} ({} from {})", took(length), history.clock(period.from)));
-            let place = axis.style(period.from, period.from + length, 3);
-            let _ = write!(out, "<i class=\"{class}\" style=\"{place}\" title=\"{title}\"></i>");
-        }
-        out.push_str("</div></div>\n");
+    for (address, _) in harm.outages() {
+        row(out, history, axis, address);
     }
+    if harm.periods.contains_key(WORKLOADS) {
+        row(out, history, axis, WORKLOADS);
+    }
+    for (workload, _) in harm.lowest().into_iter().take(MOST_ROWS) {
+        row(out, history, axis, workload);
+    }
+}
+
+fn row(out: &mut String, history: &History, axis: &Axis, name: &str) {
+    let harm = &history.summary.harm;
+    let is_workload = name.contains('/') && !name.contains("://");
+
+    // The end of a name tells more than its beginning.
+    let short = match name.split_once("://") {
+        Some((_, rest)) => rest,
+        None => name.rsplit('/').next().unwrap_or(name),
+    };
+    let _ = write!(out, "<div class=\"row\"><b title=\"{}\">{}</b><div>", line(name), line(short));
+
+    for period in &harm.periods[name] {
+        let (class, what) = match period.state {
+            Reading::Ok if is_workload => continue,
+            Reading::Ok => ("measured", "measured".to_string()),
+            Reading::Failed => ("outage", "failed".to_string()),
+            Reading::Low { ready: 0, .. } => ("outage", "no ready pod".to_string()),
+            Reading::Low { ready, before } | Reading::Short { ready, before } => {
+                ("few-pods", format!("{ready} of {before} pods ready"))
+            }
+            Reading::NotMeasured => continue,
+        };
+
+        let length = harm.length(period);
+        let title = line(&format!("{name}: {what} ({} from {})", took(length), history.clock(period.from)));
+        let place = axis.style(period.from, period.from + length, 3);
+        let _ = write!(out, "<i class=\"{class}\" style=\"{place}\" title=\"{title}\"></i>");
+    }
+    out.push_str("</div></div>\n");
 }
 
 /// Returns the entries of the legend for these rows.
 pub(super) fn legend(history: &History) -> &'static str {
-    match history.summary.harm.periods.is_empty() {
-        true => "",
-        false => concat!(
-            "<span><i class=\"measured\"></i>measured</span><span><i class=\"outage\"></i>outage</span>",
-            "<span><i class=\"few-pods\"></i>too few ready pods</span>",
-        ),
+    if history.summary.harm.periods.is_empty() {
+        return "";
     }
+    concat!(
+        "<span><i class=\"measured\"></i>measured</span><span><i class=\"outage\"></i>outage</span>",
+        "<span><i class=\"few-pods\"></i>too few ready pods</span>",
+    )
 }
 
 /// Lists the totals.

@@ -28,35 +28,46 @@ pub(super) struct Pause {
 impl History {
     /// Reads the history of a run.
     pub(super) fn of(saved: &RunRecord) -> History {
+        let start = saved.recorded.time(0);
         let mut summary = RunSummary::default();
         let mut pauses = Vec::new();
-        let start = saved.recorded.time(0);
-        let mut stopped = None;
+        let mut open_pause: Option<Pause> = None;
         let mut last_work = 0;
+
         for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
-            let since_start =
-                saved.recorded.time(index).zip(start).map(|(time, start)| time.saturating_sub(start));
+            let at = match (saved.recorded.time(index), start) {
+                (Some(time), Some(start)) => time.saturating_sub(start),
+                _ => *at,
+            };
             // The clock of a machine can go back.
-            let at = since_start.unwrap_or(*at).max(summary.end);
+            let at = at.max(summary.end);
+
             let decisions = summary.decisions.len();
             summary.add(saved.plan(), at, event);
+            let is_decision = summary.decisions.len() != decisions;
+
             if let Event::RunFinished { outcome } = event {
-                let state = for_people(mode_word(Mode::Finished(*outcome)));
-                let why = summary.pause().filter(|_| state == "paused").unwrap_or(state).to_string();
                 // `kup abort` ends a pause without a resume.
-                let before = stopped.replace(Pause { from: at, to: None, why });
-                pauses.extend(before.map(|pause| Pause { to: Some(at), ..pause }));
+                if let Some(pause) = open_pause {
+                    pauses.push(Pause { to: Some(at), ..pause });
+                }
+                let state = for_people(mode_word(Mode::Finished(*outcome)));
+                let why = if state == "paused" { summary.pause().unwrap_or(state) } else { state };
+                open_pause = Some(Pause { from: at, to: None, why: why.to_string() });
             } else if let Event::RunResumed { .. } = event {
                 let why = "kup ended unexpectedly, at this time or later".to_string();
-                let pause = stopped.take().unwrap_or(Pause { from: last_work, to: None, why });
+                let pause = open_pause.take().unwrap_or(Pause { from: last_work, to: None, why });
                 pauses.push(Pause { to: Some(at), ..pause });
                 last_work = at;
-            } else if summary.decisions.len() == decisions {
+            } else if !is_decision {
                 // A person can also decide while no process executes the run.
                 last_work = at;
             }
         }
-        pauses.extend(stopped.filter(|_| saved.is_paused()));
+        if saved.is_paused() {
+            pauses.extend(open_pause);
+        }
+
         let has_several_days =
             start.is_some_and(|start| local_time(start, "%F") != local_time(start + summary.end, "%F"));
         History { summary, pauses, start, has_several_days }
@@ -74,16 +85,20 @@ impl History {
 
     /// Returns the times of the first and the last event, with their time zone.
     pub(super) fn period(&self) -> Option<String> {
-        let full = |at: u64| Some(local_time(self.start? + at, "%a %F %T %Z"));
-        Some(format!("{} to {}", full(0)?, full(self.summary.end)?))
+        const FORM: &str = "%a %F %T %Z";
+        let start = self.start?;
+        Some(format!("{} to {}", local_time(start, FORM), local_time(start + self.summary.end, FORM)))
     }
 
     /// Returns the length of a period of a step without the pauses in it. After a crash, a period continues until the resume.
     pub(super) fn work(&self, period: &Period) -> u64 {
         let to = period.to.unwrap_or(self.summary.end);
-        let paused =
-            |pause: &Pause| pause.to.unwrap_or(to).min(to).saturating_sub(pause.from.max(period.from));
-        to.saturating_sub(period.from).saturating_sub(self.pauses.iter().map(paused).sum())
+        let mut work = to.saturating_sub(period.from);
+        for pause in &self.pauses {
+            let overlap = pause.to.unwrap_or(to).min(to).saturating_sub(pause.from.max(period.from));
+            work = work.saturating_sub(overlap);
+        }
+        work
     }
 
     /// Returns how long a pause took, if it has ended and the run has clock times.

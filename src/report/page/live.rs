@@ -24,13 +24,15 @@ impl Live {
     pub(super) fn progress(&self, out: &mut String, run: &Snapshot<'_>) {
         let plan = run.saved.plan();
         let state = run.saved.state();
-        let is_done = |id: &StepId| matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
-        let done = plan.ids().filter(is_done).count();
+        let states = plan.ids().map(|id| state.step(id).state);
+        let done = states.filter(|state| matches!(state, StepState::Done | StepState::Skipped)).count();
         let all = plan.steps.len();
         let skipped = if state.exceptions.is_empty() { "" } else { " or skipped" };
+
         let nodes = Pools::of(run.saved).total();
         let nodes = if nodes.is_empty() { nodes } else { format!("<b>nodes: {nodes}</b><br>") };
         let left = self.left.map_or(String::new(), |left| format!(", {} left", about(left)));
+
         let _ = writeln!(
             out,
             "<p class=\"lost\" hidden>This page may be old, because kup does not answer. Serve it again: \
@@ -45,30 +47,39 @@ impl Live {
 
 /// Writes the steps that are under way, except those that wait, which have a cause. Then writes the newest events.
 pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
-    let active = run.saved.summary().steps.iter().filter(|(id, step)| {
-        run.alive
-            && run.step_state(**id) != StepState::Waiting
-            && step.waits_for.as_ref().is_none_or(|(reason, _)| reason.is_empty())
-    });
-    let active: Vec<(StepId, u64)> =
-        active.filter_map(|(id, step)| Some((*id, step.active_since?))).collect();
-    if !active.is_empty() {
-        out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
-        for (id, since) in active.iter().take(SHOWN) {
-            let step = run.saved.plan().step(*id);
-            let time = took(run.now.saturating_sub(*since));
-            let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
-            let name = line(&format!("{node}{}", step.text));
-            let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");
-        }
-        let more = active.len().saturating_sub(SHOWN);
-        if more > 0 {
-            let _ = writeln!(out, "<li>and {more} more</li>");
-        }
-        out.push_str("</ul>\n</section>\n");
+    if run.alive {
+        under_way(out, run);
     }
+
     let lines: Vec<&str> = log.lines().collect();
     let newest = lines[lines.len().saturating_sub(SHOWN)..].join("\n");
     let _ =
         writeln!(out, "<section>\n<h2>Latest events</h2>\n<pre class=\"latest\">{newest}</pre>\n</section>");
+}
+
+fn under_way(out: &mut String, run: &Snapshot<'_>) {
+    let mut active: Vec<(StepId, u64)> = Vec::new();
+    for (id, step) in &run.saved.summary().steps {
+        let Some(since) = step.active_since else { continue };
+        let has_cause = step.waits_for.as_ref().is_some_and(|(reason, _)| !reason.is_empty());
+        if run.step_state(*id) != StepState::Waiting && !has_cause {
+            active.push((*id, since));
+        }
+    }
+    if active.is_empty() {
+        return;
+    }
+
+    out.push_str("<section>\n<h2>Under way</h2>\n<ul>\n");
+    for (id, since) in active.iter().take(SHOWN) {
+        let step = run.saved.plan().step(*id);
+        let time = took(run.now.saturating_sub(*since));
+        let node = step.node.as_deref().map_or(String::new(), |node| format!("{node}: "));
+        let name = line(&format!("{node}{}", step.text));
+        let _ = writeln!(out, "<li>{name} <span class=\"hint\">since {time}</span></li>");
+    }
+    if active.len() > SHOWN {
+        let _ = writeln!(out, "<li>and {} more</li>", active.len() - SHOWN);
+    }
+    out.push_str("</ul>\n</section>\n");
 }

@@ -15,9 +15,7 @@ use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::laws;
 use operations::record::run_record::RunRecord;
-use operations::record::summary::{
-    Activity, Attempt, Decision, FailedAttempt, Period, StepResult, StepSummary,
-};
+use operations::record::summary::{Activity, Attempt, Decision, Period, StepResult, StepSummary};
 use operations::wording::{clock, count, took};
 use operations::{one_line, printable};
 use stdlib::host::cause::chain;
@@ -46,12 +44,16 @@ pub(crate) fn page(
     let history = &History::of(snapshot.saved);
     let plan = saved.plan();
     let log = log(saved, history);
+
+    // First the present.
     let mut out = head(snapshot, live.is_some());
     state(&mut out, snapshot, remaining, next, live);
     nodes(&mut out, &Pools::of(saved));
     if live.is_some() {
         live::activity(&mut out, snapshot, &log);
     }
+
+    // Then the record of the run.
     harm::totals(&mut out, plan, history);
     facts(&mut out, snapshot, history);
     timeline(&mut out, plan, history);
@@ -69,12 +71,15 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
     let class = if saved.is_done_with_exceptions() { "except".to_string() } else { state.replace(' ', "-") };
+
     // The content security policy prevents the page from loading or running anything else, even if a text from
     // the run contains markup.
-    let (policy, script) = match is_live {
-        true => ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n"),
-        false => ("", ""),
+    let (policy, script) = if is_live {
+        ("; script-src 'self'; connect-src 'self'", "<script src=\"live.js\" defer></script>\n")
+    } else {
+        ("", "")
     };
+
     format!(
         include_str!("head.html"),
         policy = policy,
@@ -103,6 +108,7 @@ fn state(
     if live.is_none() && why.causes.is_empty() && next.is_empty() && notices.is_empty() {
         return;
     }
+
     out.push_str("<section>\n<h2>State</h2>\n");
     if let Some(live) = live {
         live.progress(out, snapshot);
@@ -110,6 +116,7 @@ fn state(
     let _ = writeln!(out, "<div class=\"why\"><p>{}</p>", text(&why.text));
     causes(out, &why.shown());
     out.push_str("</div>\n");
+
     for notice in notices {
         let _ = writeln!(out, "<p class=\"notice\">{}</p>", text(&notice));
     }
@@ -124,10 +131,12 @@ fn state(
 
 /// Writes the progress of each pool, and the nodes that need attention.
 fn nodes(out: &mut String, pools: &Pools) {
-    let cells = |row: &[String]| row.iter().map(|cell| text(cell)).collect::<Vec<String>>();
-    table(out, "Pools", &Pools::HEADS, pools.rows().iter().map(|row| cells(row)).collect());
-    let problems = pools.problems().iter().map(|row| cells(row)).collect();
-    table(out, "Nodes that need attention", &Pools::PROBLEM_HEADS, problems);
+    table(out, "Pools", &Pools::HEADS, escaped(&pools.rows()));
+    table(out, "Nodes that need attention", &Pools::PROBLEM_HEADS, escaped(&pools.problems()));
+}
+
+fn escaped<const N: usize>(rows: &[[String; N]]) -> Vec<Vec<String>> {
+    rows.iter().map(|row| row.iter().map(|cell| text(cell)).collect()).collect()
 }
 
 /// Escapes text from other sources for HTML.
@@ -144,6 +153,7 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     let saved = snapshot.saved;
     let header = &saved.recorded.header;
     let plan = saved.plan();
+
     let times = match (history.period(), saved.is_simulated()) {
         (Some(period), true) => format!("{period}, in simulated time"),
         (Some(period), false) => period,
@@ -162,11 +172,13 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
         ("accepted", accepted.collect::<Vec<_>>().join("; ")),
         ("allowed", allowed.collect::<Vec<_>>().join("; ")),
     ];
+
     out.push_str("<section>\n<h2>Run</h2>\n<dl>\n");
     for (name, value) in rows.iter().filter(|(_, value)| !value.is_empty()) {
         let _ = writeln!(out, "<dt>{name}</dt><dd>{}</dd>", line(value));
     }
     out.push_str("</dl>\n");
+
     let defaults = line(&parameters(plan, true));
     if !defaults.is_empty() {
         let _ = writeln!(out, "<details><summary>other parameters</summary><p>{defaults}</p></details>");
@@ -176,28 +188,41 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
 
 /// Counts the steps by their result.
 fn tally(saved: &RunRecord) -> String {
-    let steps = &saved.summary().steps;
-    let of = |any: &[StepResult]| steps.values().filter(|step| any.contains(&step.result)).count();
-    let tally = [
-        (of(&[StepResult::Changed]), "changed something"),
-        (of(&[StepResult::Unchanged]), "found it done, or only looked"),
-        (of(&[StepResult::Skipped]), "not needed or left out"),
-        (of(&[StepResult::Failed, StepResult::NotUndone]), "failed"),
-        (of(&[StepResult::Undone]), "undone"),
+    let kinds: [(&[StepResult], &str); 5] = [
+        (&[StepResult::Changed], "changed something"),
+        (&[StepResult::Unchanged], "found it done, or only looked"),
+        (&[StepResult::Skipped], "not needed or left out"),
+        (&[StepResult::Failed, StepResult::NotUndone], "failed"),
+        (&[StepResult::Undone], "undone"),
     ];
-    tally.iter().filter(|(n, _)| *n > 0).map(|(n, what)| format!("{n} {what}")).collect::<Vec<_>>().join(", ")
+
+    let mut parts = Vec::new();
+    for (results, what) in kinds {
+        let number = saved.summary().steps.values().filter(|step| results.contains(&step.result)).count();
+        if number > 0 {
+            parts.push(format!("{number} {what}"));
+        }
+    }
+    parts.join(", ")
 }
 
 /// Lists the parameters that have their default values, or the others.
 fn parameters(plan: &Plan, are_defaults: bool) -> String {
     let default = Origin::Default.to_string();
-    let params =
-        plan.params.iter().filter(|(name, _)| (plan.origins.get(*name) == Some(&default)) == are_defaults);
-    let params = params.map(|(name, value)| {
-        let origin = plan.origins.get(name).filter(|_| !are_defaults).map(|origin| format!(" ({origin})"));
-        format!("{name} = {}{}", value.brief(), origin.unwrap_or_default())
-    });
-    params.collect::<Vec<_>>().join("; ")
+    let mut params = Vec::new();
+    for (name, value) in &plan.params {
+        let origin = plan.origins.get(name);
+        let is_default = origin == Some(&default);
+        if is_default != are_defaults {
+            continue;
+        }
+
+        params.push(match origin {
+            Some(origin) if !is_default => format!("{name} = {} ({origin})", value.brief()),
+            Some(_) | None => format!("{name} = {}", value.brief()),
+        });
+    }
+    params.join("; ")
 }
 
 fn causes(out: &mut String, all: &[&Cause]) {
@@ -229,31 +254,21 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
     if rows.is_empty() {
         return;
     }
+
     let axis = Axis::of(run);
-    out.push_str("<section>\n<h2>Timeline</h2>\n<p class=\"legend\">");
-    out.extend(include_str!("legend.html").lines());
-    out.push_str(harm::legend(history));
-    if axis.short().next().is_some() {
-        out.push_str("<span><i class=\"quiet\"></i>a long time without a change, drawn short</span>");
-    }
-    out.push_str("</p>\n<div class=\"timeline\">\n<div class=\"row axis\"><b></b><div>");
+    out.push_str("<section>\n<h2>Timeline</h2>\n");
+    legend(out, history, &axis);
+
+    out.push_str("<div class=\"timeline\">\n<div class=\"row axis\"><b></b><div>");
     for at in axis.ticks() {
         let _ = write!(out, "<span style=\"left:{:.2}%\">{}</span>", axis.position(at), history.clock(at));
     }
     out.push_str("</div></div>\n");
+
     harm::rows(out, history, &axis);
     for (node, bars) in rows.iter_mut().take(MAX_ROWS) {
         let _ = write!(out, "<div class=\"row\"><b>{}</b><div>", line(node));
-        for (from, to) in axis.short() {
-            let place = axis.style(from, to, 2);
-            let time = took(to - from);
-            let _ =
-                write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"{time} without a change\"></i>");
-        }
-        for Pause { from, to, .. } in &history.pauses {
-            let place = axis.style(*from, to.unwrap_or(run.end), 2);
-            let _ = write!(out, "<i class=\"paused\" style=\"{place}\"></i>");
-        }
+        background(out, history, &axis);
         // Draw waits last, so that they are on top of the running steps.
         bars.sort_by_key(|(_, _, period)| period.activity != Activity::Running);
         for (id, step, period) in bars {
@@ -262,10 +277,34 @@ fn timeline(out: &mut String, plan: &Plan, history: &History) {
         out.push_str("</div></div>\n");
     }
     out.push_str("</div>\n");
+
     if rows.len() > MAX_ROWS {
         let _ = writeln!(out, "<p>{} more nodes are in the table.</p>", rows.len() - MAX_ROWS);
     }
     out.push_str("</section>\n");
+}
+
+fn legend(out: &mut String, history: &History, axis: &Axis) {
+    out.push_str("<p class=\"legend\">");
+    out.extend(include_str!("legend.html").lines());
+    out.push_str(harm::legend(history));
+    if axis.short().next().is_some() {
+        out.push_str("<span><i class=\"quiet\"></i>a long time without a change, drawn short</span>");
+    }
+    out.push_str("</p>\n");
+}
+
+/// Marks the shortened periods and the pauses in the row of a node.
+fn background(out: &mut String, history: &History, axis: &Axis) {
+    for (from, to) in axis.short() {
+        let place = axis.style(from, to, 2);
+        let time = took(to - from);
+        let _ = write!(out, "<i class=\"quiet\" style=\"{place}\" title=\"{time} without a change\"></i>");
+    }
+    for Pause { from, to, .. } in &history.pauses {
+        let place = axis.style(*from, to.unwrap_or(history.summary.end), 2);
+        let _ = write!(out, "<i class=\"paused\" style=\"{place}\"></i>");
+    }
 }
 
 fn bar(out: &mut String, name: &str, step: &StepSummary, period: &Period, history: &History, axis: &Axis) {
@@ -299,6 +338,7 @@ fn table(out: &mut String, title: &str, heads: &[&str], rows: Vec<Vec<String>>) 
     if rows.is_empty() {
         return;
     }
+
     let class = title.split(' ').next().unwrap_or_default().to_lowercase();
     // A browser repeats the head of a table on each printed page.
     let _ = write!(
@@ -317,22 +357,26 @@ fn node(plan: &Plan, id: StepId) -> String {
 }
 
 fn steps(out: &mut String, plan: &Plan, history: &History, has_started: impl Fn(StepId) -> bool) {
-    let row = |(id, step): (&StepId, &StepSummary)| {
+    let mut rows = Vec::new();
+    for (id, step) in &history.summary.steps {
+        if !has_started(*id) {
+            continue;
+        }
+
         let (class, word) = result(step);
-        let time = |activity| -> u64 { step.periods_of(activity).map(|period| history.work(period)).sum() };
-        let waited = time(Activity::Waiting);
-        vec![
+        let worked: u64 = step.periods_of(Activity::Running).map(|period| history.work(period)).sum();
+        let waited: u64 = step.periods_of(Activity::Waiting).map(|period| history.work(period)).sum();
+        rows.push(vec![
             step.periods.first().map_or(String::new(), |first| history.clock(first.from)),
             node(plan, *id),
             line(&plan.step(*id).text),
             format!("<span class=\"how h-{class}\">{word}</span>"),
             line(&step.outcome),
-            if step.periods.is_empty() { String::new() } else { took(time(Activity::Running)) },
+            if step.periods.is_empty() { String::new() } else { took(worked) },
             if waited >= 1000 { took(waited) } else { String::new() },
             if step.attempts > 1 { step.attempts.to_string() } else { String::new() },
-        ]
-    };
-    let rows = history.summary.steps.iter().filter(|(id, _)| has_started(**id)).map(row).collect();
+        ]);
+    }
     table(out, "Steps", &["at", "node", "step", "result", "what", "took", "waited", "attempts"], rows);
 }
 
@@ -349,16 +393,18 @@ fn waits(out: &mut String, plan: &Plan, history: &History) {
 }
 
 fn pauses(out: &mut String, history: &History) {
-    let row = |pause: &Pause| {
+    let mut rows = Vec::new();
+    for pause in &history.pauses {
         let until = pause.to.map_or("open end".to_string(), |to| history.clock(to));
         let length = history.length(pause).map(took).unwrap_or_default();
-        vec![history.clock(pause.from), until, length, line(&pause.why)]
-    };
-    table(out, "Pauses", &["from", "until", "for", "why"], history.pauses.iter().map(row).collect());
+        rows.push(vec![history.clock(pause.from), until, length, line(&pause.why)]);
+    }
+    table(out, "Pauses", &["from", "until", "for", "why"], rows);
 }
 
 fn failures(out: &mut String, plan: &Plan, history: &History) {
-    let row = |(id, failed): (StepId, &FailedAttempt)| {
+    let mut rows = Vec::new();
+    for (id, failed) in history.summary.failed_attempts() {
         let which = match failed.attempt {
             Attempt::Retried(attempt) => format!("attempt {attempt}"),
             Attempt::Last(attempt) => format!("attempt {attempt}, the last"),
@@ -367,20 +413,20 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
         };
         let name = line(&plan.step(id).text);
         let message = line(&chain(&failed.failure));
-        vec![history.clock(failed.at), node(plan, id), name, which, message]
-    };
-    let rows = history.summary.failed_attempts().into_iter().map(row).collect();
+        rows.push(vec![history.clock(failed.at), node(plan, id), name, which, message]);
+    }
     table(out, "Failures", &["at", "node", "step", "which", "why"], rows);
 }
 
 /// Lists the decisions of users.
 fn decisions(out: &mut String, history: &History) {
-    let row = |decision: &Decision| {
-        let Decision { at, what, about, by, why } = decision;
-        vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]
-    };
-    let decisions = history.summary.decisions.iter().filter(|decision| decision.what != "paused");
-    table(out, "Decisions", &["at", "what", "about", "by", "why"], decisions.map(row).collect());
+    let mut rows = Vec::new();
+    for Decision { at, what, about, by, why } in &history.summary.decisions {
+        if *what != "paused" {
+            rows.push(vec![history.clock(*at), what.to_string(), line(about), line(by), line(why)]);
+        }
+    }
+    table(out, "Decisions", &["at", "what", "about", "by", "why"], rows);
 }
 
 /// Returns the log of the run, escaped for HTML.
@@ -409,6 +455,7 @@ fn foot(saved: &RunRecord, log: &str) -> String {
     for (name, value) in rows.into_iter().filter(|(_, value)| !value.is_empty()) {
         let _ = writeln!(hashes, "<dt>{name}</dt><dd><code>{}</code></dd>", line(value));
     }
+
     let [events, records] = ["event", "record"].map(|noun| count(saved.recorded.events.len(), noun));
     format!(include_str!("foot.html"), events = events, log = log, hashes = hashes, records = records)
 }

@@ -20,6 +20,7 @@ impl Snapshot<'_> {
         if !self.alive || self.saved.state().mode != Mode::Going {
             return vec![self.explain()];
         }
+
         let mut causes = self.gates(|gate| self.is_before(*gate, id));
         causes.extend(self.hooks(|open| around.contains(&open.fired.scope)));
         if causes.is_empty() {
@@ -52,21 +53,28 @@ impl Snapshot<'_> {
                 if self.is_complete(before) || !seen.insert(before) {
                     continue;
                 }
+
+                // Other lanes are represented by their own steps.
+                if let Vertex::Open(scope) = before
+                    && let Some((each, lanes)) = self.lanes_of(scope)
+                    && self.saved.state().scope(each).opened
+                {
+                    if around.contains(&scope) {
+                        found.push(self.lanes_first(each, lanes));
+                    }
+                    continue;
+                }
+
+                // The search continues before a step that only waits itself.
                 let causes = match before {
                     Vertex::Step(id) => self.active_or_failed(id),
-                    // Other lanes are represented by their own steps.
-                    Vertex::Open(scope) => match self.lanes_of(scope) {
-                        Some((each, lanes)) if self.saved.state().scope(each).opened => {
-                            if around.contains(&scope) {
-                                found.push(self.lanes_first(each, lanes));
-                            }
-                            continue;
-                        }
-                        Some(_) | None => Vec::new(),
-                    },
-                    Vertex::Close(_) => Vec::new(),
+                    Vertex::Open(_) | Vertex::Close(_) => Vec::new(),
                 };
-                if causes.is_empty() { stack.push(before) } else { found.extend(causes) }
+                if causes.is_empty() {
+                    stack.push(before);
+                } else {
+                    found.extend(causes);
+                }
             }
         }
         found
@@ -81,12 +89,14 @@ impl Snapshot<'_> {
     fn lanes_first(&self, each: ScopeId, lanes: &Lanes) -> Cause {
         let state = self.saved.state();
         let record = *state.scope(each);
-        let is_open = |lane: &ScopeId| state.scope(*lane).opened && !state.scope(*lane).closed;
-        let front: Vec<ScopeId> = lanes.lanes.iter().copied().filter(is_open).collect();
+        let mut front = lanes.lanes.clone();
+        front.retain(|lane| state.scope(*lane).opened && !state.scope(*lane).closed);
+
         let names: Vec<&str> = front.iter().filter_map(|lane| self.lane_name(*lane)).take(SHOWN).collect();
         let more = front.len().saturating_sub(names.len());
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let names = format!("{}{more}", names.join(", "));
+
         let ripe = record.canaries_done.saturating_add(lanes.soak);
         let text = if record.missing_canaries(lanes) > 0 {
             format!("the canaries must end well first: {names}")
@@ -96,6 +106,7 @@ impl Snapshot<'_> {
             let batch = record.batch_size(lanes);
             format!("{batch} at once, and before it is the turn of {names}")
         };
+
         let inside = self.plan().ids().filter(|id| self.around(*id).any(|scope| front.contains(&scope)));
         let causes = inside.flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
         Cause::new(Kind::Turn, text, causes)

@@ -10,7 +10,7 @@ use engine::reason::Reason;
 use engine::scheduler::{Mode, OpenHook, StepState};
 use operations::record::culprits;
 use operations::record::place::store_of;
-use operations::record::summary::{Attempt, FailedAttempt};
+use operations::record::summary::Attempt;
 use operations::wording::{said_by, took};
 use runtime::lock;
 use serde::{Deserialize, Serialize};
@@ -87,8 +87,13 @@ impl Cause {
 
     /// Nests the parts of a reason. `last_causes` are the causes of the last one.
     fn chain(reason: &Reason, last_causes: Vec<Cause>) -> Vec<Cause> {
-        let nest = |causes, part: &str| vec![Cause::new(Kind::Reason, part, causes)];
-        reason.parts().into_iter().rev().filter(|part| !part.trim().is_empty()).fold(last_causes, nest)
+        let mut causes = last_causes;
+        for part in reason.parts().into_iter().rev() {
+            if !part.trim().is_empty() {
+                causes = vec![Cause::new(Kind::Reason, part, causes)];
+            }
+        }
+        causes
     }
 }
 
@@ -102,21 +107,42 @@ impl Snapshot<'_> {
         let mut causes = self.gates(|_| true);
         causes.extend(self.hooks(|_| true));
         causes.extend(self.failures(|_| true));
-        let makes_progress = |id: StepId| {
-            let is_running = matches!(self.step_state(id), StepState::Running { .. });
-            is_running && self.alive && self.saved.state().step(id).reason.is_empty()
-        };
-        causes.extend(self.plan().ids().filter(|id| !makes_progress(*id)).filter_map(|id| self.step(id)));
+        for id in self.plan().ids() {
+            if !self.makes_progress(id) {
+                causes.extend(self.step(id));
+            }
+        }
+
         let mut causes = shortened(causes, SHOWN);
         causes.extend(self.lock());
-        let state = self.saved.state();
-        if let Some(text) = self.saved.pause().filter(|_| causes.is_empty()) {
+        if causes.is_empty()
+            && let Some(text) = self.saved.pause()
+        {
             causes = Cause::chain(&text.into(), Vec::new());
         }
+        Cause::new(
+            Kind::Run,
+            format!("run {} {}", self.saved.recorded.header.run, self.state_in_words()),
+            causes,
+        )
+    }
+
+    /// Returns whether a step runs, and waits for nothing.
+    fn makes_progress(&self, id: StepId) -> bool {
+        let is_running = matches!(self.step_state(id), StepState::Running { .. });
+        is_running && self.alive && self.saved.state().step(id).reason.is_empty()
+    }
+
+    /// Returns the end of a sentence that begins with the run.
+    fn state_in_words(&self) -> String {
+        let state = self.saved.state();
         let mut decisions = self.saved.summary().decisions_about_run();
-        let by = decisions.find(|decision| decision.what != "resumed");
-        let by = by.map_or(String::new(), |end| format!(", asked by {}", said_by(&end.by, &end.why)));
-        let how = match state.mode {
+        let by = match decisions.find(|decision| decision.what != "resumed") {
+            Some(decision) => format!(", asked by {}", said_by(&decision.by, &decision.why)),
+            None => String::new(),
+        };
+
+        match state.mode {
             Mode::Finished(Outcome::Done) if self.saved.is_done_with_exceptions() => {
                 format!("is {}", state_text(self.saved))
             }
@@ -134,53 +160,65 @@ impl Snapshot<'_> {
             Mode::Going => "is under way".to_string(),
             Mode::Stopping => format!("is stopping{by}"),
             Mode::RollingBack => format!("is being rolled back{by}"),
-        };
-        Cause::new(Kind::Run, format!("run {} {how}", self.saved.recorded.header.run), causes)
+        }
     }
 
     /// Explains the state of a node. Returns `None` if the run has no steps on this node.
     pub(crate) fn explain_node(&self, node: &str) -> Option<Vec<Cause>> {
         let steps: Vec<StepId> =
             self.plan().ids().filter(|id| self.plan().step(*id).node.as_deref() == Some(node)).collect();
-        let state = |id: &StepId| self.step_state(*id);
         if steps.is_empty() {
             let left_out = Cause::new(Kind::Turn, format!("{node} {LEFT_OUT}"), Vec::new());
             return self.saved.exceptions().of(node).map(|_| vec![left_out]);
         }
-        let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
+
         // A step on another node may have failed because of this node.
         let mut blames = culprits::blames(self.saved);
         blames.retain(|blame| blame.culprit.as_node() == Some(node) && !steps.contains(&blame.step));
         let blamed: Vec<StepId> = blames.iter().map(|blame| blame.step).collect();
+
+        let mut causes = self.gates(|gate| steps.iter().any(|id| self.is_before(*gate, *id)));
         causes.extend(self.failures(|id| steps.contains(&id) || blamed.contains(&id)));
         causes.extend(steps.iter().chain(&blamed).filter_map(|id| self.step(*id)));
-        if !causes.is_empty() {
-            return Some(causes);
+        if causes.is_empty() {
+            let (how, reasons) = self.idle_node(node, &steps);
+            causes.push(Cause::new(Kind::Turn, format!("{node} {how}"), reasons));
         }
-        let turn = |how: &str, causes| Some(vec![Cause::new(Kind::Turn, format!("{node} {how}"), causes)]);
-        let is_excluded = self.saved.state().excluded_nodes.iter().any(|excluded| excluded == node);
-        if self.saved.summary().gone.contains(node) || is_excluded {
-            let how = if is_excluded { LEFT_OUT } else { "has left the cluster" };
-            return turn(how, Vec::new());
+        Some(causes)
+    }
+
+    /// Explains a node without an active or failed step. Returns the end of a sentence that begins with its name, and the causes.
+    fn idle_node(&self, node: &str, steps: &[StepId]) -> (String, Vec<Cause>) {
+        let state = self.saved.state();
+        if state.excluded_nodes.iter().any(|excluded| excluded == node) {
+            return (LEFT_OUT.to_string(), Vec::new());
         }
-        if self.saved.state().rollback_started && steps.iter().any(|id| self.saved.scheduler().can_undo(*id))
-        {
+        if self.saved.summary().gone.contains(node) {
+            return ("has left the cluster".to_string(), Vec::new());
+        }
+
+        if state.rollback_started && steps.iter().any(|id| self.saved.scheduler().can_undo(*id)) {
             // Until the rollback ends, the node may only wait for its turn.
-            let is_over = self.saved.state().mode == Mode::Finished(Outcome::Failed);
-            let failed = self.failures(|id| is_over && state(&id) == StepState::UndoFailed);
-            return turn("is not rolled back yet", failed);
+            let is_over = state.mode == Mode::Finished(Outcome::Failed);
+            let failed = self.failures(|id| is_over && self.step_state(id) == StepState::UndoFailed);
+            return ("is not rolled back yet".to_string(), failed);
         }
-        let back = steps.iter().any(|id| state(id) == StepState::Undone);
-        let is_rolled_back = back && self.saved.state().rollback_started;
-        let waits = steps.iter().find(|id| state(id) == StepState::Waiting && !is_rolled_back);
-        let Some(first) = waits else {
-            let how = if back { "was undone" } else { "is done: nothing waits" };
-            return turn(how, Vec::new());
+
+        // A node that has gone back alone waits for its next turn.
+        let is_undone = steps.iter().any(|id| self.step_state(*id) == StepState::Undone);
+        let next = steps.iter().find(|id| self.step_state(**id) == StepState::Waiting);
+        if is_undone && (state.rollback_started || next.is_none()) {
+            return ("was undone".to_string(), Vec::new());
+        }
+        let Some(&next) = next else { return ("is done: nothing waits".to_string(), Vec::new()) };
+
+        let has_begun = steps.iter().any(|id| self.step_state(*id) == StepState::Done);
+        let how = if has_begun {
+            format!("waits for the turn of `{}`", self.plan().step(next).text)
+        } else {
+            "has not begun".to_string()
         };
-        let begun = steps.iter().any(|id| state(id) == StepState::Done);
-        let step = &self.plan().step(*first).text;
-        let how = if begun { &format!("waits for the turn of `{step}`") } else { "has not begun" };
-        turn(how, self.blocked_by(*first))
+        (how, self.blocked_by(next))
     }
 
     /// Describes an active step and its causes. Returns `None` for any other step.
@@ -189,6 +227,7 @@ impl Snapshot<'_> {
         let summary = self.saved.summary().steps.get(&id);
         let failure = summary.and_then(|step| step.retried_failure());
         let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&chain(failure), Vec::new()));
+
         let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
                 let what = match (&*record.reason, self.alive) {
@@ -203,9 +242,10 @@ impl Snapshot<'_> {
                 (what, Cause::chain(&record.reason, Vec::new()))
             }
             StepState::BackingOff { until, .. } => {
-                let what = match self.alive && self.saved.state().mode == Mode::Going {
-                    true => format!("tries again in {}", took(until.saturating_sub(self.now))),
-                    false => "is to be tried again".to_string(),
+                let what = if self.alive && self.saved.state().mode == Mode::Going {
+                    format!("tries again in {}", took(until.saturating_sub(self.now)))
+                } else {
+                    "is to be tried again".to_string()
                 };
                 (what, vec![Cause::new(Kind::Failure, format!("attempt {} failed", record.attempt), failure)])
             }
@@ -222,8 +262,12 @@ impl Snapshot<'_> {
     }
 
     fn failures(&self, wanted: impl Fn(StepId) -> bool) -> Vec<Cause> {
-        let failures = self.saved.summary().failures().into_iter().filter(|(step, _)| wanted(*step));
-        let cause = |(step, failed): (StepId, &FailedAttempt)| {
+        let mut all = Vec::new();
+        for (step, failed) in self.saved.summary().failures() {
+            if !wanted(step) {
+                continue;
+            }
+
             let what = match (failed.attempt, self.saved.state().step(step).state) {
                 (Attempt::LastUndo, _) => "cannot be undone",
                 (_, StepState::Undone) => "failed, and was undone",
@@ -235,9 +279,9 @@ impl Snapshot<'_> {
             let failure = &failed.failure;
             let causes = Cause::chain(&failure.reason(), output(failure));
             let hint = failed.hint(self.saved.state()).to_string();
-            Cause { hint, ..self.named(Kind::Failure, step, what, causes) }
-        };
-        failures.map(cause).collect()
+            all.push(Cause { hint, ..self.named(Kind::Failure, step, what, causes) });
+        }
+        all
     }
 
     /// Describes the approvals that the run waits for, and then the maintenance windows.
@@ -251,6 +295,7 @@ impl Snapshot<'_> {
             let cause = Cause::new(Kind::Question, text, Cause::chain(&question.into(), Vec::new()));
             all.push(Cause { hint: self.saved.command("approve"), ..cause });
         }
+
         for (gate, opens) in state.awaited_windows.iter().filter(|(gate, _)| wanted(gate)) {
             let window = plan.window_at(*gate).map_or("", String::as_str);
             let text = format!("{} waits for its window", plan.gate_key(*gate));
@@ -261,8 +306,8 @@ impl Snapshot<'_> {
     }
 
     fn hooks(&self, wanted: impl Fn(&OpenHook) -> bool) -> Vec<Cause> {
-        let open = self.saved.state().open_hooks().filter(|open| wanted(open));
-        let cause = |open: &OpenHook| {
+        let mut all = Vec::new();
+        for open in self.saved.state().open_hooks().filter(|open| wanted(open)) {
             let event = &self.plan().hooks[open.fired.hook as usize].text;
             let how = match (open.stopped, self.alive) {
                 (true, _) => "says stop",
@@ -270,9 +315,9 @@ impl Snapshot<'_> {
                 (false, false) => "had not allowed the run to continue when kup ended",
             };
             let causes = Cause::chain(&open.waits.as_str().into(), Vec::new());
-            Cause::new(Kind::Hook, format!("on {event} {how}"), causes)
-        };
-        open.map(cause).collect()
+            all.push(Cause::new(Kind::Hook, format!("on {event} {how}"), causes));
+        }
+        all
     }
 
     /// Returns the run that holds the local lock of the cluster, if this prevents the current run from
@@ -282,6 +327,7 @@ impl Snapshot<'_> {
         if self.alive || over || self.saved.is_simulated() {
             return None;
         }
+
         let root = store_of(&self.saved.folder)?;
         let holder = lock::holder(root, &self.saved.stored.inventory.cluster)?;
         let text = format!("run {} has the lock of the cluster since {}", holder.run, holder.since);
@@ -293,14 +339,17 @@ impl Snapshot<'_> {
     /// Describes a step. If it has a node, the node comes first.
     fn named(&self, kind: Kind, id: StepId, what: &str, causes: Vec<Cause>) -> Cause {
         let step = self.plan().step(id);
-        let about = |text: String, causes| Cause {
+        let about = Cause {
             step: Some(step.key.clone()),
             node: step.node.clone(),
-            ..Cause::new(kind, text, causes)
+            ..Cause::new(kind, "", Vec::new())
         };
         match &step.node {
-            Some(node) => about(format!("{node} {what}"), vec![about(step.text.clone(), causes)]),
-            None => about(format!("{} {what}", step.text), causes),
+            Some(node) => {
+                let of_step = Cause { text: step.text.clone(), causes, ..about.clone() };
+                Cause { text: format!("{node} {what}"), causes: vec![of_step], ..about }
+            }
+            None => Cause { text: format!("{} {what}", step.text), causes, ..about },
         }
     }
 }
@@ -309,7 +358,9 @@ impl Snapshot<'_> {
 fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
     let more = causes.len().saturating_sub(shown);
     causes.truncate(shown);
-    causes.extend((more > 0).then(|| Cause::new(Kind::Reason, format!("and {more} more"), Vec::new())));
+    if more > 0 {
+        causes.push(Cause::new(Kind::Reason, format!("and {more} more"), Vec::new()));
+    }
     causes
 }
 
@@ -317,14 +368,18 @@ fn shortened(mut causes: Vec<Cause>, shown: usize) -> Vec<Cause> {
 fn output(failure: &Failure) -> Vec<Cause> {
     const LINES: usize = 3;
     let lines: Vec<&str> = failure.output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+
     let decisive = decisive_line(&failure.output);
     let place = decisive.and_then(|decisive| lines.iter().rposition(|line| line.contains(decisive)));
     let length = 1 + usize::from(continuation(&failure.output).is_some());
     let has_cause = chain(failure) == failure.reason();
-    let cause = |(index, line): (usize, &&str)| Cause {
-        is_context: has_cause || place.is_some_and(|place| !(place..place + length).contains(&index)),
-        ..Cause::new(Kind::Reason, *line, Vec::new())
-    };
     let first = place.unwrap_or(usize::MAX).min(lines.len().saturating_sub(LINES));
-    lines.iter().enumerate().skip(first).take(LINES).map(cause).collect()
+
+    let mut causes = Vec::new();
+    for (index, line) in lines.iter().enumerate().skip(first).take(LINES) {
+        let is_beside_decisive = place.is_some_and(|place| !(place..place + length).contains(&index));
+        let is_context = has_cause || is_beside_decisive;
+        causes.push(Cause { is_context, ..Cause::new(Kind::Reason, *line, Vec::new()) });
+    }
+    causes
 }

@@ -31,12 +31,9 @@ pub(crate) async fn serve(listener: TcpListener, key: String, newest: Arc<Newest
 }
 
 fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
-    let sent = |name: header::HeaderName| {
-        request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
-    };
     // A foreign web page can let its own name lead to this address. The browser would then let it read the answers,
     // but it still sends the foreign name.
-    let host = sent(header::HOST).split(':').next().unwrap_or_default();
+    let host = sent(request, header::HOST).split(':').next().unwrap_or_default();
     if !["127.0.0.1", "localhost"].contains(&host) {
         return (StatusCode::FORBIDDEN, "open the address that `kup watch` has printed\n").into_response();
     }
@@ -44,20 +41,9 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
         let allowed = [(header::ALLOW, "GET")];
         return (StatusCode::METHOD_NOT_ALLOWED, allowed, "this page can only be read\n").into_response();
     }
+
     match request.uri().path().strip_prefix('/').and_then(|path| path.strip_prefix(key)) {
-        Some("/") => match newest(sent(header::IF_NONE_MATCH)) {
-            Ok(Some(Page { tag, html })) => {
-                let headers = [
-                    (header::CONTENT_TYPE, "text/html; charset=utf-8"),
-                    (header::ETAG, tag.as_str()),
-                    (header::CACHE_CONTROL, "no-store"),
-                    (header::X_FRAME_OPTIONS, "DENY"),
-                ];
-                (headers, html).into_response()
-            }
-            Ok(None) => StatusCode::NOT_MODIFIED.into_response(),
-            Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why).into_response(),
-        },
+        Some("/") => page(newest, sent(request, header::IF_NONE_MATCH)),
         Some("/live.js") => {
             ([(header::CONTENT_TYPE, "text/javascript; charset=utf-8")], SCRIPT).into_response()
         }
@@ -65,6 +51,28 @@ fn answer(key: &str, newest: &Newest, request: &Request) -> Response {
             (StatusCode::NOT_FOUND, "open the whole address that `kup watch` has printed\n").into_response()
         }
     }
+}
+
+/// Answers with the newest page, unless the browser has it already.
+fn page(newest: &Newest, known_tag: &str) -> Response {
+    match newest(known_tag) {
+        Ok(Some(Page { tag, html })) => {
+            let headers = [
+                (header::CONTENT_TYPE, "text/html; charset=utf-8"),
+                (header::ETAG, tag.as_str()),
+                (header::CACHE_CONTROL, "no-store"),
+                (header::X_FRAME_OPTIONS, "DENY"),
+            ];
+            (headers, html).into_response()
+        }
+        Ok(None) => StatusCode::NOT_MODIFIED.into_response(),
+        Err(why) => (StatusCode::INTERNAL_SERVER_ERROR, why).into_response(),
+    }
+}
+
+/// Returns a header of a request. It is empty if it is missing.
+fn sent(request: &Request, name: header::HeaderName) -> &str {
+    request.headers().get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

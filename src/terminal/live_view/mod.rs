@@ -127,7 +127,9 @@ impl LiveView {
 
     /// Hides the view while a question is open.
     pub(crate) fn hide(&self) {
-        self.screen().iter_mut().for_each(Screen::hide);
+        if let Some(screen) = &mut *self.screen() {
+            screen.hide();
+        }
     }
 
     /// Shows the view again after a question.
@@ -139,7 +141,9 @@ impl LiveView {
 
     /// Removes the view at the end of a run.
     pub(crate) fn close(&self) {
-        self.screen().take().iter_mut().for_each(Screen::hide);
+        if let Some(mut screen) = self.screen().take() {
+            screen.hide();
+        }
     }
 
     fn screen(&self) -> MutexGuard<'_, Option<Screen>> {
@@ -154,8 +158,8 @@ impl Screen {
 
     /// Draws the view, unless the last frame is recent. This must not slow the run down.
     fn refresh(&mut self) {
-        let is_recent = |(at, cost): (Instant, Duration)| at.elapsed() < FRAME.max(cost * FRAME_FACTOR);
-        if !self.drawn.is_some_and(is_recent) && self.can_draw() {
+        let is_recent = self.drawn.is_some_and(|(at, cost)| at.elapsed() < FRAME.max(cost * FRAME_FACTOR));
+        if !is_recent && self.can_draw() {
             // Errors are ignored, because the next frame follows soon.
             let _ = self.draw("");
         }
@@ -190,8 +194,9 @@ impl Screen {
         if start < self.next_estimate {
             return;
         }
+
         // Maintenance windows of a simulated run take no time.
-        let time_of_day = SystemTime::now().duration_since(UNIX_EPOCH).ok().filter(|_| self.is_real);
+        let time_of_day = if self.is_real { SystemTime::now().duration_since(UNIX_EPOCH).ok() } else { None };
         self.end = self.view.estimate(now, time_of_day);
         let interval = if self.is_real { ESTIMATE_INTERVAL } else { FRAME };
         self.next_estimate = Instant::now() + (start.elapsed() * ESTIMATE_FACTOR).max(interval);

@@ -101,10 +101,8 @@ impl Progress {
         frame: usize,
     ) -> Vec<String> {
         let columns = Rows::new(layout, self.parts.longest_name);
-        let spinner = match layout.is_ascii() {
-            true => ASCII_SPINNER[frame % ASCII_SPINNER.len()],
-            false => SPINNER[frame % SPINNER.len()],
-        };
+        let spinner: &[&str] = if layout.is_ascii() { &ASCII_SPINNER } else { &SPINNER };
+        let spinner = spinner[frame % spinner.len()];
 
         let mut rows = self.failures();
         rows.extend(self.gates());
@@ -124,7 +122,9 @@ impl Progress {
             let time =
                 row.since.map(|since| took(now.saturating_sub(since) / 1000 * 1000)).unwrap_or_default();
             lines.push(columns.short(row.mark.unwrap_or((CYAN, spinner)), &row.name, &row.text, &time));
-            if let Some(cause) = row.cause.as_ref().filter(|_| spare > 0) {
+            if spare > 0
+                && let Some(cause) = &row.cause
+            {
                 lines.push(columns.short(("", " "), "", cause, ""));
                 spare -= 1;
             }
@@ -221,10 +221,11 @@ impl Progress {
             }
         }
 
-        for row in rows.iter_mut().filter(|row| row.steps > 1 && part.form != Form::Lane) {
+        for row in rows.iter_mut().filter(|row| row.steps > 1) {
             match part.form {
                 Form::Stage => row.text = format!("{}: {}", count(row.steps, "node"), row.pattern),
-                Form::Pool | Form::Lane => row.name = format!("{} +{}", row.name, row.steps - 1),
+                Form::Pool => row.name = format!("{} +{}", row.name, row.steps - 1),
+                Form::Lane => {}
             }
         }
         rows.sort_by_key(|row| row.cause.is_none());
@@ -291,8 +292,11 @@ impl Progress {
         if failed > 0 {
             texts.push(format!("{RED}{failed} failed{RESET}"));
         }
-        let end = end.filter(|_| state.mode == Mode::Going && !state.goes_back());
-        texts.extend(end.map(|end| format!("{} left", about(end.saturating_sub(now)))));
+        let goes_forward = state.mode == Mode::Going && !state.goes_back();
+        let end = if goes_forward { end } else { None };
+        if let Some(end) = end {
+            texts.push(format!("{} left", about(end.saturating_sub(now))));
+        }
         texts.extend(harm_now(&self.summary.harm));
         let text = texts.join(", ");
 
@@ -301,6 +305,8 @@ impl Progress {
         if width < NARROWEST_BAR {
             return layout.shorten(&text, layout.width());
         }
+
+        // Without an estimate, the bar counts steps. It is never full while the run continues.
         let (done, all) = end.map_or_else(|| self.steps(), |end| (now, end));
         let full = ((done * width as u64 / all.max(1)) as usize).min(width - 1);
         let color = if failed > 0 || state.mode != Mode::Going { YELLOW } else { GREEN };
@@ -319,16 +325,18 @@ impl Progress {
             }
         }
 
+        if nodes.len() <= 1 || state.goes_back() {
+            return None;
+        }
         let done = nodes.values().filter(|is_done| **is_done).count();
-        (nodes.len() > 1 && !state.goes_back()).then(|| format!("{done} of {} nodes", nodes.len()))
+        Some(format!("{done} of {} nodes", nodes.len()))
     }
 
     /// Returns the number of steps that are done, and of all steps. A rollback lowers the first one.
     fn steps(&self) -> (u64, u64) {
         let plan = self.scheduler.plan();
-        let is_over = |id: &StepId| {
-            matches!(self.scheduler.state().step(*id).state, StepState::Done | StepState::Skipped)
-        };
-        (plan.ids().filter(is_over).count() as u64, plan.steps.len() as u64)
+        let states = plan.ids().map(|id| self.scheduler.state().step(id).state);
+        let done = states.filter(|state| matches!(state, StepState::Done | StepState::Skipped)).count();
+        (done as u64, plan.steps.len() as u64)
     }
 }
