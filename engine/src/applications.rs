@@ -203,6 +203,8 @@ pub struct Notes {
     pub baselines: BTreeMap<String, Baseline>,
     /// How many pods of each workload the drains have taken from nodes that were then left out.
     pub left_out: BTreeMap<String, u32>,
+    /// The nodes that the run has left out.
+    pub left_out_nodes: BTreeSet<String>,
     /// The workloads that had pods on a node with `health=warn`, each with this node. The last wait does not wait for them either.
     pub unawaited: BTreeMap<String, String>,
 }
@@ -245,6 +247,7 @@ impl Notes {
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
             Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
             Event::NodeLeftOut { node, .. } => {
+                self.left_out_nodes.insert(node.clone());
                 for (name, pods) in &self.nodes.get(node)?.takes {
                     *self.left_out.entry(name.clone()).or_default() += pods;
                 }

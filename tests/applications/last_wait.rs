@@ -114,3 +114,20 @@ fn it_does_not_wait_for_the_pods_of_a_node_that_is_left_out() {
     let resumed = kup.run("resume --without w2 --yes --json").exits(0);
     assert!(resumed.stdout.contains("; the run has left out w2"), "{}", resumed.stdout);
 }
+
+#[test]
+fn the_wait_after_a_drain_does_not_wait_for_them_either_but_the_last_pod_stays() {
+    let database = "name = \"db\", kind = \"StatefulSet\", replicas = 2, startup = \"90s\"";
+    let paused = |workers: usize| {
+        let kup = Kup::new().with("shape.toml", &shape(workers, &[database]).replace("v1.33.4", "v1.36.8"));
+        let ran = kup.run("upgrade v1.37.3 --sim shape.toml --fault F68@w1 --yes").exits(3);
+        ran.says("w2 wait applications failed").says(" --without w1");
+        kup
+    };
+
+    let resumed = paused(2).run("resume --without w1 --yes").exits(0);
+    resumed.prints("kup does not wait for the pods of StatefulSet shop/db");
+
+    let resumed = paused(3).run("resume --without w1 --yes").exits(3);
+    resumed.says("w3 drain failed").says("to accept not-recovered@shop/StatefulSet/db");
+}

@@ -16,7 +16,7 @@ impl Operator {
         for (_, name) in screen.culprits() {
             let is_left_behind =
                 self.left_behind.get(run).is_some_and(|all| all.iter().any(|one| one == name));
-            if is_left_behind && !screen.lacks_room() {
+            if is_left_behind && !screen.lacks_room() && !screen.keeps_a_pod_for_a_dead_node() {
                 return Err(format!("{name} stops the run again, although its node is left out"));
             }
             self.judge_servers(name)?;

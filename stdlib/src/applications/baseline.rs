@@ -52,7 +52,7 @@ impl State {
     }
 
     /// Returns why kup does not wait for a workload that has fewer ready pods than `before`.
-    fn excuse(&self, workload: &Reported, before: u32, left_out: &[String]) -> Option<String> {
+    fn excuse(&self, workload: &Reported, before: u32) -> Option<String> {
         let Reported { name, now, .. } = workload;
         if workload.is_ignored || self.pods.workloads.get(name).is_some_and(|own| own.has_ignored_pods) {
             return Some("an annotation exempts it".to_string());
@@ -72,44 +72,56 @@ impl State {
             return Some("a user has accepted this".to_string());
         }
 
-        let is_enough = now.ready + self.pods_of_left_out_nodes(workload, left_out) >= now.wanted;
-        let nodes: Vec<&str> = left_out.iter().map(String::as_str).collect();
+        let is_enough = now.ready + self.pods_of_left_out_nodes(workload) >= now.wanted;
+        let nodes: Vec<&str> = self.notes.left_out_nodes.iter().map(String::as_str).collect();
         is_enough.then(|| format!("the run has left out {}", plan::names(&nodes)))
     }
 
     /// Returns how many missing pods of a workload belong to nodes that are left out.
-    fn pods_of_left_out_nodes(&self, workload: &Reported, left_out: &[String]) -> u32 {
-        let mut pods = match parts(&workload.name) {
-            (_, "DaemonSet", _) => left_out.len() as u32,
+    fn pods_of_left_out_nodes(&self, workload: &Reported) -> u32 {
+        let pods = match parts(&workload.name) {
+            (_, "DaemonSet", _) => self.notes.left_out_nodes.len() as u32,
             _ => self.notes.left_out.get(&workload.name).copied().unwrap_or(0),
         };
         let Some(index) = self.pods.id_of(&workload.name) else { return pods };
 
-        let there = left_out.iter().flat_map(|node| self.pods.all_on(node));
-        let unready = there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count();
-        pods = pods.max(unready as u32);
-
-        // A pod that has found another node must start there.
-        let elsewhere = self.unready_in_service(index, left_out).filter(|pod| !pod.is_homeless).count();
-        pods.min(workload.now.wanted.saturating_sub(workload.now.ready + elsewhere as u32))
+        let missing = workload.now.wanted.saturating_sub(workload.now.ready);
+        pods.max(self.unready_on_left_out_nodes(index)).min(self.without_new_node(index, missing))
     }
 
-    fn unready_in_service(&self, index: WorkloadId, left_out: &[String]) -> impl Iterator<Item = &Pod> {
+    /// Returns how many pods of a workload are on nodes that are left out, and are not Ready.
+    pub(super) fn unready_on_left_out_nodes(&self, index: WorkloadId) -> u32 {
+        let there = self.notes.left_out_nodes.iter().flat_map(|node| self.pods.all_on(node));
+        there.filter(|pod| pod.workload == index && pod.ready_since.is_none()).count() as u32
+    }
+
+    /// Returns how many of the `missing` pods of a workload have not found a node in service. The others must start there.
+    pub(super) fn without_new_node(&self, index: WorkloadId, missing: u32) -> u32 {
+        let elsewhere = self.unready_in_service(index).filter(|pod| !pod.is_homeless).count();
+        missing.saturating_sub(elsewhere as u32)
+    }
+
+    fn unready_in_service(&self, index: WorkloadId) -> impl Iterator<Item = &Pod> {
+        let left_out = &self.notes.left_out_nodes;
         self.pods
             .unready(index)
-            .filter(move |pod| left_out.iter().all(|node| Some(node.as_str()) != self.pods.node_of(pod)))
+            .filter(move |pod| self.pods.node_of(pod).is_none_or(|node| !left_out.contains(node)))
     }
 
-    fn obstacle_of(&mut self, name: &str, reason: String, left_out: &[String], now: Duration) -> Obstacle {
+    fn obstacle_of(&mut self, name: &str, reason: String, now: Duration) -> Obstacle {
         let Some(index) = self.pods.id_of(name) else {
             return Obstacle::other(name, reason);
         };
+        Obstacle { reason: reason.into(), ..self.shortage_in_service(index, now) }
+    }
+
+    /// Describes a workload that lacks pods. A pod on a node that is left out is the cause only if there is no other.
+    pub(super) fn shortage_in_service(&mut self, index: WorkloadId, now: Duration) -> Obstacle {
         let obstacle = self.shortage(index, now);
 
-        let pod =
-            self.unready_in_service(index, left_out).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
+        let pod = self.unready_in_service(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
         let pod = pod.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
-        Obstacle { reason: reason.into(), pod: pod.or(obstacle.pod), ..obstacle }
+        Obstacle { pod: pod.or(obstacle.pod), ..obstacle }
     }
 }
 
@@ -179,7 +191,6 @@ impl Watch {
         short: &[(&Reported, u32)],
         remark: &str,
     ) -> (Vec<Obstacle>, Vec<String>) {
-        let left_out = &cx.inventory.excluded;
         let mut state = self.state();
         self.count_accepted(&mut state, "");
         if let Some(wait) = state.waits.get_mut(&cx.key) {
@@ -192,14 +203,14 @@ impl Watch {
         let mut warnings = Vec::new();
         for (workload, before) in short {
             let text = workload.describe(*before);
-            if let Some(excuse) = state.excuse(workload, *before, left_out) {
+            if let Some(excuse) = state.excuse(workload, *before) {
                 warnings.push(format!("{text}; {excuse}"));
                 continue;
             }
             if state.pods.workloads.get(&workload.name).is_some_and(|own| own.role == Role::Moves) {
                 self.count_once(&mut state, "", &workload.name, Count { ready: *before, ..workload.now });
             }
-            obstacles.push(state.obstacle_of(&workload.name, text + remark, left_out, self.now()));
+            obstacles.push(state.obstacle_of(&workload.name, text + remark, self.now()));
         }
         (obstacles, warnings)
     }

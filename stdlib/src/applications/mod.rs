@@ -101,6 +101,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
 
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
     let mut state = State { notes, ..State::default() };
+    state.notes.left_out_nodes.extend(session.inventory.excluded.iter().cloned());
     for node in &noted {
         state.note_changed(node, HEAD_START + session.ports.clock.now());
     }

@@ -38,14 +38,21 @@ impl Action for WaitApplications {
 
 impl State {
     /// Returns the workloads of a node that have fewer ready pods than they need, without those that other nodes have taken.
-    /// `pods` counts the pods of a workload.
-    fn short_workloads(&self, node: &str, pods: impl Fn(WorkloadId) -> u32) -> Vec<WorkloadId> {
+    /// `pods` counts the pods of a workload, and `lost` those that it may lack although it had them before the drain.
+    fn short_workloads(
+        &self,
+        node: &str,
+        pods: impl Fn(WorkloadId) -> u32,
+        lost: impl Fn(WorkloadId) -> u32,
+    ) -> Vec<WorkloadId> {
         let Some(note) = self.notes.nodes.get(node) else { return Vec::new() };
 
         let mut short = Vec::new();
         for name in note.takes.keys() {
             let Some(index) = self.pods.id_of(name) else { continue };
-            let excused = note.lacked.get(name).copied().unwrap_or(0) + self.taken_by_others(index, node, 0);
+            // Both numbers can mean the same pod.
+            let lacked = note.lacked.get(name).copied().unwrap_or(0).max(lost(index));
+            let excused = lacked + self.taken_by_others(index, node, 0);
             if pods(index) + excused < self.need(index) {
                 short.push(index);
             }
@@ -53,10 +60,19 @@ impl State {
         short
     }
 
+    /// Returns how many pods of a workload wait for the repair of a node that is left out. A StatefulSet does not replace them.
+    fn stranded_pods(&self, index: WorkloadId) -> u32 {
+        let workload = &self.pods.workloads[index];
+        let missing = workload.size().saturating_sub(workload.available());
+        self.unready_on_left_out_nodes(index).min(self.without_new_node(index, missing))
+    }
+
     fn obstacle_to_recovery(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
-        let short = self.short_workloads(node, |index| self.pods.workloads[index].steady(now));
+        let steady = |index: WorkloadId| self.pods.workloads[index].steady(now);
+        let short = self.short_workloads(node, steady, |index| self.stranded_pods(index));
         // The one that has made no progress for longest reaches its time limit first.
-        let obstacles: Vec<Obstacle> = short.into_iter().map(|index| self.shortage(index, now)).collect();
+        let obstacles: Vec<Obstacle> =
+            short.into_iter().map(|index| self.shortage_in_service(index, now)).collect();
         obstacles.into_iter().min_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since))
     }
 
@@ -67,7 +83,7 @@ impl State {
             return Note::from("kup has noted no pods").with_warnings(warnings);
         };
 
-        let short = self.short_workloads(node, |index| self.pods.workloads[index].available());
+        let short = self.short_workloads(node, |index| self.pods.workloads[index].available(), |_| 0);
         let short: Vec<String> = short.into_iter().map(|index| title(self.pods.name(index))).collect();
         if !short.is_empty() {
             warnings.push(format!("kup does not wait for the pods of {}", first_of(&short, MOST_NAMED)));
