@@ -1,4 +1,4 @@
-//! The definition of a plan: inventory, parameters, steps, probes, forecast and laws, in this order. `kup plan`,
+//! The definition of a plan: inventory, parameters, steps, probes, expected work and laws, in this order. `kup plan`,
 //! `kup run`, `kup test` and the integration tests all make their plans here. Planning changes nothing.
 
 use std::collections::HashMap;
