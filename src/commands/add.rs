@@ -21,6 +21,7 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
     let project = Project::here()?;
     let wanted = source::parse(&project, address)?;
     let name = &name.map_or_else(|| source::name(&wanted.source), str::to_string);
+
     let other_name = format!("choose another name: `kup add {} --name NAME`", shell_word(address));
     if !is_name(name) {
         let message = format!("`{}` cannot be the name of a package", one_line(name));
@@ -33,19 +34,31 @@ pub(crate) fn add(console: Console, address: &str, name: Option<&str>) -> Result
         console.say(&format!("`{name}` is already added; `kup update {name}` looks for changes"));
         return Ok(Exit::Done);
     }
+
     let mut change = Change::of(project)?;
     let source = change.open(name, &wanted)?;
     let package = change.fetch(name, &source, wanted)?;
     finish(console, &change)?;
-    let is_module = |file: &&String| {
-        let text = fs::read_to_string(change.new.folder(name).join(file)).unwrap_or_default();
-        let has = |word: &str| text.lines().any(|line| line.starts_with(word));
-        has("task ") && !has("playbook ")
-    };
-    if let Some(module) = package.files.keys().filter(is_module).find_map(|file| file.strip_suffix(".kup")) {
-        console.say(&one_line(&format!("a playbook imports a module of it with `use lib/{name}/{module}`")));
+
+    // Show how to use the package.
+    let folder = change.new.folder(name);
+    for file in package.files.keys() {
+        if let Some(module) = file.strip_suffix(".kup")
+            && is_module(&folder.join(file))
+        {
+            console
+                .say(&one_line(&format!("a playbook imports a module of it with `use lib/{name}/{module}`")));
+            break;
+        }
     }
     Ok(Exit::Done)
+}
+
+/// Returns whether a file has tasks, and no playbook.
+fn is_module(file: &Path) -> bool {
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let has = |word: &str| text.lines().any(|line| line.starts_with(word));
+    has("task ") && !has("playbook ")
 }
 
 /// Takes the tables of a folder or a repository as the package `tables`.
@@ -76,7 +89,9 @@ pub(crate) fn list_tables(console: Console) -> Result<Exit> {
             }
         });
     }
-    tables.unused.iter().for_each(|unused| console.warn_always(unused));
+    for unused in &tables.unused {
+        console.warn_always(unused);
+    }
     Ok(Exit::Done)
 }
 

@@ -23,19 +23,26 @@ pub(crate) fn approve(cli: &Cli, args: &ApproveArgs) -> Result<Exit> {
     let why = reason(args.why.as_deref())?;
     let options = [("--code", args.code.as_deref().unwrap_or_default()), ("--why", why.as_str())];
     let saved = RunRecord::open_unfinished(&cli.context, args.run.as_deref(), "approve", &options)?;
+
     saved.must_not_be_aborted()?;
     saved.must_not_await_rollback()?;
     if saved.state().open_approvals.is_empty() {
         return Err(saved.refusal("waits for no approval"));
     }
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Forward(&[]))?;
+
     print_approvals(cli.console, &saved);
     let approvals = authorized(cli.console, args, &saved)?;
+
     if saved.has_other_process() {
-        let gates = approvals.iter().map(|gate| saved.plan().gate_key(*gate).to_string());
-        let request = |gate| Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() };
-        return hand_over(cli, &saved, &gates.map(request).collect::<Vec<_>>(), "approved");
+        let mut requests = Vec::new();
+        for gate in approvals {
+            let gate = saved.plan().gate_key(gate).to_string();
+            requests.push(Request::Approve { gate, by: whoami(), when: timestamp(), why: why.clone() });
+        }
+        return hand_over(cli, &saved, &requests, "approved");
     }
+
     let mut inputs: Vec<Input> = approvals.iter().map(|gate| answer(*gate, true, why.clone())).collect();
     inputs.push(Input::StartRun { by: whoami(), why: String::new() });
     launch::resume(&cli.context, cli, saved, inputs, Claim::Own)
@@ -46,6 +53,7 @@ fn authorized(console: Console, args: &ApproveArgs, saved: &RunRecord) -> Result
     let name = saved.id();
     let mut approvals = saved.state().open_approvals.clone();
     let approve = saved.command("approve");
+
     match (args.code.as_deref(), Codes::read(&saved.folder)?) {
         (Some(code), Some(codes)) => {
             approvals.retain(|gate| codes.fits(saved.plan().gate_key(*gate), code));

@@ -20,5 +20,7 @@ pub(crate) fn capture(cli: &Cli, sim: Option<&str>, anonymous: bool) -> Result<E
 
 /// Prints how the copy differs from the cluster.
 pub(super) fn print_differences(cli: &Cli, copied: &Copied) {
-    copied.differences.sentences().for_each(|difference| cli.console.note(&printable(&difference)));
+    for difference in copied.differences.sentences() {
+        cli.console.note(&printable(&difference));
+    }
 }

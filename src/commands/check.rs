@@ -36,6 +36,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
             }
             Err(error) => return Err(error),
         };
+
         if let Some(program) = program.or(tried) {
             diagnostics.extend(example_clusters::judge(&program));
             diagnostics.sort_by_key(|d| d.span.map(|span| (span.file, span.start)));
@@ -44,21 +45,30 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
                 std::mem::forget(program);
             }
         }
+
+        // Print the lines for programs, and the changes of `--fix`.
         match console.style {
             Style::Json => console.result(&diagnostics_line(&name, &sources, &diagnostics, &changes)),
             Style::Human | Style::Plain => {
-                changes.iter().for_each(|change| console.result(&describe(change)));
+                for change in &changes {
+                    console.result(&describe(change));
+                }
             }
         }
         if args.output.is_some() {
-            annotations(&name, &sources, &diagnostics).iter().for_each(|line| console.result(line));
+            for line in annotations(&name, &sources, &diagnostics) {
+                console.result(&line);
+            }
         }
+
         let errors = errors(&diagnostics);
         let warnings = diagnostics.len() - errors;
         is_wrong |= errors > 0 || (args.deny.is_some() && warnings > 0);
         if console.style == Style::Json {
             continue;
         }
+
+        // Print the verdict for people.
         if !diagnostics.is_empty() {
             if args.output.is_none() {
                 console.alarm(&format!("{}\n", draw(&sources, &diagnostics)));
@@ -69,6 +79,7 @@ pub(crate) fn check(console: Console, args: &CheckArgs) -> Result<Exit> {
             console.result(&format!("{name}: {GREEN}ok{RESET}"));
         }
     }
+
     if let Some(code) = first {
         console.say(&explanation(code));
     }
@@ -84,6 +95,7 @@ fn read(file: &Path, args: &CheckArgs) -> Result<(Checked, Vec<Change>)> {
     let check = |file: &Path, text: &str| {
         compile::check_in(Project::of(file).unwrap_or_default(), file, text, &args.path, &extensions)
     };
+
     match (is_stdin(file), args.fix) {
         (true, true) => {
             Err(Error::usage("`--fix` cannot write to stdin").hint("name the file instead of `-`"))

@@ -22,12 +22,14 @@ use crate::terminal::Console;
 pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) -> Result<Exit> {
     compile::open_project(Path::new("."))?;
     let to = to.map_or(Ok(check_apis::newest()), release)?;
+
     let mut objects = 0;
     let mut removed = 0;
     let mut unknown = 0;
     for path in paths {
         let path = if is_stdin(path) { Path::new("/dev/stdin") } else { path };
         let files = check_apis::files(path).map_err(|e| Error::of_file(Exit::Usage, "read", path, &e))?;
+
         let before = objects + unknown;
         for file in files {
             let manifest = check_file(console, &file, to);
@@ -40,7 +42,11 @@ pub(crate) fn check_apis(console: Console, paths: &[PathBuf], to: Option<&str>) 
                 .hint("name manifests, or a folder that has them: *.yaml, *.yml or *.json"));
         }
     }
-    check_apis::table_note(to).iter().for_each(|note| console.warn(note));
+
+    if let Some(note) = check_apis::table_note(to) {
+        console.warn(&note);
+    }
+
     let objects = count(objects, "object");
     let not_checked = format!("{} could not be checked", count(unknown, "file"));
     let not_served = format!("{to} does not serve the API of {removed} of {objects}");
@@ -71,9 +77,11 @@ fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
             (Manifest { unknown, ..Manifest::default() }, String::new())
         }
     };
+
     let name = path.display().to_string();
     let mut sources = Sources::default();
     let file = sources.add(&name, text);
+
     let removed = manifest.removed.iter().map(|finding| ("removed-api", finding));
     let all = removed.chain(manifest.unknown.iter().map(|finding| ("not-checked", finding)));
     let mut diagnostics = Vec::new();
@@ -91,6 +99,7 @@ fn check_file(console: Console, path: &Path, to: Minor) -> Manifest {
             patch: None,
         });
     }
+
     if console.style == Style::Json {
         console.result(&diagnostics_line(&name, &sources, &diagnostics, &[]));
     }

@@ -28,6 +28,8 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     let mut saved = RunRecord::open_unfinished(&cli.context, run, "pause", &[("--why", why.as_str())])?;
     let cause = StopCause::Person;
     let by = whoami();
+
+    // A run with a key continues when its command is repeated, so it can be paused without a process.
     if !saved.has_other_process() {
         let can_continue = key::key_of(&saved.folder).is_some() && !waits_for_a_person(&saved);
         if !can_continue || !saved.append_if_new(Input::Pause { cause, by, why })? {
@@ -37,6 +39,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
     }
+
     // A process that stays answers this itself, because the pause also replaces the decisions that it has just received.
     if matches!(saved.place, Place::Elsewhere(_)) && waits_for_a_person(&saved) {
         return Err(Error::usage(PAUSED).see_status(saved.id()));
@@ -46,6 +49,7 @@ pub(crate) fn pause(cli: &Cli, run: Option<&str>, why: Option<&str>) -> Result<E
     if saved.state().mode == Mode::Stopping && !only_ends_process {
         return Err(saved.refusal("is already stopping: running steps will finish"));
     }
+
     let text = "asked to pause: running steps will finish, and no new ones will start";
     hand_over(cli, &saved, &[Request::Pause { by, why, cause }], text)
 }
@@ -57,17 +61,21 @@ pub(crate) fn abort(cli: &Cli, run: Option<&str>, why: &str, yes: bool) -> Resul
     let why = reason(Some(why))?;
     let mut saved = RunRecord::open_unfinished(&cli.context, run, "abort", &[("--why", why.as_str())])?;
     let name = saved.id().to_string();
+
     let too_late = "it has already ended, or is being rolled back";
     if !saved.has_other_process() && !saved.state().can_go_forward() {
         return Err(saved.refusal(&format!("was not changed: {too_late}")));
     }
+
     console.must_be_able_to_ask(yes, "kup status")?;
     let question = format!("End {} for good? Nothing is undone.", saved.in_question());
     console.confirm(yes, &question)?;
+
     if saved.has_other_process() {
         let text = "asked to end: running steps will finish, and no new ones will start";
         return hand_over(cli, &saved, &[Request::Abort { by, why }], text);
     }
+
     saved.append(Input::Abort { by, why }, too_late)?;
     console.say(&format!("run {name} is over for good: it cannot be resumed"));
     print_released_pods(cli, &saved);
@@ -94,6 +102,7 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     let why = reason(Some(why))?;
     let (mut saved, id) = open_step(&cli.context, "skip", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
+
     let is_undo = saved.state().rollback_started;
     if !is_undo {
         warn_dependents(console, &saved, id);
@@ -101,16 +110,19 @@ pub(crate) fn skip(cli: &Cli, step: &str, run: Option<&str>, why: &str) -> Resul
     if is_undo || is_idle(&saved) {
         must_be_open(&saved, id)?;
     }
+
     if saved.has_other_process() {
         send(&saved, &[Request::Skip { step: key.clone(), by, why }])?;
     } else {
         saved
             .append(Input::Skip { step: id, by, why }, "the step has already ended, or was skipped before")?;
-        match is_undo {
-            true => propose(cli, &saved, "rollback", "continue the rollback"),
-            false => propose(cli, &saved, "resume", "continue the run"),
+        if is_undo {
+            propose(cli, &saved, "rollback", "continue the rollback");
+        } else {
+            propose(cli, &saved, "resume", "continue the run");
         }
     }
+
     let how = if is_undo { "counts as undone" } else { "is skipped when its turn comes" };
     console.say(&format!("`{}` {how}", one_line(&key)));
     Ok(Exit::Done)
@@ -123,6 +135,7 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
     let why = reason(why)?;
     let (mut saved, id) = open_step(&cli.context, "retry", step, run, &why)?;
     let key = saved.plan().step(id).key.clone();
+
     let is_new = saved.state().step(id).attempt == 0;
     if saved.state().rollback_started || is_idle(&saved) {
         must_be_open(&saved, id)?;
@@ -131,25 +144,24 @@ pub(crate) fn retry(cli: &Cli, step: &str, run: Option<&str>, why: Option<&str>)
                 .hint(format!("continue with `kup resume {}`", saved.id())));
         }
     }
+
     let how = if is_new { "is not skipped any more" } else { "is tried again" };
     let text = format!("`{}` {how}", one_line(&key));
+
+    // This only takes back a `kup skip`, so the run does not continue.
     if is_new && !saved.has_other_process() {
         saved.append(Input::Retry { step: id, by, why }, "the step has already ended")?;
         cli.console.say(&text);
         propose(cli, &saved, "resume", "continue the run");
         return Ok(Exit::Done);
     }
+
     report_changed_playbook(cli, &saved);
     if saved.has_other_process() {
         return hand_over(cli, &saved, &[Request::Retry { step: key, by, why }], &text);
     }
-    launch::resume(
-        &cli.context,
-        cli,
-        saved.with_repaired_files(),
-        vec![Input::Retry { step: id, by, why }],
-        Claim::Own,
-    )
+    let inputs = vec![Input::Retry { step: id, by, why }];
+    launch::resume(&cli.context, cli, saved.with_repaired_files(), inputs, Claim::Own)
 }
 
 /// Sends requests to the process that works on a run, and then prints a text.
@@ -168,13 +180,14 @@ fn warn_dependents(console: Console, saved: &RunRecord, id: StepId) {
         Some(node) => format!("drain {} yourself first, and leave it cordoned", one_line(node)),
         None => "make sure that it can run without it".to_string(),
     };
-    let relies = |other: &StepId| {
-        let other = plan.step(*other);
-        other.work.is_wanted() && other.needs.iter().any(|need| ensures.contains(need))
-    };
-    for other in plan.ids().filter(relies) {
-        console.warn_always(&format!("`{}` depends on this step: {advice}", plan.step(other).key));
+    for other in &plan.steps {
+        let relies_on_it = other.needs.iter().any(|need| ensures.contains(need));
+        if other.work.is_wanted() && relies_on_it {
+            console.warn_always(&format!("`{}` depends on this step: {advice}", other.key));
+        }
     }
+
+    // A law can also hold steps back that do not need this one.
     let held = law::held_without(plan, &saved.stored.inventory, id);
     if let Some(first) = held.first()
         && let Some(node) = law::upgraded_server(plan.step(id))

@@ -41,14 +41,18 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
         all(cli, &reference);
         return Ok(Exit::Done);
     }
+
     let topic = words.join(" ");
     if let Some((_, text)) = MONITORING.iter().find(|(name, _)| *name == topic) {
         console.result(text.trim_end());
         return Ok(Exit::Done);
     }
+
     let other = pages::find_by_other_name(&topic);
     // Programs still get the verbs with this name.
-    if let Some(page) = other.filter(|_| console.style != Style::Json) {
+    if let Some(page) = other
+        && console.style != Style::Json
+    {
         match pages::definition(&topic).filter(|section| section.name == page.name && !source) {
             Some(section) => print_section(console, &section, source),
             None => console.result(&page_text(page, source)),
@@ -56,6 +60,7 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
         name_modules(console, &reference, &topic);
         return Ok(Exit::Done);
     }
+
     let is_in_reference = print_reference(console, &reference, &topic, source)?;
     match (pages::find(&topic).or(other), is_in_reference) {
         (Some(page), true) => {
@@ -94,7 +99,9 @@ fn print_reference(console: Console, reference: &Reference, name: &str, source: 
         if source || module.verbs.is_empty() {
             console.result(module.text.trim_end());
         } else {
-            playbook.into_iter().for_each(|playbook| print(console, playbook, || same_name(playbook)));
+            if let Some(playbook) = playbook {
+                print(console, playbook, || same_name(playbook));
+            }
             verbs(console, &module.verbs);
         }
     } else if let Some(text) = shipped::text(name) {
@@ -113,6 +120,7 @@ fn print_reference(console: Console, reference: &Reference, name: &str, source: 
             None => print(console, verb, || verb_text(verb)),
         }
     } else {
+        // The name may be the first words of some verbs.
         let start = format!("{name} ");
         let longer: Vec<&Verb> = reference.verbs().filter(|verb| verb.name.starts_with(&start)).collect();
         verbs(console, longer.iter().copied());
@@ -157,11 +165,14 @@ fn print_words(console: Console, reference: &Reference, topic: &str, source: boo
         print_section(console, &section.ok_or_else(|| unknown(reference, topic))?, source);
         return Ok(());
     }
+
     for word in found {
         let text = || format!("{BOLD}{}{RESET}  {DIM}{}{RESET}  {}", word.name, word.kind, word.doc);
         print(console, &Word::from(word), text);
     }
-    if let Some(section) = section.filter(|_| console.style != Style::Json) {
+    if let Some(section) = section
+        && console.style != Style::Json
+    {
         console.result("");
         print_section(console, &section, source);
     }
@@ -172,7 +183,8 @@ fn print_words(console: Console, reference: &Reference, topic: &str, source: boo
 /// Returns the error for an unknown topic, with a similar name and the pages with a section about it.
 fn unknown(reference: &Reference, topic: &str) -> Error {
     const MAX_PAGES: usize = 3;
-    let error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
+    let mut error = Error::usage(format!("there is no page, verb, module or playbook `{topic}`"));
+
     let code = topic.to_uppercase();
     if explanations().iter().any(|page| page.code == code) {
         return error.hint(format!("`kup explain {code}` explains this error"));
@@ -181,6 +193,8 @@ fn unknown(reference: &Reference, topic: &str) -> Error {
     if reference.playbooks.iter().any(|shipped| shipped.name == playbook) {
         return error.hint(format!("did you mean `{playbook}`?"));
     }
+
+    // Look for a similar name, and for pages with such a heading.
     let names = reference.verbs().map(|verb| verb.name.as_str());
     let names = names.chain(reference.modules.iter().map(|module| module.name));
     let near = dsl::nearest(topic, names.chain(pages::all().map(|page| page.topic())));
@@ -189,8 +203,14 @@ fn unknown(reference: &Reference, topic: &str) -> Error {
     if near.is_none() && about.is_empty() {
         return error.hint("`kup doc` lists them all");
     }
-    let error = error.hint(near.map_or(String::new(), |name| format!("did you mean `{name}`?")));
-    error.hint(if about.is_empty() { String::new() } else { format!("see also {}", about.join(", ")) })
+
+    if let Some(name) = near {
+        error = error.hint(format!("did you mean `{name}`?"));
+    }
+    if !about.is_empty() {
+        error = error.hint(format!("see also {}", about.join(", ")));
+    }
+    error
 }
 
 /// Explains that a name refers to both a module and a playbook.
@@ -209,10 +229,15 @@ fn all(cli: &Cli, reference: &Reference) {
     let console = cli.console;
     if console.style == Style::Json {
         verbs(console, reference.verbs());
-        reference.playbooks.iter().for_each(|p| console.result(&line(p)));
-        dsl::vocabulary::words().iter().for_each(|word| console.result(&line(&Word::from(word))));
+        for playbook in &reference.playbooks {
+            console.result(&line(playbook));
+        }
+        for word in dsl::vocabulary::words().iter() {
+            console.result(&line(&Word::from(word)));
+        }
         return;
     }
+
     let row = |name: &str, about: &str| console.result(&format!("{BOLD}{name:<24}{RESET} {about}"));
     let title = |title: &str| console.result(&format!("\n{title}:\n"));
     console.result(
@@ -220,8 +245,11 @@ fn all(cli: &Cli, reference: &Reference) {
     );
     for group in pages::groups() {
         title(group.title);
-        group.pages.iter().for_each(|(page, about)| row(&page.clear_topic(), about));
+        for (page, about) in &group.pages {
+            row(&page.clear_topic(), about);
+        }
     }
+
     title("Playbooks; `kup run std/NAME` runs one, and `kup doc std/NAME` prints it as a start for your own");
     let kind = kind_of_cluster(cli);
     let (fitting, others): (Vec<&Playbook>, Vec<&Playbook>) =
@@ -238,11 +266,13 @@ fn all(cli: &Cli, reference: &Reference) {
         let names = names.join(", ");
         console.result(&format!("\n{DIM}Not for this cluster ({kind}): {names}{RESET}"));
     }
+
     title("Extensions; `--with std/NAME` adds one to a playbook");
     for extension in shipped::extensions() {
         let about = extension.text.lines().next().unwrap_or_default().trim_start_matches("# ");
         row(&format!("std/{}", extension.name), about);
     }
+
     title("Verbs, the steps of a playbook");
     verbs(console, reference.verbs());
 }

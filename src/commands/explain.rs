@@ -17,11 +17,13 @@ pub(crate) fn explain(console: Console, code: Option<&str>) -> Result<Exit> {
         }
         return Ok(Exit::Done);
     };
+
     let wanted = code.trim().to_uppercase();
     if let Some(page) = explanations().iter().find(|page| page.code == wanted) {
         console.result(&page_text(page));
         return Ok(Exit::Done);
     }
+
     if is_finding(code) {
         return Err(Error::usage(format!("`{code}` is a finding of a check, and not a code"))
             .hint("`kup doc findings` explains the findings"));

@@ -44,6 +44,7 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
     let Ok(new) = dsl::format(&name, &text).inspect_err(|refused| refuse(console, &name, refused)) else {
         return Ok(false);
     };
+
     let changes = new != text;
     if from_stdin && !check {
         // Print the text even if it has not changed, because editors read the result from stdout.
@@ -51,13 +52,9 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
         return Ok(true);
     }
     if changes && !check {
-        let is_readonly = fs::metadata(path).is_ok_and(|file| file.permissions().readonly());
-        let written = match is_readonly {
-            true => Err(Error::of_file(Exit::Usage, "write", path, &ErrorKind::PermissionDenied.into())),
-            false => atomic_write::replace(path, &new),
-        };
-        written.map_err(|e| e.hint("the file is as it was"))?;
+        overwrite(path, &new).map_err(|e| e.hint("the file is as it was"))?;
     }
+
     match console.style {
         Style::Json => console.result(&formatted_line(&name, changes)),
         Style::Human | Style::Plain if changes && check => {
@@ -73,6 +70,14 @@ fn one(console: Console, path: &Path, check: bool) -> Result<bool> {
         Style::Human | Style::Plain => {}
     }
     Ok(!(changes && check))
+}
+
+/// Replaces a file, unless it is read-only. The replacement alone needs only the permission for the folder.
+fn overwrite(path: &Path, text: &str) -> Result<()> {
+    if fs::metadata(path).is_ok_and(|file| file.permissions().readonly()) {
+        return Err(Error::of_file(Exit::Usage, "write", path, &ErrorKind::PermissionDenied.into()));
+    }
+    atomic_write::replace(path, text)
 }
 
 fn refuse(console: Console, name: &str, refused: &SyntaxErrors) {

@@ -23,9 +23,18 @@ pub(crate) fn mcp(
             .hint("`kup doc run-in-a-job` shows how to set up an agent"));
     }
     let kup = std::env::current_exe().map_err(|e| Error::cannot("find the program kup", &e))?;
-    let mut plan: Vec<OsString> = hosts.map(|file| option("--hosts", file)).into_iter().collect();
-    plan.extend(ssh.map(|destination| OsString::from(format!("--ssh={destination}"))));
-    plan.extend(no_cluster.then(|| OsString::from("--no-cluster")));
+
+    let mut plan = Vec::new();
+    if let Some(file) = hosts {
+        plan.push(option("--hosts", file));
+    }
+    if let Some(destination) = ssh {
+        plan.push(OsString::from(format!("--ssh={destination}")));
+    }
+    if no_cluster {
+        plan.push(OsString::from("--no-cluster"));
+    }
+
     let libraries = libraries.iter().map(|folder| option("--path", folder)).collect();
     let tools = Tools { kup, global: global_options(&cli.context.global), libraries, plan };
     mcp::serve(cli.console, &tools).map_err(|e| Error::cannot("read stdin", &e))?;

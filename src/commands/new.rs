@@ -59,14 +59,18 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
     if file.exists() {
         return Err(exists(file));
     }
+
     let hosts = file.with_file_name(HOSTS);
     let word = shell_word(&file.display().to_string());
     let with_hosts = format!("{word} --hosts {}", shell_word(&hosts.display().to_string()));
+
     let template = choose(console, args)?;
     let cluster = match template {
         Template::Extension | Template::Upgrade | Template::Patch => read_cluster(cli, args)?,
         Template::Hosts | Template::Example => None,
     };
+
+    // Decide on the hosts file, and on the command that plans the playbook.
     let (hosts_text, next) = match (template, &cluster) {
         (Template::Hosts, _) => {
             let text = own_hosts(console, &args.host)?;
@@ -77,10 +81,9 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
         }
         (Template::Patch | Template::Example, None) => (None, format!("kup plan {word} --sim")),
         (Template::Extension | Template::Upgrade | Template::Patch | Template::Example, Some(cluster)) => {
-            let target = match matches!(template, Template::Extension | Template::Upgrade) {
-                true => format!(" --set target={}", target(cluster)?),
-                false => String::new(),
-            };
+            let is_upgrade = matches!(template, Template::Extension | Template::Upgrade);
+            let target =
+                if is_upgrade { format!(" --set target={}", target(cluster)?) } else { String::new() };
             let text = match &args.ssh {
                 Some(pattern) => Some(hosts_file::of_cluster(cluster, pattern)?),
                 None if hosts.exists() => None,
@@ -90,6 +93,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
             (text, cli.context.global.complete(&format!("kup plan {args}{target}")))
         }
     };
+
     if let Some(text) = &hosts_text {
         create(console, &hosts, text)?;
     }
@@ -101,6 +105,7 @@ pub(crate) fn new(cli: &Cli, args: &NewArgs) -> Result<Exit> {
         console.result(&format!("{}: removed", printable(&hosts.display().to_string())));
     }
     created?;
+
     console.say(&format!("next: {}", printable(&next)));
     Ok(Exit::Done)
 }
@@ -142,11 +147,18 @@ fn choose(console: Console, args: &NewArgs) -> Result<Template> {
         (!args.host.is_empty(), Template::Hosts),
         (!console.can_ask(), Template::Example),
     ];
-    if let Some((_, template)) = chosen.into_iter().find(|(is_chosen, _)| *is_chosen) {
-        return Ok(template);
+    for (is_chosen, template) in chosen {
+        if is_chosen {
+            return Ok(template);
+        }
     }
-    let rows = MENU.iter().enumerate().map(|(i, (_, about))| format!("  {}  {about}\n", i + 1));
-    let mut question = format!("What should the playbook do?\n{}Number [1]: ", rows.collect::<String>());
+
+    let mut question = String::from("What should the playbook do?\n");
+    for (i, (_, about)) in MENU.iter().enumerate() {
+        question += &format!("  {}  {about}\n", i + 1);
+    }
+    question += "Number [1]: ";
+
     loop {
         let answer = ask(console, &question)?;
         let number = if answer.is_empty() { Ok(1) } else { answer.parse::<usize>() };

@@ -26,6 +26,7 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
     if is_untrusted {
         refuse_own_commands(&cli.context, args, &request)?;
     }
+
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
         console.waiting("checking the cluster");

@@ -23,12 +23,17 @@ pub(crate) fn rbac(
         return Err(Error::usage(format!("`{}` is not the name of a user", one_line(user)))
             .hint("a name has letters, digits and any of `._-@:`"));
     }
+
     let checked = compile::read(file, libraries, with)?;
     console.diagnostics(&checked.sources, &checked.diagnostics);
     let Some(program) = checked.program.or(checked.tried) else { return Err(Error::reported(Exit::Usage)) };
+
     let access = access(program.verbs());
     console.result(&manifests(&one_line(&file.display().to_string()), &access, user));
-    access.notes.iter().for_each(|note| console.say(&format!("note: {note}")));
+
+    for note in &access.notes {
+        console.say(&format!("note: {note}"));
+    }
     if program.tasks.iter().any(|task| matches!(task.body, dsl::program::TaskBody::Script(_))) {
         console.say("note: the roles do not include what scripts of the playbook read from the cluster");
     }
@@ -41,6 +46,7 @@ fn manifests(file: &str, access: &Access, user: &str) -> String {
     for right in &access.api {
         by_namespace.entry(right.namespace.as_deref()).or_default().push(right);
     }
+
     let mut text = format!("# The minimal permissions for `kup run {}` in the cluster.\n", shell_word(file));
     for (namespace, rights) in by_namespace {
         let (kind, scope) = match namespace {
@@ -51,6 +57,7 @@ fn manifests(file: &str, access: &Access, user: &str) -> String {
         text +=
             &format!(include_str!("rbac/role.txt"), kind = kind, scope = scope, rules = rules, user = user);
     }
+
     let programs: Vec<&str> = access.root.iter().map(String::as_str).collect();
     text + format!(include_str!("rbac/sudo.txt"), user = user, programs = programs.join(", ")).trim_end()
 }

@@ -47,17 +47,15 @@ pub(crate) fn rehearse(cli: &Cli, args: &RehearseArgs) -> Result<Exit> {
 /// Prints which cluster is rehearsed. Returns its value for `--sim`, and its name.
 fn choose_cluster(cli: &Cli, args: &RunOptions) -> Result<(String, String)> {
     let sim = args.sim.as_deref();
-    let chosen = |sim: &str, name: String| {
-        let line = format!("cluster: {}", one_line(&name));
-        match cli.console.style {
-            Style::Json => cli.console.say(&line),
-            Style::Human | Style::Plain => cli.console.result(&line),
-        }
-        (sim.to_string(), name)
-    };
-    if let Some(sim) = sim.filter(|sim| !is_of_run(sim)) {
-        return Ok(chosen(sim, format!("simulated, {sim}")));
+
+    if let Some(sim) = sim
+        && !is_of_run(sim)
+    {
+        let name = format!("simulated, {sim}");
+        print_cluster(cli, &name);
+        return Ok((sim.to_string(), name));
     }
+
     let (name, copied) = match copy_cluster(&cli.context, sim)? {
         Ok(copied) => copied,
         Err(why) if cli.context.global.kubeconfig.is_some() || cli.context.global.context.is_some() => {
@@ -66,15 +64,26 @@ fn choose_cluster(cli: &Cli, args: &RunOptions) -> Result<(String, String)> {
         Err(why) => {
             let shape = default_cluster::shape(&cli.context, args, None);
             let name = format!("the example cluster {shape}, because there is no kubeconfig: {why}");
-            return Ok(chosen(&shape, name));
+            print_cluster(cli, &name);
+            return Ok((shape, name));
         }
     };
+
     let shape = &copied.shape;
     let file = save_copy(&cli.context, &shape_file(&copied)?)?;
     let nodes = count(shape.control_plane + shape.workers(), "node");
-    let chosen = chosen(&file, format!("a copy of {name}, {nodes}, {}", shape.version));
+    let name = format!("a copy of {name}, {nodes}, {}", shape.version);
+    print_cluster(cli, &name);
     print_differences(cli, &copied);
-    Ok(chosen)
+    Ok((file, name))
+}
+
+fn print_cluster(cli: &Cli, name: &str) {
+    let line = format!("cluster: {}", one_line(name));
+    match cli.console.style {
+        Style::Json => cli.console.say(&line),
+        Style::Human | Style::Plain => cli.console.result(&line),
+    }
 }
 
 impl Job<'_> {
@@ -82,12 +91,14 @@ impl Job<'_> {
         let cli = &self.cli;
         let console = self.cli.console;
         let args = self.args;
+
         let request = RunRequest::read(&cli.context, &self.run)?;
         let simulation = request.environment.simulation().expect("the options have `--sim`");
         let given = questions::parameters(console, &request)?;
         let build = Build::default();
         let ready = Mutex::default();
         let mut rehearsals = Rehearsals { request: &request, simulation, given: &given, build, ready };
+
         // A check that fails without faults would block all rehearsals.
         let (start, planned) = rehearsals.start(0, Vec::new());
         let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
@@ -99,6 +110,7 @@ impl Job<'_> {
             self.print_preparations(&findings(&found.verdict));
             return Ok(Exit::Blocked);
         }
+
         // The text about a single rehearsal has no estimate.
         if args.run.seed.is_none() || console.style == Style::Json {
             // Requests take simulated time. In their own runtime, they do not delay the run of the first rehearsal.
@@ -109,13 +121,15 @@ impl Job<'_> {
         let times = planned.times.take();
         let applications = planned.drains.applications.clone();
         let verdict = Verdict::of_plan(&planned, &[]);
+
         // The rehearsal with seed 0 has no faults either, so it continues with this cluster.
         let continues = args.run.seed.unwrap_or(0) == 0;
-        rehearsals.ready = Mutex::new(continues.then_some((start, planned)));
+        rehearsals.ready = Mutex::new(if continues { Some((start, planned)) } else { None });
         let (mut summary, next) = match args.run.seed {
             Some(seed) => self.one(&rehearsals, seed, times.as_ref()),
             None => self.all(&rehearsals, times.as_ref(), &applications, &verdict),
         };
+
         if console.style == Style::Json {
             summary.applications = applications;
             summary.cluster.clone_from(&self.cluster);
@@ -143,10 +157,12 @@ impl Job<'_> {
         let cli = &self.cli;
         let RehearseArgs { seeds, faults, .. } = self.args;
         let print = |text: &str| cli.console.result_for_people(text);
+
         let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
         cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));
         let rehearse = |seed: u64| rehearsals.rehearse(seed, self.faults(rehearsals, seed));
         let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
+
         if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
             print("one run has no faults; in the others, kup must finish or stop before it does harm:");
         }
@@ -154,10 +170,14 @@ impl Job<'_> {
         if let Some(times) = times {
             print(&forecast_lines(times, applications));
         }
+
+        // Say what to do before the real run.
         summary.prepare.extend(findings(verdict));
-        let practice = summary.usual_pause().map(|seed| self.run_command(rehearsals, seed));
-        let drill = "`kup doc rehearse` has a drill with a repair";
-        summary.prepare.extend(practice.map(|command| format!("look at a pause: `{command}`; {drill}")));
+        if let Some(seed) = summary.usual_pause() {
+            let command = self.run_command(rehearsals, seed);
+            let drill = "`kup doc rehearse` has a drill with a repair";
+            summary.prepare.push(format!("look at a pause: `{command}`; {drill}"));
+        }
         let plan = RunOptions { sim: None, answer: Vec::new(), ..self.run.clone() }
             .command("plan", &cli.context.global);
         let has_cluster = rehearsals.simulation.shape().has_cluster();
@@ -165,6 +185,8 @@ impl Job<'_> {
         let check = format!("check the real machines, which a rehearsal does not see: `{plan}{hosts}`");
         summary.prepare.push(check);
         self.print_preparations(&summary.prepare);
+
+        // The next command shows one rehearsal in detail.
         let faults = faults.and_then(|faults| faults.to_possible_value());
         let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
         let command = self.run.command("rehearse", &cli.context.global);

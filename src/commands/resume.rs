@@ -24,10 +24,16 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     let console = cli.console;
     let ResumeArgs { run, without, set, accept, why, yes } = args;
     let accepted = accept::read(accept, why)?;
-    let given = [("--without", without), ("--set", set), ("--accept", accept), ("--why", why)];
-    let given = given.into_iter().flat_map(|(name, all)| all.iter().map(move |one| (name, one.as_str())));
-    let given: Vec<(&str, &str)> = given.collect();
-    let why = reason((!why.is_empty()).then(|| why.join("; ")).as_deref())?;
+    let mut given: Vec<(&str, &str)> = Vec::new();
+    for (name, values) in [("--without", without), ("--set", set), ("--accept", accept), ("--why", why)] {
+        for value in values {
+            given.push((name, value.as_str()));
+        }
+    }
+    let why = if why.is_empty() { None } else { Some(why.join("; ")) };
+    let why = reason(why.as_deref())?;
+
+    // Make sure that the run can continue in this way.
     let mut saved = RunRecord::open_unfinished(&cli.context, run.as_deref(), "resume", &given)?;
     if !saved.is_paused() {
         must_be_idle(&saved)?;
@@ -37,22 +43,25 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     }
     let accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     let later = LaterRuns::of(&cli.context, &saved);
-    later.must_allow(if saved.state().goes_back() {
-        later.own_direction()
-    } else {
-        Direction::Forward(without)
-    })?;
+    let direction =
+        if saved.state().goes_back() { later.own_direction() } else { Direction::Forward(without) };
+    later.must_allow(direction)?;
     let settings = new_settings::read(&saved, set, &why)?.map(Box::new);
+
+    // Show what follows, and ask.
     console.must_be_able_to_ask(*yes, "kup status")?;
     print_what_follows(console, &saved);
     if let Some(settings) = &settings {
         console.say(&one_line(&format!("set for the rest of the run: {}", settings.text())));
     }
-    without.iter().try_for_each(|node| must_be_excludable(&saved, node))?;
+    for node in without {
+        must_be_excludable(&saved, node)?;
+    }
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
     report_changed_playbook(cli, &saved);
     console.confirm(*yes, &format!("Continue {}?", saved.in_question()))?;
+
     let mut without = without.clone();
     without.retain(|node| !saved.state().excluded_nodes.contains(node));
     if saved.has_other_process() {
@@ -63,6 +72,8 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
         }
         return Ok(Exit::Done);
     }
+
+    // No process waits, so this one records the decisions and continues the run.
     for node in without {
         saved
             .append(Input::ExcludeNode { node, by: whoami(), why: why.clone() }, "it is being rolled back")?;
@@ -82,6 +93,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     if force.as_ref().is_some_and(|why| why.trim().is_empty()) {
         return Err(Error::usage("`--force` is empty").hint("write the reason for the readers of the report"));
     }
+
     let options = [("--force", force.as_deref().unwrap_or_default())];
     let saved = RunRecord::open_unfinished(&cli.context, run, "takeover", &options)?;
     must_be_idle(&saved)?;
@@ -89,6 +101,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
     if let Some(exit) = exit_if_over(cli, &saved)? {
         return Ok(exit);
     }
+
     cli.console.must_be_able_to_ask(yes, "kup status")?;
     print_what_follows(cli.console, &saved);
     let run = saved.in_question();
@@ -99,6 +112,7 @@ pub(crate) fn takeover(cli: &Cli, run: Option<&str>, force: Option<String>, yes:
         None => format!("Wait until the lock expires, and continue {run}?"),
     };
     cli.console.confirm(yes, &question)?;
+
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
     launch::resume(&cli.context, cli, saved, inputs, Claim::TakeOver { force })
 }

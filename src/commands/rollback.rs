@@ -30,7 +30,10 @@ pub(crate) fn rollback(
     let console = cli.console;
     let why = reason(why)?;
     let saved = RunRecord::open_for_rollback(&cli.context, run)?;
-    unreachable.iter().try_for_each(|node| find_node(&saved, node).map(drop))?;
+    for node in &unreachable {
+        find_node(&saved, node)?;
+    }
+
     let name = saved.id();
     let scheduler = saved.scheduler();
     if scheduler.state().mode == Mode::Finished(Outcome::Compensated) {
@@ -39,6 +42,7 @@ pub(crate) fn rollback(
     }
     must_have_way_back(&saved)?;
     LaterRuns::of(&cli.context, &saved).must_allow(Direction::Back(None))?;
+
     console.must_be_able_to_ask(yes, "kup status")?;
     report_changed_files(cli, &saved);
     if shows_summary(console) {
@@ -49,6 +53,7 @@ pub(crate) fn rollback(
     if yes {
         console.say(&format!("rolling back run {name}: {}", one_line(&saved.plan().title)));
     }
+
     if saved.has_other_process() {
         let text =
             "asked to roll back: running steps will finish, no new ones will start, and then all are undone";

@@ -71,17 +71,22 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
     let args = &command.args;
     let console = cli.console;
     let run = saved.id();
+
     let hash = &saved.stored.digest;
-    if let Some(wanted) = command.plan.as_deref().filter(|wanted| !hash.starts_with(*wanted)) {
+    if let Some(wanted) = command.plan.as_deref()
+        && !hash.starts_with(wanted)
+    {
         let message = format!("run {run} was started with the plan {hash}, and not with `{wanted}`");
         return Err(Error::new(Exit::Blocked, message).hint("leave out `--plan` to continue it"));
     }
     save_run_options(&saved.folder, args);
+
     // A person may have answered after the last process had ended.
     let answers = key.answers(&saved)?;
     if !answers.is_empty() {
         return stay::carry_out(&cli.context, cli, key, saved, answers);
     }
+
     if let Some(exit) = final_exit(&saved) {
         check_cluster(&cli.context, &saved)?;
         let how = match exit {
@@ -93,6 +98,7 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
         print_next_commands(cli, &saved);
         return Ok(exit);
     }
+
     // Without `--stay`, the same command retries a failed step. But a script repeats it too, so it never ends a person's pause.
     if waits_for_a_person(&saved) && (command.stay || saved.state().stops.is_paused_by_person()) {
         let why = one_line(saved.summary().pause().unwrap_or_default());
@@ -100,14 +106,20 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
         print_with_nodes(cli, &saved);
         return Ok(Exit::Paused);
     }
+
     saved.must_have_same_files()?;
     report_changed_files(cli, &saved);
-    saved.awaited_rollback().inspect(|state| console.alarm(&format!("run {run} {state}")));
+    if let Some(state) = saved.awaited_rollback() {
+        console.alarm(&format!("run {run} {state}"));
+    }
     console.confirm(command.yes, &format!("Continue {}?", saved.in_question()))?;
+
+    // The repeated command has the same `--accept`, so record only what is new.
     let accepted = accept::read(&args.accept, &args.why)?;
     let mut accepted = accept::in_cluster(&accepted, &saved.stored.inventory)?;
     let known = saved.plan().accepted.iter().chain(&saved.state().accepted);
     accepted.retain(|new| !known.clone().any(|known| known.finding == new.finding));
+
     let mut inputs: Vec<Input> = accepted.into_iter().map(Input::Accept).collect();
     inputs.push(Input::Continue { by: whoami() });
     launch::resume(&cli.context, cli, saved, inputs, key.claim())
@@ -178,9 +190,10 @@ fn must_be_ready(
     entered: &Entered,
 ) -> Result<()> {
     if findings.verdict.is_blocked() {
-        match shows_summary(console) {
-            true => findings.print_summary(entered, ROWS_BEFORE_QUESTION),
-            false => findings.print(entered),
+        if shows_summary(console) {
+            findings.print_summary(entered, ROWS_BEFORE_QUESTION);
+        } else {
+            findings.print(entered);
         }
         console.say("nothing was changed");
         return Err(Error::reported(Exit::Blocked));
@@ -211,8 +224,10 @@ fn show(console: Console, findings: &Findings<'_>, entered: &Entered, room: usiz
     }
 
     // `--yes` does not give the approvals that the playbook asks for.
-    let approvals = planned.plan.approval_count().filter(|_| entered.yes);
-    if let Some(warning) = approvals.and_then(|count| dsl::unattended(&view.request.program, &count)) {
+    if entered.yes
+        && let Some(count) = planned.plan.approval_count()
+        && let Some(warning) = dsl::unattended(&view.request.program, &count)
+    {
         let text = console.drawn(&view.request.sources, &[warning]);
         // The summary ends without an empty row, and the run begins with one.
         console.say(&if has_summary { format!("\n{text}") } else { format!("{text}\n") });
@@ -269,6 +284,7 @@ fn stay_until_end(cli: &Cli, key: &RunKey, mut exit: Exit) -> Result<Exit> {
         if !waits_for_a_person(&saved) {
             break;
         }
+
         cli.console.say("kup waits for a command such as `kup approve`, and then continues the run");
         let Some(inputs) = stay::answers(&cli.context, &saved, signal::wait())? else { break };
         exit = match stay::carry_out(&cli.context, cli, key, saved, inputs) {

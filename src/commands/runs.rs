@@ -37,6 +37,7 @@ fn list(cli: &Cli) -> Result<Exit> {
     if runs.is_empty() {
         console.say("no runs yet; start one with `kup run FILE`");
     }
+
     let mut rows = Vec::new();
     for run in runs {
         let key = store.open(Some(&run)).ok().and_then(|folder| key::key_of(&folder)).unwrap_or_default();
@@ -48,6 +49,7 @@ fn list(cli: &Cli) -> Result<Exit> {
             // An unreadable run must not prevent the others from being listed.
             Err(error) => ("unreadable", None, one_line(&error.message), error.message),
         };
+
         match console.style {
             Style::Json => {
                 let mut fields =
@@ -65,6 +67,7 @@ fn list(cli: &Cli) -> Result<Exit> {
             }
         }
     }
+
     print_rows(cli, &rows);
     Ok(Exit::Done)
 }

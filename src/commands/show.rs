@@ -14,14 +14,19 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
     let saved = RunRecord::open(&cli.context, run)?;
     if console.style != Style::Json {
-        let h = &saved.recorded.header;
-        console.say(&one_line(&format!("run {}, begun {} by {} on {}", h.run, h.started, h.user, h.host)));
+        let header = &saved.recorded.header;
+        let begun = format!("begun {} by {} on {}", header.started, header.user, header.host);
+        console.say(&one_line(&format!("run {}, {begun}", header.run)));
         console.say(&saved.cluster_line());
     }
+
     print_events(console, &mut *reporter(console.style, &saved, true), &saved, 0);
+
     if console.style != Style::Json {
         print_exceptions(console, &saved);
-        node_lines(&saved, saved.is_alive()).iter().for_each(|line| console.say(line));
+        for line in node_lines(&saved, saved.is_alive()) {
+            console.say(&line);
+        }
     }
     if let Some(incomplete) = saved.recorded.incomplete {
         console.say(&format!(

@@ -33,45 +33,77 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let console = cli.console;
     let mut saved = RunRecord::open(&cli.context, run)?;
     cluster_notes::add_to(&cli.context, &mut saved);
-    let later = (!saved.is_over()).then(|| LaterRuns::of(&cli.context, &saved));
+    let later = if saved.is_over() { None } else { Some(LaterRuns::of(&cli.context, &saved)) };
     let run = Snapshot::new(&saved);
     let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
     let next = next_command::for_run(&cli.context, &saved, run.alive);
+
     if console.style == Style::Json {
         console.result(&status_line(&run, left, later.as_ref(), next));
-        return Ok(Exit::Done);
-    }
-    if console.style == Style::Human && !console.verbose {
+    } else if console.style == Style::Human && !console.verbose {
         print_for_person(cli, &run, left, later.as_ref());
-        return Ok(Exit::Done);
+    } else {
+        print_details(console, &run, left);
+        print_what_remains(cli, &run, later.as_ref(), &next);
     }
-    print_state(console, &run);
-    left.iter().for_each(|left| console.result(&format!("time left: {}", about(*left))));
-    Pools::of(&saved).lines().iter().for_each(|line| console.result(line));
+    Ok(Exit::Done)
+}
+
+/// Prints all that is known about a run, for a log and for `--verbose`.
+fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
+    let saved = run.saved;
+    print_state(console, run);
+    if let Some(left) = left {
+        console.result(&format!("time left: {}", about(left)));
+    }
+
+    // What has happened so far.
+    for line in Pools::of(saved).lines() {
+        console.result(&line);
+    }
     let harm = harm_lines(saved.plan(), saved.summary());
     if !harm.is_empty() {
         console.wrapped(&(harm.join("\n") + "\n"));
     }
-    print_joined(console, &saved);
-    node_lines(&saved, run.alive).iter().for_each(|line| console.wrapped(line));
+    print_joined(console, saved);
+    for line in node_lines(saved, run.alive) {
+        console.wrapped(&line);
+    }
+
+    // What the run does now, or why it does nothing.
     if let Some(why) = saved.pause() {
         console.wrapped(&format!("{YELLOW}paused{RESET}: {}", one_line(why)));
     }
-    print_decisions(console, &saved);
-    print_waits(console, &run);
-    for (id, how) in active_steps(&run) {
+    print_decisions(console, saved);
+    print_waits(console, run);
+    for (id, how) in active_steps(run) {
         console.wrapped(&format!("  {YELLOW}…{RESET} {}: {how}", one_line(&step_name(saved.plan(), id))));
     }
-    print_problems(console, &saved);
+    print_problems(console, saved);
+
     console.result(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
-    remaining::lines(&cli.context, &saved)
-        .iter()
-        .for_each(|line| console.result(&format!("{YELLOW}{line}{RESET}")));
-    for line in later.iter().flat_map(LaterRuns::lines) {
-        console.result(&format!("{YELLOW}{line}{RESET}"));
+}
+
+/// Prints the work that remains, and the commands for it.
+fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_>>, next: &[String]) {
+    let console = cli.console;
+    let saved = run.saved;
+    let mut notes = remaining::lines(&cli.context, saved);
+    if let Some(later) = later {
+        notes.extend(later.lines());
     }
-    next_command::explanation(&saved).iter().for_each(|text| console.result(text));
-    next.iter().for_each(|command| console.result(&format!("next: {command}")));
+    for note in notes {
+        console.result(&format!("{YELLOW}{note}{RESET}"));
+    }
+
+    if let Some(text) = next_command::explanation(saved) {
+        console.result(text);
+    }
+    for command in next {
+        console.result(&format!("next: {command}"));
+    }
+
+    // Only `kup resume` can accept a finding.
     let is_overtaken = later.is_some_and(|later| later.overtaken_by(later.own_direction()).is_some());
     if !run.alive && saved.state().can_go_forward() && !is_overtaken {
         let open = accept::open_in_run(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
@@ -79,7 +111,6 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
             console.result(&format!("to accept {}: {}", printable(&what), printable(&command)));
         }
     }
-    Ok(Exit::Done)
 }
 
 /// Prints the status for a terminal. It ends like the run itself, with the result and the next commands.
@@ -92,7 +123,9 @@ fn print_for_person(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, later: Opt
     console.wrapped(&saved.cluster_line());
     let begun = one_line(&format!("run {}, begun {} by {}", header.run, header.started, header.user));
     console.wrapped(&format!("{DIM}{begun}{RESET}\n"));
-    Pools::of(saved).short_lines(layout).iter().for_each(|line| console.result(line));
+    for line in Pools::of(saved).short_lines(layout) {
+        console.result(&line);
+    }
 
     print_joined(console, saved);
     print_decisions(console, saved);
@@ -131,6 +164,7 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
     let saved = run.saved;
     let header = &run.saved.recorded.header;
     let say = |text: &str| console.wrapped(text);
+
     say(&format!("{BOLD}{}{RESET}", one_line(&saved.plan().title)));
     say(&saved.cluster_line());
     say(&format!("run {}", printable(&header.run)));
@@ -139,7 +173,10 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
         let simulated = if saved.is_simulated() { ", in simulated time" } else { "" };
         say(&format!("last event {}{simulated}", utc_time(*time, 0)));
     }
-    note_about_copy(run).iter().for_each(|note| say(note));
+    if let Some(note) = note_about_copy(run) {
+        say(&note);
+    }
+
     let word = mode_word(saved.state().mode);
     let took = took(saved.summary().end);
     say(&match saved.outcome() {
@@ -147,9 +184,12 @@ fn print_state(console: Console, run: &Snapshot<'_>) {
         None if run.alive => format!("state: {word} since {took}"),
         None => format!("state: interrupted while {word} after {took}: its kup process has ended"),
     });
-    if let Some(last) = saved.summary().decisions_about_run().next().filter(|last| !last.why.is_empty()) {
+    if let Some(last) = saved.summary().decisions_about_run().next()
+        && !last.why.is_empty()
+    {
         say(&one_line(&format!("{} by {}", last.what, said_by(&last.by, &last.why))));
     }
+
     say(&format!("steps: {}", count_steps(run)));
     say(&format!("time: {}", run.time_spent().text()));
 }
@@ -170,6 +210,7 @@ fn print_decisions(console: Console, saved: &RunRecord) {
     if let Some(state) = saved.awaited_rollback() {
         console.wrapped(&format!("the run {state}"));
     }
+
     for Accepted { finding, by, why, .. } in plan.accepted.iter().chain(&state.accepted) {
         console.wrapped(&format!("accepted: {}", one_line(&format!("{finding} by {by}: {why}"))));
     }
@@ -178,10 +219,12 @@ fn print_decisions(console: Console, saved: &RunRecord) {
             console.wrapped(&one_line(&format!("set: {} by {}", new.text(), said_by(&new.by, &new.why))));
         }
     }
-    let is_open = |id: StepId| !matches!(state.step(id).state, StepState::Done | StepState::Skipped);
-    for (id, said) in saved.summary().waived.iter().filter(|(id, _)| is_open(**id) && !state.rollback_started)
-    {
-        console.wrapped(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
+
+    for (id, said) in &saved.summary().waived {
+        let is_open = !matches!(state.step(*id).state, StepState::Done | StepState::Skipped);
+        if is_open && !state.rollback_started {
+            console.wrapped(&one_line(&format!("to be skipped: {} by {said}", plan.step(*id).key)));
+        }
     }
 }
 
@@ -190,14 +233,19 @@ fn print_waits(console: Console, run: &Snapshot<'_>) {
     let plan = run.saved.plan();
     let state = run.saved.state();
     let say = |text: &str| console.wrapped(text);
-    for (gate, opens) in state.awaited_windows.iter().filter(|_| run.alive) {
-        let key = one_line(plan.gate_key(*gate));
-        say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
+
+    if run.alive {
+        for (gate, opens) in &state.awaited_windows {
+            let key = one_line(plan.gate_key(*gate));
+            say(&format!("  {YELLOW}…{RESET} {key} waits for its window, which opens {}", one_line(opens)));
+        }
     }
+
     for gate in &state.open_approvals {
         let question = plan.approvals.get(gate).map_or("", String::as_str);
         say(&format!("  {YELLOW}?{RESET} {} asks: {}", one_line(plan.gate_key(*gate)), one_line(question)));
     }
+
     for open in state.open_hooks().filter(|open| run.alive && !open.stopped) {
         let event = one_line(&plan.hooks[open.fired.hook as usize].text);
         let how = match open.waits.as_str() {
@@ -247,18 +295,17 @@ fn active_steps(run: &Snapshot<'_>) -> Vec<(StepId, String)> {
 
 /// Prints the warnings and the failures of steps.
 fn print_problems(console: Console, saved: &RunRecord) {
-    warning_lines(saved).iter().for_each(|warning| console.wrapped(&format!("  {YELLOW}!{RESET} {warning}")));
-    all_failures(saved).iter().for_each(|line| console.wrapped(line));
+    for warning in warning_lines(saved) {
+        console.wrapped(&format!("  {YELLOW}!{RESET} {warning}"));
+    }
+    for line in all_failures(saved) {
+        console.wrapped(&line);
+    }
 }
 
 /// Counts the steps by state.
 fn count_steps(run: &Snapshot<'_>) -> String {
     let mut counts: IndexMap<&str, usize> = IndexMap::new();
-    let is_left_out = |id| {
-        let excluded = &run.saved.state().excluded_nodes;
-        run.saved.summary().waived.contains_key(&id)
-            || run.saved.plan().nodes_of(id).any(|node| excluded.iter().any(|other| other == node))
-    };
     for id in run.saved.plan().ids() {
         let has_failed = run.saved.summary().steps.get(&id).is_some_and(|step| step.failed);
         let word = match run.step_state(id) {
@@ -267,7 +314,7 @@ fn count_steps(run: &Snapshot<'_>) -> String {
             StepState::Running { .. } | StepState::BackingOff { .. } => "under way",
             StepState::Done => "done",
             StepState::Failed => "failed",
-            StepState::Skipped if has_failed || is_left_out(id) => "skipped",
+            StepState::Skipped if has_failed || is_left_out(run.saved, id) => "skipped",
             StepState::Skipped => "not needed",
             StepState::Undoing => "being undone",
             StepState::Undone if has_failed => "failed and undone",
@@ -277,6 +324,14 @@ fn count_steps(run: &Snapshot<'_>) -> String {
         };
         *counts.entry(word).or_default() += 1;
     }
+
     let parts: Vec<String> = counts.iter().map(|(word, n)| format!("{n} {word}")).collect();
     format!("{} ({})", count(run.saved.plan().steps.len(), "step"), parts.join(", "))
+}
+
+/// Returns whether a person has skipped a step, or has left out its node.
+fn is_left_out(saved: &RunRecord, id: StepId) -> bool {
+    let excluded = &saved.state().excluded_nodes;
+    saved.summary().waived.contains_key(&id)
+        || saved.plan().nodes_of(id).any(|node| excluded.iter().any(|other| other == node))
 }

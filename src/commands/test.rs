@@ -32,16 +32,26 @@ pub(crate) fn test(
     let here = [PathBuf::from(".")];
     let mut tally = Tally::default();
     for given in if paths.is_empty() { &here[..] } else { paths } {
-        playbooks(given)?.iter().try_for_each(|file| tally.file(console, file, path, with, update))?;
+        for file in playbooks(given)? {
+            tally.file(console, &file, path, with, update)?;
+        }
     }
+
     let Tally { passed, failed, broken, updated } = tally;
     if passed + failed + broken == 0 {
         return Err(no_test(paths));
     }
+
     let mut parts = vec![format!("{passed} passed")];
-    parts.extend((failed > 0).then(|| format!("{failed} failed")));
-    parts.extend((broken > 0).then(|| format!("{} cannot be read", count(broken, "file"))));
-    parts.extend((updated > 0).then(|| format!("{} updated", count(updated, "plan"))));
+    if failed > 0 {
+        parts.push(format!("{failed} failed"));
+    }
+    if broken > 0 {
+        parts.push(format!("{} cannot be read", count(broken, "file")));
+    }
+    if updated > 0 {
+        parts.push(format!("{} updated", count(updated, "plan")));
+    }
     console.say(&parts.join(", "));
     Ok(if failed + broken > 0 { Exit::Usage } else { Exit::Done })
 }
@@ -74,6 +84,7 @@ impl Tally {
                 return Ok(());
             }
         };
+
         let name = file.display().to_string();
         let sources = &checked.sources;
         if errors(&checked.diagnostics) > 0 {
@@ -84,10 +95,12 @@ impl Tally {
             self.broken += 1;
             return Ok(());
         }
+
         let mut plans: Vec<(Span, String)> = Vec::new();
         for test in &checked.tests {
             let Tested { misses, missed_faults, new_plans } = run_one(file, sources, test, update);
             plans.extend(new_plans);
+
             let line = place(sources, test.span).line;
             match console.style {
                 Style::Json => console.result(&tested_line(&name, line, &test.name, &misses)),
@@ -98,6 +111,7 @@ impl Tally {
             }
             if misses.is_empty() { self.passed += 1 } else { self.failed += 1 }
         }
+
         self.updated += plans.len();
         if !plans.is_empty() {
             replace_plans(file, sources, plans)?;
@@ -127,6 +141,7 @@ fn run_one(file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested 
         let came = options.complete_hint(&came);
         Miss { line: at.line, column: at.column, expected: expected.to_string(), came }
     };
+
     let mut misses = Vec::new();
     let mut missed_faults = Vec::new();
     let mut new_plans = Vec::new();
@@ -139,14 +154,14 @@ fn run_one(file: &Path, sources: &Sources, test: &Test, update: bool) -> Tested 
         Ok(run) => {
             for expected in &test.expected {
                 let Some(came) = run.mismatch(expected) else { continue };
-                match update.then(|| new_plan(&run, expected)).flatten() {
-                    Some(plan) => new_plans.push(plan),
-                    // A plan is long, and its difference is shown separately.
-                    None => {
-                        let text = expected.text.split("\"\"\"").next().unwrap_or_default();
-                        misses.push(miss(expected.span, text.trim_end(), came));
-                    }
+                if update && let Some(plan) = new_plan(&run, expected) {
+                    new_plans.push(plan);
+                    continue;
                 }
+
+                // A plan is long, and its difference is shown separately.
+                let text = expected.text.split("\"\"\"").next().unwrap_or_default();
+                misses.push(miss(expected.span, text.trim_end(), came));
             }
             missed_faults = run.missed_faults;
         }

@@ -31,6 +31,7 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
     if args.restore {
         return restore(console, change, &chosen, args.yes);
     }
+
     change.old.verify()?;
     for (name, reference) in chosen {
         if !fetch_next(&mut change, &name, reference)? {
@@ -40,16 +41,22 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
     if change.names().next().is_none() {
         return Ok(Exit::Done);
     }
+
     review(console, &change, &args.path)?;
     if !args.dry_run {
         return confirm(console, &change, args.yes);
     }
-    let exact = |name: &String| match &change.new.packages[name].reference {
-        Some(reference) => shell_word(&format!("{name}@{reference}")),
-        None => name.clone(),
-    };
+
+    // The next command names the versions that were reviewed.
+    let mut words = Vec::new();
+    for name in change.names() {
+        words.push(match &change.new.packages[name].reference {
+            Some(reference) => shell_word(&format!("{name}@{reference}")),
+            None => name.clone(),
+        });
+    }
     console.say("nothing was changed");
-    console.next(&format!("kup update {} --yes", change.names().map(exact).collect::<Vec<_>>().join(" ")));
+    console.next(&format!("kup update {} --yes", words.join(" ")));
     Ok(Exit::Done)
 }
 
@@ -59,9 +66,13 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
         return Err(Error::usage("there is no package in this folder or above it")
             .hint("add one with `kup add URL@TAG`; to upgrade a cluster, see `kup doc`"));
     }
+
     let mut chosen = BTreeMap::new();
     for word in &args.packages {
-        let (name, reference) = word.split_once('@').map_or((&**word, None), |(name, tag)| (name, Some(tag)));
+        let (name, reference) = match word.split_once('@') {
+            Some((name, tag)) => (name, Some(tag)),
+            None => (word.as_str(), None),
+        };
         project.package(name)?;
         if reference.is_some() && (args.accept || args.restore) {
             return Err(Error::usage("`--accept` and `--restore` keep the version")
@@ -71,6 +82,7 @@ fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
             return Err(Error::usage(format!("the package `{name}` is named twice")));
         }
     }
+
     if chosen.is_empty() {
         chosen.extend(project.packages.keys().map(|name| (name.clone(), None)));
     }
@@ -127,10 +139,12 @@ pub(super) fn review(console: Console, change: &Change, libraries: &[PathBuf]) -
     if plans.is_empty() {
         plans.push("no plan of a playbook in this project changes".to_string());
     }
+
     console.result(&match console.style {
         Style::Json => typed_line("package_changes", &json!({ "files": files, "plans": plans })),
         Style::Human | Style::Plain => [files, plans].concat().join("\n\n"),
     });
+
     for name in change.names() {
         for file in &change.old.package(name)?.accepted {
             let folder = change.shown(name);
@@ -146,6 +160,7 @@ fn describe(change: &Change, name: &str) -> Result<String> {
     let new = change.new.packages.get(name);
     let version = new.map_or("removed".to_string(), Package::version);
     let mut text = format!("{name}: {} -> {version}\n", change.old.package(name)?.version());
+
     let read = |file: &Path| runtime::file::read_text(file).unwrap_or_default();
     let after = new.map(|new| new.files.clone()).unwrap_or_default();
     for (file, difference) in files::compare(&files::hashes(&folder)?, &after) {

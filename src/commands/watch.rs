@@ -30,6 +30,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let mut saved = RunRecord::open(&cli.context, run)?;
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
+
     let mut reporter = reporter(console.style, &saved, true);
     let mut printed = 0;
     loop {
@@ -39,6 +40,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         saved.read_again()?;
         print_events(console, &mut *reporter, &saved, printed);
         printed = saved.recorded.events.len();
+
         if !alive {
             print_exceptions(console, &saved);
             print_with_nodes(cli, &saved);
@@ -55,6 +57,7 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
     let saved = RunRecord::open(&cli.context, run)?;
     let key = random_code(KEY_LENGTH)?;
     saved.must_be_here("watch")?;
+
     // One thread is enough for a few readers, and leaves the others to the run.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|e| Error::cannot("start the server", &e))?;
@@ -65,9 +68,11 @@ pub(crate) fn watch_web(cli: &Cli, run: Option<&str>, port: Option<u16>) -> Resu
             Error::cannot(&format!("use {port}"), &e).hint("without `--port`, kup looks for a free port")
         })?;
         let address = listener.local_addr().map_err(|e| Error::cannot("start the server", &e))?;
+
         console.result(&format!("http://{address}/{key}/"));
         console.say(&saved.cluster_line());
         console.say("open this page in a browser on this machine; Ctrl-C closes it, and the run continues");
+
         let cli = cli.clone();
         // An earlier run can be large, so read it only once.
         let durations = Durations::before(&cli.context, &saved.folder);
@@ -102,8 +107,12 @@ impl ServedRun {
             self.saved.read_again()?;
             self.length = length;
         }
+
         let tag = format!("\"{length}-{alive}-{}\"", self.saved.now(alive) / REFRESH_MS);
-        Ok((tag != seen).then(|| Page { html: html(&self.cli, &self.saved, &self.durations), tag }))
+        if tag == seen {
+            return Ok(None);
+        }
+        Ok(Some(Page { html: html(&self.cli, &self.saved, &self.durations), tag }))
     }
 }
 

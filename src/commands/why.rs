@@ -18,22 +18,7 @@ use crate::terminal::Console;
 /// run.
 pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
     let console = cli.console;
-    let words: Vec<&str> = words.iter().map(String::as_str).collect();
-    let (saved, node) = match words[..] {
-        [] => (RunRecord::open(&cli.context, None)?, None),
-        [run, node, ..] => (RunRecord::open(&cli.context, Some(run))?, Some(node)),
-        [run] if cli.context.store()?.get(run).is_some() => (RunRecord::open(&cli.context, Some(run))?, None),
-        [one] => match RunRecord::open(&cli.context, None) {
-            Ok(latest) if has_node(&latest.stored.plan, one) || latest.exceptions().of(one).is_some() => {
-                (latest, Some(one))
-            }
-            latest => match RunRecord::open(&cli.context, Some(one)) {
-                Ok(saved) => (saved, None),
-                // The word is neither a node nor a run. It is most likely a misspelled node.
-                Err(_) => (latest?, Some(one)),
-            },
-        },
-    };
+    let (saved, node) = run_and_node(cli, words)?;
     let run = Snapshot::new(&saved);
     let roots = match node {
         None => vec![run.explain()],
@@ -44,6 +29,7 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         console.result(&why_line(&run, node, roots, commands));
         return Ok(Exit::Done);
     }
+
     console.say(&saved.cluster_line());
     let mut hints = Vec::new();
     for root in &roots {
@@ -55,18 +41,50 @@ pub(crate) fn why(cli: &Cli, words: &[String]) -> Result<Exit> {
         }
     }
     if node.is_none() {
-        node_lines(&saved, run.alive).iter().for_each(|line| console.wrapped(line));
+        for line in node_lines(&saved, run.alive) {
+            console.wrapped(&line);
+        }
     }
+
+    // Say what the user can do.
     for hint in hints {
         console.wrapped(&format!("{CYAN}hint{RESET}: {}", one_line(hint)));
     }
-    remaining::lines(&cli.context, &saved).iter().for_each(|line| console.wrapped(line));
-    if console.style == Style::Human {
-        proposal_rows(cli, &saved, run.alive).iter().for_each(|rows| console.result(rows));
-    } else {
-        commands.iter().for_each(|command| console.result(&format!("next: {command}")));
+    for line in remaining::lines(&cli.context, &saved) {
+        console.wrapped(&line);
+    }
+    if console.style != Style::Human {
+        for command in commands {
+            console.result(&format!("next: {command}"));
+        }
+    } else if let Some(rows) = proposal_rows(cli, &saved, run.alive) {
+        console.result(&rows);
     }
     Ok(Exit::Done)
+}
+
+/// Returns the run and the node that the words name. A single word can be either.
+fn run_and_node<'w>(cli: &Cli, words: &'w [String]) -> Result<(RunRecord, Option<&'w str>)> {
+    let open = |run: Option<&str>| RunRecord::open(&cli.context, run);
+    let word = match words {
+        [] => return Ok((open(None)?, None)),
+        [run, node, ..] => return Ok((open(Some(run.as_str()))?, Some(node.as_str()))),
+        [word] => word.as_str(),
+    };
+    if cli.context.store()?.get(word).is_some() {
+        return Ok((open(Some(word))?, None));
+    }
+
+    let latest = open(None);
+    let is_node = latest
+        .as_ref()
+        .is_ok_and(|latest| has_node(&latest.stored.plan, word) || latest.exceptions().of(word).is_some());
+    if !is_node && let Ok(saved) = open(Some(word)) {
+        return Ok((saved, None));
+    }
+
+    // A word that is neither a node nor a run is most likely a misspelled node.
+    Ok((latest?, Some(word)))
 }
 
 fn print_cause(console: Console, cause: &Cause, depth: usize, side_by_side: bool) {

@@ -30,9 +30,10 @@ pub(crate) fn fleet(cli: &Cli, action: &FleetAction) -> Result<Exit> {
         FleetAction::Status { file, metrics } => {
             let fleet = read_with_goals(cli, file)?;
             let progress = Progress::read(&cli.context, &fleet)?;
-            match metrics {
-                true => cli.console.result(&fleet_metrics::metrics(&fleet.name, &progress)),
-                false => print_progress(cli.console, &progress),
+            if *metrics {
+                cli.console.result(&fleet_metrics::metrics(&fleet.name, &progress));
+            } else {
+                print_progress(cli.console, &progress);
             }
             Ok(Exit::Done)
         }
@@ -118,9 +119,12 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
                 command(&cli.context, &fleet, "status")
             )));
         }
+
         fleet::create(&cli.context, &fleet, jobs)?;
         let closed = Progress::read(&cli.context, &fleet)?.closed_wave();
-        if let Some(wave) = closed.filter(|wave| fleet.waves[*wave].is_opened_by_file()) {
+        if let Some(wave) = closed
+            && fleet.waves[wave].is_opened_by_file()
+        {
             fleet::open(&cli.context, &fleet, wave)?;
         }
     } else {
@@ -129,10 +133,12 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
         if let Some(warning) = fleet.snapshots().and_then(|folder| snapshots::in_work_tree(&folder)) {
             cli.console.warn(&warning);
         }
+
         fleet::run(&cli.context, &mut fleet, again, Caller::Schedule, &|event| {
             print_event(cli.console, event)
         })?;
     }
+
     let progress = Progress::read(&cli.context, &fleet)?;
     print_progress(cli.console, &progress);
     Ok(progress.exit())

@@ -14,7 +14,11 @@ use crate::style::{RED, RESET, Style, YELLOW};
 pub(super) fn plan(cli: &Cli, fleet: &Fleet) -> Result<Exit> {
     let rows = fleet::plan(&cli.context, fleet)?;
     match cli.console.style {
-        Style::Json => rows.iter().for_each(|row| cli.console.result(&typed_line("fleet_plan", row))),
+        Style::Json => {
+            for row in &rows {
+                cli.console.result(&typed_line("fleet_plan", row));
+            }
+        }
         Style::Human | Style::Plain => cli.console.result(&text(fleet, &rows)),
     }
     print_reasons(cli, fleet, &rows);
@@ -31,15 +35,18 @@ fn print_reasons(cli: &Cli, fleet: &Fleet, rows: &[PlanLine]) {
             reasons.entry((row.is_blocked(), why)).or_default().push(row.cluster.clone());
         }
     }
+
     // The reasons that stop clusters come last, next to the command.
     reasons.sort_by_key(|(is_blocked, _), _| *is_blocked);
     for ((is_blocked, why), clusters) in reasons {
         let text = format!("{}: {}", first_of(&clusters), one_line(why));
-        match is_blocked {
-            true => cli.console.alarm(&format!("{RED}not ready{RESET}: {text}")),
-            false => cli.console.say(&format!("{YELLOW}warning{RESET}: {text}")),
+        if is_blocked {
+            cli.console.alarm(&format!("{RED}not ready{RESET}: {text}"));
+        } else {
+            cli.console.say(&format!("{YELLOW}warning{RESET}: {text}"));
         }
     }
+
     for text in fleet.ended_acceptances() {
         cli.console.note(&one_line(&text));
     }

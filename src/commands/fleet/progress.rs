@@ -22,20 +22,25 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
     if console.style == Style::Json {
         for wave in &progress.waves {
             console.result(&typed_line("fleet_wave", wave));
-            wave.clusters.iter().for_each(|cluster| console.result(&json(cluster)));
+            for cluster in &wave.clusters {
+                console.result(&json(cluster));
+            }
         }
         return;
     }
+
     let mut rows = vec![["wave", "state", "clusters"].map(str::to_string)];
     for wave in &progress.waves {
         rows.push([wave.wave.clone(), wave.text(), counts(&wave.clusters)]);
     }
     console.result(&table(&rows));
+
     let mut rows = vec![["cluster", "version", "target", "too old since", "why"].map(str::to_string)];
     rows.extend(progress.clusters().filter_map(drift_row));
     if rows.len() > 1 {
         console.result(&format!("\n{}", table(&rows)));
     }
+
     for cluster in progress.clusters().filter(|one| needs_a_look(one)) {
         console.result(&painted(cluster));
         // The other commands are alternatives.
@@ -50,9 +55,12 @@ pub(super) fn print_progress(console: Console, progress: &Progress) {
             console.result(&format!("hint: {hint}"));
         }
     }
+
     // One command can continue several waves.
     let commands: IndexSet<&String> = progress.waves.iter().flat_map(|wave| &wave.next).collect();
-    commands.into_iter().for_each(|command| console.result(&format!("next: {command}")));
+    for command in commands {
+        console.result(&format!("next: {command}"));
+    }
 }
 
 /// Returns the row of a cluster in the table of versions.

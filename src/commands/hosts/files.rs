@@ -51,18 +51,21 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
     let mut inventory = Inventory::new();
     let is_stdin = is_stdin(path);
     let mistake = |why: Hinted| Error::in_file(if is_stdin { Path::new("stdin") } else { path }, why);
+
     let folder = if path.is_dir() && !is_stdin {
         add_folder(&mut inventory, path)?;
         path
     } else {
-        let bytes = match is_stdin {
-            true => file::read_all(io::stdin(), MAX_BYTES),
-            false => file::read_at_most(path, MAX_BYTES),
+        let bytes = if is_stdin {
+            file::read_all(io::stdin(), MAX_BYTES)
+        } else {
+            file::read_at_most(path, MAX_BYTES)
         };
         let text = decode(bytes.map_err(|e| loader::unreadable(path, &e))?).map_err(mistake)?;
         inventory.add(parse(&text, Format::of(path, &text), &inventory).map_err(mistake)?);
         path.parent().unwrap_or(path)
     };
+
     if !is_stdin {
         inventory.add_kubespray_group();
         add_variables(&mut inventory, folder)?;
@@ -76,10 +79,11 @@ pub(super) fn read(path: &Path) -> Result<Inventory> {
 fn decode(mut bytes: Vec<u8>) -> Result<String, Hinted> {
     let is_utf16 = bytes.contains(&0);
     if !is_utf16 && str::from_utf8(&bytes).is_err() {
-        let lines = bytes.split_mut(|byte| b"\r\n".contains(byte));
-        lines
-            .filter(|line| matches!(line.trim_ascii_start(), [b'#' | b';', ..]))
-            .for_each(|line| line.fill(b'#'));
+        for line in bytes.split_mut(|byte| b"\r\n".contains(byte)) {
+            if matches!(line.trim_ascii_start(), [b'#' | b';', ..]) {
+                line.fill(b'#');
+            }
+        }
     }
     file::text(bytes).map_err(|why| Hinted::new(format!("it {why}"), why.hint()))
 }
@@ -90,13 +94,12 @@ impl Format {
         let mut words = ini::lines(text).take(1).flat_map(|(_, line)| line.split_whitespace());
         let first = words.next().unwrap_or_default();
         let is_key = first.ends_with(':') || words.next() == Some(":");
-        if text.starts_with("#!")
-            || text.starts_with(VAULT)
-            || text.starts_with("plugin:")
-            || text.contains("\nplugin:")
-        {
+        let is_yaml = is_key || ["---", "-"].contains(&first) || first.starts_with(['{', '%']);
+        let is_plugin = text.starts_with("plugin:") || text.contains("\nplugin:");
+
+        if text.starts_with("#!") || text.starts_with(VAULT) || is_plugin {
             Format::NeedsAnsible
-        } else if is_key || ["---", "-"].contains(&first) || first.starts_with(['{', '%']) {
+        } else if is_yaml {
             Format::Yaml
         } else if has_ending(path, &[".toml"]) {
             Format::Toml
@@ -160,25 +163,36 @@ fn parse_in_folder(folder: &Path, path: &Path, earlier: &Inventory) -> Result<Ve
         return Err("Ansible reads no YAML from a file with this ending".to_string().into());
     }
     let entries = parse(&text, format, earlier);
-    let is_sign = |line: &str| {
-        ini::section(line).is_some()
-            || line.split_whitespace().skip(1).any(|word| word.starts_with("ansible_"))
-    };
-    if format == Format::Ini && !ini::lines(&text).any(|(_, line)| is_sign(line)) {
+
+    // Almost any text is a valid INI file, so other files of the folder would become hosts.
+    if format == Format::Ini && !has_sign_of_inventory(&text) {
         let name = path.strip_prefix(folder).unwrap_or(path).to_string_lossy().to_lowercase();
-        return entries.ok().filter(|entries| is_list_of_hosts(&name, entries)).ok_or_else(|| {
-            Hinted::new(
+        return match entries {
+            Ok(entries) if is_list_of_hosts(&name, &entries) => Ok(entries),
+            _ => Err(Hinted::new(
                 "it has no group, and could contain a password",
                 "if it lists hosts, begin it with `[all]`",
-            )
-        });
+            )),
+        };
     }
+
     let entries = entries?;
     let is_empty = entries.iter().all(|entry| matches!(entry, Entry::Group(_) | Entry::Skipped(_)));
     if is_empty && entries.iter().any(|entry| matches!(entry, Entry::Skipped(_))) {
         return Err("it has no group with `hosts`, `children` or `vars`".to_string().into());
     }
     Ok(entries)
+}
+
+/// Returns whether an INI file has a section, or a host with a variable of Ansible.
+fn has_sign_of_inventory(text: &str) -> bool {
+    for (_, line) in ini::lines(text) {
+        let has_variable = line.split_whitespace().skip(1).any(|word| word.starts_with("ansible_"));
+        if has_variable || ini::section(line).is_some() {
+            return true;
+        }
+    }
+    false
 }
 
 /// Returns whether the lines of a file without groups are hosts. Ansible also takes a password for a host, and prints it.
@@ -214,21 +228,26 @@ fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Re
     if !folder.is_dir() {
         return Ok(variables);
     }
+
     let find = |stem: &str| {
         ENDINGS.iter().map(|ending| folder.join(format!("{stem}{ending}"))).find(|path| path.exists())
     };
     let encrypted =
         |path: &Path| format!("`{}` is encrypted, so kup does not use its variables", path.display());
     // Ansible reads such a file with a plugin for SOPS.
-    notes.extend(find(&format!("{name}.sops")).as_deref().map(encrypted));
-    let is_wanted = |path: &Path| match path.is_dir() {
-        true => path.extension().is_none(),
-        false => path.is_file() && has_ending(path, &ENDINGS),
+    if let Some(path) = find(&format!("{name}.sops")) {
+        notes.insert(encrypted(&path));
+    }
+
+    // The name is that of one file, or of a folder with several.
+    let is_wanted = |path: &Path| {
+        if path.is_dir() { path.extension().is_none() } else { path.is_file() && has_ending(path, &ENDINGS) }
     };
     let paths = match find(name) {
         Some(path) if path.is_dir() => files_in(&path, is_wanted, &mut HashSet::new())?,
         found => Vec::from_iter(found),
     };
+
     for path in paths {
         let mistake = |why: Hinted| Error::in_file(&path, why);
         let bytes = file::read_at_most(&path, MAX_BYTES).map_err(|e| loader::unreadable(&path, &e))?;
@@ -246,19 +265,20 @@ fn variable_files(folder: &Path, name: &str, notes: &mut IndexSet<String>) -> Re
 fn note_other_settings(inventory: &mut Inventory, folder: &Path) {
     // Ansible also reads these folders beside the playbook.
     for name in ["group_vars", "host_vars"] {
-        let is_other = |here| fs::canonicalize(folder.join(name)).ok() != Some(here);
-        let command = "ansible-inventory -i INVENTORY --playbook-dir . --list | kup hosts -";
-        let note = format!("kup does not read ./{name}; if you need it: {command}");
-        inventory.notes.extend(fs::canonicalize(name).is_ok_and(is_other).then_some(note));
+        let Ok(here) = fs::canonicalize(name) else { continue };
+        if fs::canonicalize(folder.join(name)).ok() != Some(here) {
+            let command = "ansible-inventory -i INVENTORY --playbook-dir . --list | kup hosts -";
+            inventory.notes.insert(format!("kup does not read ./{name}; if you need it: {command}"));
+        }
     }
+
     for file in [folder.join("ansible.cfg"), PathBuf::from("ansible.cfg")] {
         let text = file::read_text(&file).unwrap_or_default();
         for setting in ["remote_user", "remote_port", "private_key_file", "ssh_args", "ssh_common_args"] {
-            let has_it = text.lines().any(|line| line.starts_with(setting));
-            let note = format!(
-                "kup does not read `{setting}` in ansible.cfg; use `--set` or your ssh configuration"
-            );
-            inventory.notes.extend(has_it.then_some(note));
+            if text.lines().any(|line| line.starts_with(setting)) {
+                let advice = "use `--set` or your ssh configuration";
+                inventory.notes.insert(format!("kup does not read `{setting}` in ansible.cfg; {advice}"));
+            }
         }
     }
 }
@@ -278,16 +298,25 @@ fn files_in(
 ) -> Result<Vec<PathBuf>> {
     let failed = |e: io::Error| Error::of_file(Exit::Usage, "read", folder, &e);
     let mut files = Vec::new();
+    // Symbolic links can form a circle.
     if !seen.insert(folder.canonicalize().map_err(failed)?) {
         return Ok(files);
     }
+
     let entries = fs::read_dir(folder).and_then(|all| all.map(|one| Ok(one?.path())).collect());
     let mut paths: Vec<PathBuf> = entries.map_err(failed)?;
     paths.sort();
+
     for path in paths {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if !name.starts_with('.') && !name.ends_with('~') && is_wanted(&path) {
-            files.extend(if path.is_dir() { files_in(&path, is_wanted, seen)? } else { vec![path] });
+        let is_hidden_or_backup = name.starts_with('.') || name.ends_with('~');
+        if is_hidden_or_backup || !is_wanted(&path) {
+            continue;
+        }
+        if path.is_dir() {
+            files.extend(files_in(&path, is_wanted, seen)?);
+        } else {
+            files.push(path);
         }
     }
     Ok(files)

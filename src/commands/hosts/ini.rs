@@ -15,6 +15,7 @@ pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, Strin
     let mut defined = HashSet::new();
     let mut used = Vec::new();
     let mut entries = Vec::new();
+
     for (number, line) in lines(text) {
         let in_line = |why: &str| format!("line {number}: {why}");
         if let Some(name) = section(line) {
@@ -31,17 +32,22 @@ pub(super) fn parse(text: &str, earlier: &Inventory) -> Result<Vec<Entry>, Strin
             used.push((number, child));
             entries.push(Entry::Child { group: group.into(), child: child.into() });
         } else if kind == "vars" {
-            entries.push(
-                variable(group, line).ok_or_else(|| in_line("a variable looks like `ansible_user=ops`"))?,
-            );
+            let Some(entry) = variable(group, line) else {
+                return Err(in_line("a variable looks like `ansible_user=ops`"));
+            };
+            entries.push(entry);
         } else {
             entries.push(hosts(group, line).map_err(|why| in_line(&why))?);
         }
     }
-    match used.iter().find(|(_, name)| !defined.contains(name) && !earlier.groups.contains_key(*name)) {
-        Some((number, _)) => Err(format!("line {number} names a group that has no section of its own")),
-        None => Ok(entries),
+
+    // The section of a group may come after its use, or in an earlier file.
+    for (number, name) in used {
+        if !defined.contains(name) && !earlier.groups.contains_key(name) {
+            return Err(format!("line {number} names a group that has no section of its own"));
+        }
     }
+    Ok(entries)
 }
 
 /// Returns the lines with their numbers, without empty lines and comments.
@@ -111,6 +117,8 @@ fn literal(text: &str) -> Option<Json> {
             word => word.parse::<i64>().ok().map(Json::from),
         };
     };
+
+    // Read up to the closing quote. Only a comment may follow it.
     let mut value = String::new();
     loop {
         match characters.next()? {
@@ -119,7 +127,8 @@ fn literal(text: &str) -> Option<Json> {
                 other => value.extend(['\\', other]),
             },
             c if c == quote => {
-                return without_comment(characters.as_str()).is_empty().then_some(value.into());
+                let is_last = without_comment(characters.as_str()).is_empty();
+                return if is_last { Some(value.into()) } else { None };
             }
             c => value.push(c),
         }

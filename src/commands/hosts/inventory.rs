@@ -98,6 +98,7 @@ impl Inventory {
         const PORT: &str = "ansible_port";
         let is_new = !self.hosts.contains_key(name);
         let host = self.hosts.entry(name.to_string()).or_default();
+
         for (key, value) in variables {
             let before = host.variables.insert(key.clone(), value.clone());
             if key.starts_with("ansible_") && before.is_some_and(|before| text(&before) != text(value)) {
@@ -105,6 +106,7 @@ impl Inventory {
                     .insert(format!("{name} has two values of `{key}`; as in Ansible, the last one counts"));
             }
         }
+
         if let Some(port) = port {
             if is_new {
                 host.variables.entry(PORT).or_insert(port.into());
@@ -113,6 +115,7 @@ impl Inventory {
                 self.notes.insert(format!("the port in `{name}:{port}` is not used; {rule}"));
             }
         }
+
         if ![ALL, UNGROUPED].contains(&group) {
             host.groups.insert(group.to_string());
         }
@@ -136,7 +139,9 @@ impl Inventory {
     /// Finds the order of the groups after the last file. Fails if a group contains itself.
     pub(super) fn order_groups(&mut self) -> Result<(), String> {
         let depths = self.depths()?;
-        self.groups.values_mut().zip(depths).for_each(|(group, depth)| group.depth = depth);
+        for (group, depth) in self.groups.values_mut().zip(depths) {
+            group.depth = depth;
+        }
         Ok(())
     }
 
@@ -145,6 +150,8 @@ impl Inventory {
         let mut depths: HashMap<&String, usize> = HashMap::new();
         let mut waiting = HashSet::new();
         let mut stack = Vec::from_iter(self.groups.keys());
+
+        // A group stays on the stack until its parents have a depth. If it must wait twice, it is its own ancestor.
         while let Some(&name) = stack.last() {
             let parents = &self.groups[name].parents;
             let unknown = Vec::from_iter(parents.iter().filter(|parent| !depths.contains_key(parent)));
@@ -164,7 +171,11 @@ impl Inventory {
     /// Returns the groups of a host, in the order in which their variables override each other: `all`, then the outer ones.
     pub(super) fn groups_of<'i>(&'i self, host: &'i Member) -> Vec<&'i str> {
         let mut names: IndexSet<&str> = host.groups.iter().map(String::as_str).chain([ALL]).collect();
-        names.extend(host.groups.is_empty().then_some(UNGROUPED));
+        if host.groups.is_empty() {
+            names.insert(UNGROUPED);
+        }
+
+        // The set grows while it is read, until it has all ancestors.
         let mut sorted = Vec::new();
         while let Some(&name) = names.get_index(sorted.len()) {
             let group = &self.groups[name];
@@ -173,6 +184,7 @@ impl Inventory {
             let priority = priority.and_then(|text| text.parse::<i64>().ok()).unwrap_or(1);
             sorted.push((group.depth, priority, name));
         }
+
         sorted.sort();
         sorted.into_iter().map(|(.., name)| name).collect()
     }

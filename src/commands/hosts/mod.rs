@@ -54,7 +54,11 @@ enum Meaning {
 pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
     let console = cli.console;
     let inventory = files::read(&args.inventory)?;
-    inventory.skipped.iter().for_each(|why| console.warn_always(why));
+    for why in &inventory.skipped {
+        console.warn_always(why);
+    }
+
+    // Choose the hosts, and their names.
     let set = pairs("--set", "VALUE", &args.set)?.into_iter().map(|(name, value)| (name, value.into()));
     let mistake = |why: Hinted| Error::in_file(&args.inventory, why);
     let mut notes = inventory.notes.clone();
@@ -65,14 +69,19 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
         let advice = "if their nodes have other names, add `--match-nodes`";
         notes.insert(format!("some hosts have an address as their name; {advice}"));
     }
+
+    // Write the hosts file.
     let config = ssh::config(hosts.iter().map(|host| &host.login).chain(&bastions)).map_err(mistake)?;
     let mut text = String::from("# From an Ansible inventory. `kup doc hosts` explains this file.\n");
     if !config.is_empty() {
         text += "# These hosts need this configuration of ssh, for example with `--ssh-config FILE`:\n";
-        text.extend(config.lines().map(|line| format!("#   {line}\n")));
+        for line in config.lines() {
+            text += &format!("#   {line}\n");
+        }
     }
     text.extend(hosts.iter().map(Host::entry));
     let text = hosts_file::checked(text)?;
+
     let mut next = String::from("kup upgrade --hosts hosts.toml");
     if let Some(file) = &args.write_ssh_config {
         write_config(file, &config)?;
@@ -81,8 +90,11 @@ pub(crate) fn hosts(cli: &Cli, args: &HostsArgs) -> Result<Exit> {
         let note = "ssh needs the bastion or the key of the inventory: add `--write-ssh-config ssh_config`";
         notes.insert(note.into());
     }
+
     console.text(&text);
-    notes.iter().for_each(|note| console.warn(note));
+    for note in &notes {
+        console.warn(note);
+    }
     if hosts.iter().any(|host| !host.roles.is_empty()) {
         let next = cli.context.global.complete(&next);
         console.say(&format!("if you have saved this as hosts.toml, continue with: {next}"));
@@ -104,10 +116,13 @@ fn select(
         let meanings: Vec<Meaning> = groups.iter().filter_map(|group| meaning(group, inventory)).collect();
         found.push((name, groups, meanings));
     }
+
+    // If kup knows none of the groups, it takes all hosts.
     let is_member = |meanings: &[Meaning]| meanings.iter().any(|meaning| *meaning != Meaning::Bastion);
     let takes_all = all || !found.iter().any(|(.., meanings)| is_member(meanings));
     let of_hosts: Vec<&[Meaning]> = found.iter().map(|(.., meanings)| meanings.as_slice()).collect();
     let nodes_are_workers = nodes_are_workers(&of_hosts);
+
     let mut hosts = Vec::new();
     let mut bastions = Vec::new();
     let mut outside = Vec::new();
@@ -119,6 +134,7 @@ fn select(
         let mut variables = inventory.variables(name, &groups);
         variables.extend(set.clone());
         let of_host = |why: Hinted| why.about(&format!("host `{name}`"));
+
         let is_bastion = name == "bastion" || meanings.contains(&Meaning::Bastion);
         if is_bastion {
             bastions.push(Login::of(&variables, notes).map_err(of_host)?);
@@ -133,6 +149,7 @@ fn select(
             outside.push(name.as_str());
         }
     }
+
     if !outside.is_empty() {
         notes.insert(format!(
             "left out, because they are in no group of the cluster: {}; `--all` keeps them",
@@ -172,7 +189,9 @@ fn add_role_of_nodes(meanings: &mut Vec<Meaning>, nodes_are_workers: bool, notes
 /// Lets ssh reach all hosts through the first bastion, if there is one.
 fn use_first_bastion(hosts: &mut [Host], bastions: &[Login], notes: &mut IndexSet<String>) {
     if let Some(bastion) = bastions.first() {
-        hosts.iter_mut().for_each(|host| host.login.through(bastion));
+        for host in hosts.iter_mut() {
+            host.login.through(bastion);
+        }
     }
     if bastions.len() > 1 {
         notes.insert(format!("there are several bastions, and kup uses {}", bastions[0].address));
@@ -216,6 +235,7 @@ fn meaning(group: &str, inventory: &Inventory) -> Option<Meaning> {
         ["kubernetes", "kube", "k8s", "k3s", "rke2"].iter().find_map(|prefix| name.strip_prefix(prefix));
     // Many inventories without Kubernetes also have `servers`.
     let has_k3s = ["agent", "agents", "k3s_cluster"].iter().any(|name| inventory.groups.contains_key(*name));
+
     Some(match short.unwrap_or(&name).trim_end_matches('s').trim_end_matches("node") {
         "controlplane" | "master" | "controller" | "cp" => Meaning::Role(Role::ControlPlane),
         "server" if short.is_some() || has_k3s => Meaning::Role(Role::ControlPlane),
@@ -239,24 +259,35 @@ impl Host {
     ) -> Result<Host, Hinted> {
         let own = lookup(variables, &["inventory_hostname"])?.unwrap_or_default();
         let own = pattern::split_user(&own)?.1.to_string();
+
         for name in variables.keys().filter(|name| name.starts_with("ansible_") && is_secret(name)) {
             let is_for_sudo = name.contains("become") || name.contains("sudo");
             let instead = if is_for_sudo { "use `--ask-sudo-password`" } else { "kup logs in with a key" };
             notes.insert(format!("`{name}` is not copied: {instead}; see `kup doc access`"));
         }
+
         let mut roles = vec![Role::ControlPlane, Role::Etcd, Role::Worker];
         roles.retain(|role| meanings.contains(&Meaning::Role(*role)));
         // For Ansible, a control plane node that runs pods is also a worker.
         if roles.contains(&Role::ControlPlane) {
             roles.retain(|role| *role != Role::Worker);
         }
+
         let name =
             lookup(variables, &NODE_NAMES)?.unwrap_or(own.clone()).to_lowercase().replace(['_', ':'], "-");
         let login = Login::of(variables, notes)?;
+
+        // `--match-nodes` finds the node of the host by these names and addresses.
         let inner = ["ip", "access_ip"].into_iter().filter_map(|name| lookup(variables, &[name]).ok()?);
         let addresses = inner.chain([login.address.clone(), own, name.clone()]).collect();
-        let groups = groups.iter().filter(|group| ![ALL, UNGROUPED].contains(group));
-        Ok(Host { name, login, roles, groups: groups.map(|group| label(group, notes)).collect(), addresses })
+
+        let mut labels = IndexSet::new();
+        for group in groups {
+            if ![ALL, UNGROUPED].contains(group) {
+                labels.insert(label(group, notes));
+            }
+        }
+        Ok(Host { name, login, roles, groups: labels, addresses })
     }
 
     /// Formats the host. The labels of its groups have a prefix, so that they replace no label of its node.
@@ -273,10 +304,14 @@ impl Host {
 fn match_nodes(cli: &Cli, hosts: &mut [Host], notes: &mut IndexSet<String>) -> Result<()> {
     let cluster = new::list_nodes(cli, true)?.map(|cluster| cluster.nodes).unwrap_or_default();
     for host in hosts {
-        let nodes = cluster.iter().filter(|node| {
-            node.name_and_addresses().any(|(_, one)| host.addresses.iter().any(|own| own == one))
-        });
-        match nodes.map(|node| node.name.as_str()).collect::<Vec<_>>()[..] {
+        let mut fitting = Vec::new();
+        for node in &cluster {
+            if node.name_and_addresses().any(|(_, one)| host.addresses.iter().any(|own| own == one)) {
+                fitting.push(node.name.as_str());
+            }
+        }
+
+        match fitting[..] {
             [] => drop(notes.insert(format!("no node has the name or the address of {}", host.name))),
             [node] => host.name = node.to_string(),
             ref several => {

@@ -31,31 +31,50 @@ impl Login {
             proxy: None,
             keys: Vec::from_iter(get(&["ansible_ssh_private_key_file", "ansible_private_key_file"])?),
         };
+
         for name in ["ansible_ssh_args", "ansible_ssh_common_args", "ansible_ssh_extra_args"] {
             let words = shlex::split(&get(&[name])?.unwrap_or_default());
-            let mut words = words.ok_or(format!("a quote in `{name}` is not closed"))?.into_iter().peekable();
-            while let Some(word) = words.next() {
-                let (flag, rest) =
-                    word.split_at_checked(2).filter(|_| word.starts_with('-')).unwrap_or(("-?", "?"));
-                let value = words.next_if(|next| rest.is_empty() && !next.starts_with('-'));
-                if let Err(option) = login.add_option(flag, value.as_deref().unwrap_or(rest)) {
-                    notes.insert(format!("`{option}` in `{name}` is not copied; if you need it, add it to your ssh configuration"));
-                }
+            let words = words.ok_or(format!("a quote in `{name}` is not closed"))?;
+            for option in login.add_options(words) {
+                notes.insert(format!(
+                    "`{option}` in `{name}` is not copied; if you need it, add it to your ssh configuration"
+                ));
             }
         }
         // ssh prefers the user of an option to the one in `ops@w1`.
         login.user = login.user.or(user.map(String::from));
+
         if login.port.as_ref().is_some_and(|port| port.parse::<u16>().is_err()) {
             return Err("its port is not a number from 0 to 65535".to_string().into());
         }
         let is_plain = |text: &String| !text.contains(|c: char| c.is_whitespace() || c.is_control());
         let has_breaks = login.proxy.iter().chain(&login.keys).any(|text| text.contains(char::is_control));
-        if has_breaks || !login.user.iter().chain([&login.address]).all(is_plain) {
-            return Err("its address or user has a space, or an option of ssh has several lines"
-                .to_string()
-                .into());
+        let has_spaces = !login.user.iter().chain([&login.address]).all(is_plain);
+        if has_breaks || has_spaces {
+            let text = "its address or user has a space, or an option of ssh has several lines";
+            return Err(text.to_string().into());
         }
         Ok(login)
+    }
+
+    /// Adds the options in the arguments of ssh. Returns the names of those that it cannot copy.
+    fn add_options(&mut self, words: Vec<String>) -> Vec<String> {
+        let mut left_out = Vec::new();
+        let mut words = words.into_iter().peekable();
+        while let Some(word) = words.next() {
+            let (flag, rest) = match word.split_at_checked(2) {
+                Some(parts) if word.starts_with('-') => parts,
+                // The word may be a secret, so no note repeats it.
+                _ => ("-?", "?"),
+            };
+
+            // The value is the rest of the word, as in `-p22`, or the next word.
+            let value = words.next_if(|next| rest.is_empty() && !next.starts_with('-'));
+            if let Err(option) = self.add_option(flag, value.as_deref().unwrap_or(rest)) {
+                left_out.push(option);
+            }
+        }
+        left_out
     }
 
     /// Adds an option of ssh. As for ssh, the first value counts. Fails with the name of an option that kup does not copy.
@@ -65,6 +84,7 @@ impl Login {
             _ => (flag, value),
         };
         let value = value.trim_start_matches(['=', ' ']).to_string();
+
         // The variables of the group `all` also reach the bastion, which cannot be its own bastion.
         let is_itself = Address(&value).host() == self.address;
         let (field, value) = match (name, name.to_lowercase().as_str()) {
@@ -82,6 +102,7 @@ impl Login {
             }
             _ => return Err(name.to_string()),
         };
+
         field.get_or_insert(value);
         Ok(())
     }

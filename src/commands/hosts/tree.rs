@@ -41,6 +41,7 @@ fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), St
         )));
         return Ok(());
     }
+
     entries.push(Entry::Group(name.into()));
     let mut unknown = Vec::new();
     for (part, value) in mapping(group, &format!("the group `{name}`"))? {
@@ -65,6 +66,7 @@ fn add_group(name: &str, group: Json, entries: &mut Vec<Entry>) -> Result<(), St
             _ => unknown.push(part),
         }
     }
+
     if !unknown.is_empty() {
         let unknown = unknown.join("`, `");
         entries.push(Entry::Skipped(format!(

@@ -21,6 +21,7 @@ pub(super) fn lookup(variables: &Variables, names: &[&str]) -> Result<Option<Str
     let found =
         names.iter().find_map(|name| Some((name, variables.get(*name).filter(|value| !value.is_null())?)));
     let Some((name, value)) = found else { return Ok(None) };
+
     let mut references = 0;
     match resolve(variables, value, &mut references) {
         Some(text) => Ok(Some(text).filter(|text| !text.is_empty())),

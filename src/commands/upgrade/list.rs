@@ -91,7 +91,10 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
         }
         Ok(connection.context.global)
     });
-    rows[printed..].iter().for_each(|row| row.print(console));
+    // After an error, the other versions still get their rows.
+    for row in &rows[printed..] {
+        row.print(console);
+    }
     if has_summary {
         console.result("");
     }
@@ -102,8 +105,12 @@ pub(super) fn list(cli: &Cli, args: &RunOptions, options: &Options) -> Result<Ex
             "the dates are those of the Kubernetes project; your provider can support a version for longer",
         );
     }
+
     let global = checked?;
-    for row in rows.into_iter().filter(|row| row.minors <= 1 && row.verdict != NOT_CHECKED) {
+    for row in rows {
+        if row.minors > 1 || row.verdict == NOT_CHECKED {
+            continue;
+        }
         let Some(mut args) = row.args else { continue };
         if has_summary {
             // This command shows its plan, and asks.
@@ -158,6 +165,7 @@ impl Row {
             decisions: Vec::new(),
             takes: None,
         };
+
         let args = Target::choose(cluster, &Release::Minor(minor)).and_then(|target| {
             row.version = target.version.clone();
             row.playbook = Some(format!("std/{}", target.playbook.name));
@@ -177,6 +185,7 @@ impl Row {
         let mut request =
             RunRequest::read(&connection.context, &RunOptions { hosts: None, sim: None, ..args.clone() })?;
         request.environment = environment.clone();
+
         let given = request.given()?;
         let open = engine::params::open(&request.program, &given);
         self.reasons.extend(open.map(|param| format!("add `--set {}=VALUE`: {}", param.name, param.doc)));
@@ -203,6 +212,7 @@ impl Row {
         if console.style == Style::Json {
             return console.result(&typed_line("upgrade_target", self));
         }
+
         let distance =
             if self.minors == 0 { "patch".to_string() } else { count(self.minors as usize, "minor") };
         let verdict = match self.verdict {
@@ -210,6 +220,7 @@ impl Row {
             "ready_with_warnings" => format!("ready with {}", count(self.reasons.len(), "warning")),
             word => word.replace('_', " "),
         };
+
         let support = support_text(self.support_ended);
         let head = format!("  {BOLD}{:<9}{RESET}  {distance:<8}  ", self.version);
         let layout = console.layout();

@@ -32,6 +32,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
     command.args = command.args.with_version();
     compile::open_project(Path::new("."))?;
+
     if let Some(pair) = command.args.set.iter().find_map(|pair| pair.strip_prefix("target=")) {
         return Err(Error::usage("`kup upgrade` sets `target` itself")
             .hint(format!("write the version after the command: `kup upgrade {}`", shell_word(pair))));
@@ -43,18 +44,28 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
         }
         return list::list(cli, &command.args, &options);
     };
+
+    // Choose the playbook and the exact version.
     let wanted = target::parse(&version.to_string_lossy())?;
     let target = match Target::of_key(&cli.context, command.key.as_deref(), &wanted)? {
         Some(target) => target,
         None => Target::choose(&read_cluster(&cli.context, &command.args)?, &wanted)?,
     };
     command.args = with_target(&command.args, &version.to_string_lossy(), &target, &options)?;
-    target.reasons.iter().for_each(|reason| cli.console.note(&one_line(reason)));
+
+    for reason in &target.reasons {
+        cli.console.note(&one_line(reason));
+    }
     let minor = wanted.minor();
-    let ended = support_ended(minor, today()).map(|day| {
-        format!("{minor} gets no more patches from the Kubernetes project: its support ended on {day}")
-    });
-    ended.or(target.warning).iter().for_each(|warning| cli.console.warn(warning));
+    if let Some(day) = support_ended(minor, today()) {
+        let text =
+            format!("{minor} gets no more patches from the Kubernetes project: its support ended on {day}");
+        cli.console.warn(&text);
+    } else if let Some(warning) = &target.warning {
+        cli.console.warn(warning);
+    }
+
+    // The rest is `kup plan` or `kup run`.
     let same_as = |line: &str| {
         if !shows_summary(cli.console) {
             cli.console.say(&format!("{CYAN}same as{RESET}: {line}"));
@@ -95,14 +106,23 @@ fn with_target(args: &RunOptions, typed: &str, target: &Target, options: &Option
 /// Returns the `kup run` command with all its options.
 fn run_line(cli: &Cli, command: &NewRun) -> String {
     let mut line = command.args.as_playbook().command("run", &cli.context.global);
-    line.extend(command.forecast.as_ref().map(|forecast| format!(" --forecast {forecast}")));
-    for (option, value) in
-        [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)]
-    {
-        line.extend(value.as_ref().map(|value| format!(" --{option} {}", shell_word(value))));
+    if let Some(forecast) = &command.forecast {
+        line += &format!(" --forecast {forecast}");
     }
+
+    let options = [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)];
+    for (option, value) in options {
+        if let Some(value) = value {
+            line += &format!(" --{option} {}", shell_word(value));
+        }
+    }
+
     let flags =
         [(command.stay, " --stay"), (command.yes, " --yes"), (cli.console.style == Style::Json, " --json")];
-    line.extend(flags.into_iter().filter_map(|(is_set, flag)| is_set.then_some(flag)));
+    for (is_set, flag) in flags {
+        if is_set {
+            line += flag;
+        }
+    }
     line
 }
