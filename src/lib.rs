@@ -29,29 +29,15 @@ use crate::terminal::{Console, console};
 pub fn start() -> ExitCode {
     let args = match Args::try_parse() {
         Ok(args) => args,
-        Err(mut e) => {
-            let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-            let hint = usage::explain(&mut e, &words.collect::<Vec<_>>());
-            // `--help` and `--version` also end up here, but they are not errors.
-            if !e.use_stderr() {
-                console::to_stdout(|| e.print());
-                let Some(error) = console::lost_output() else { return Exit::Done.into() };
-                eprintln!("error: {}", error.message);
-                return error.exit.into();
-            }
-            // The error quotes the wrong argument.
-            anstream::eprint!("{}", without_secrets(&e.render().ansi().to_string()));
-            if let Some(hint) = hint {
-                eprintln!("hint: {}", without_secrets(&hint));
-            }
-            return Exit::Usage.into();
-        }
+        Err(error) => return explain_arguments(error).into(),
     };
+
     logging();
     // Dependencies enable two crypto providers in rustls. Without an explicit choice, the first connection
     // would panic.
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
+
     let Args { global, mut command } = args;
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
@@ -59,6 +45,7 @@ pub fn start() -> ExitCode {
     }
     // The options for proposed commands now have the chosen shape.
     let cli = Cli::new(&global, global.options(&command));
+
     allow_many_files();
     let executes = executes_a_run(&command);
     let exit = match catch_unwind(AssertUnwindSafe(|| commands::perform(&cli, command))) {
@@ -70,9 +57,31 @@ pub fn start() -> ExitCode {
         // The panic hook has already printed a message.
         Err(_) => Exit::Bug,
     };
+
+    // The exit code of a run must say how the run has ended, also if its output is lost.
     let Some(error) = console::lost_output() else { return exit.into() };
     cli.console.error(&error);
     if exit == Exit::Done && !executes { error.exit.into() } else { exit.into() }
+}
+
+/// Prints the mistake in the arguments, or the text for `--help` or `--version`, which clap also returns as an error.
+fn explain_arguments(mut error: clap::Error) -> Exit {
+    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
+    let hint = usage::explain(&mut error, &words.collect::<Vec<_>>());
+
+    if !error.use_stderr() {
+        console::to_stdout(|| error.print());
+        let Some(lost) = console::lost_output() else { return Exit::Done };
+        eprintln!("error: {}", lost.message);
+        return lost.exit;
+    }
+
+    // The error quotes the wrong argument.
+    anstream::eprint!("{}", without_secrets(&error.render().ansi().to_string()));
+    if let Some(hint) = hint {
+        eprintln!("hint: {}", without_secrets(&hint));
+    }
+    Exit::Usage
 }
 
 /// Returns whether the exit code of a command reports the state of the cluster. It stays the same if output is lost,

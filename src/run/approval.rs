@@ -41,6 +41,7 @@ impl Asker {
         if saved.is_simulated() {
             return Some(Asker::Simulated(terminal));
         }
+
         let (questions, asked) = channel::<(Gate, String)>();
         // This is not a task of the runtime, because the runtime would wait for the answer before the process
         // could exit.

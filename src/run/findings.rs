@@ -201,7 +201,15 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
         details(console, failure, last);
         last = &failure.hint;
     }
+
+    print_ways_out(cli, planned, command, args);
+}
+
+/// Proposes the commands that accept the findings of a blocked plan, or that set the values from their hints.
+fn print_ways_out(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOptions) {
+    let console = cli.console;
     let failures = planned.blockers.iter().map(|(_, failure)| failure);
+
     // Each proposal changes the plan. So after a review, it must not start a run.
     let (name, key) = if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
     if command.is_reviewed && !planned.blockers.is_empty() {
@@ -209,9 +217,11 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
             "if you accept a finding or change a value, you get another plan, which needs a new review",
         );
     }
+
     let line = |args: &RunOptions| args.command(name, &cli.context.global) + key;
     let again = line(args) + if command.yes && !command.is_reviewed { " --yes" } else { "" };
     print_how_to_accept(console, &accept::open(failures.clone()), &again);
+
     // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
     let mut hints: Vec<&str> = failures.map(|failure| failure.hint.as_str()).collect();
     if !hints.is_empty() {
@@ -278,10 +288,10 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
     for lost in &planned.lost {
         console.warn(&format!("{}: {}", lost.node, verdict::lost_node(lost)));
     }
+
     let unasked = stdlib::unasked_servers(&planned.plan, &planned.session.inventory);
-    for warning in
-        planned.session.inventory.warnings.iter().chain(&unasked).chain(&planned.rehearsed.warnings)
-    {
+    let of_inventory = &planned.session.inventory.warnings;
+    for warning in of_inventory.iter().chain(&unasked).chain(&planned.rehearsed.warnings) {
         console.warn(warning);
     }
     for warning in logins::warning(&planned.plan).into_iter().chain(snapshots::warning(planned)) {
@@ -290,6 +300,7 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
     for warning in commands::warnings(planned) {
         console.warn(&warning);
     }
+
     for (message, why) in unsendable {
         let message = one_line(message);
         let why = one_line(why);
@@ -301,10 +312,11 @@ fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, Strin
 fn print_failures(console: Console, planned: &Planned, mark: &str, failures: &[(StepId, Failure)]) {
     // Many nodes often have the same problem, so print it only once.
     let mut alike: IndexMap<(&str, &str), Vec<&(StepId, Failure)>> = IndexMap::new();
-    for failed in failures {
-        let step = planned.plan.step(failed.0).text.as_str();
-        alike.entry((step, failed.1.message.as_str())).or_default().push(failed);
+    for failed @ (id, failure) in failures {
+        let step = planned.plan.step(*id).text.as_str();
+        alike.entry((step, failure.message.as_str())).or_default().push(failed);
     }
+
     let mut last = "";
     for nodes in alike.values() {
         let (id, failure) = nodes[0];

@@ -31,7 +31,10 @@ pub(crate) fn print_how_to_accept(console: Console, names: &[String], command: &
 /// Prints the next commands for a run that no process works on.
 pub(crate) fn print_next_commands(cli: &Cli, saved: &RunRecord) {
     if cli.console.style != Style::Human {
-        return for_run(&cli.context, saved, false).iter().for_each(|command| cli.console.next(command));
+        for command in for_run(&cli.context, saved, false) {
+            cli.console.next(&command);
+        }
+        return;
     }
     if let Some(text) = proposal_rows(cli, saved, false) {
         cli.console.say(&text);
@@ -72,7 +75,10 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
     }
 
     let rows = for_person(&cli.context, saved, &all);
-    (!rows.is_empty()).then(|| format!("\n{}", cli.console.layout().proposals(&rows)))
+    if rows.is_empty() {
+        return None;
+    }
+    Some(format!("\n{}", cli.console.layout().proposals(&rows)))
 }
 
 /// Returns what a person needs for the next decision: the result, the state of the cluster, and the next commands. It is short
@@ -144,17 +150,23 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if !failures.is_empty() {
         cli.console.say(&format!("\n{}", failures.join("\n")));
     }
-    node_lines(saved, false).iter().for_each(|line| cli.console.say(line));
-    remaining::lines(&cli.context, saved)
-        .iter()
-        .for_each(|line| cli.console.say(&format!("{YELLOW}{line}{RESET}")));
-    explanation(saved).iter().for_each(|text| cli.console.say(text));
+    for line in node_lines(saved, false) {
+        cli.console.say(&line);
+    }
+    for line in remaining::lines(&cli.context, saved) {
+        cli.console.say(&format!("{YELLOW}{line}{RESET}"));
+    }
+    if let Some(text) = explanation(saved) {
+        cli.console.say(text);
+    }
     print_next_commands(cli, saved);
 }
 
 fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     let console = cli.console;
-    failure_rows(saved, console.layout(), console.verbose).iter().for_each(|row| console.say(row));
+    for row in failure_rows(saved, console.layout(), console.verbose) {
+        console.say(&row);
+    }
 
     // A run can be done although a part of its work is missing, for example because a node was left out.
     let mut notes = Vec::new();
@@ -184,6 +196,7 @@ pub(crate) fn report_changed_files(cli: &Cli, saved: &RunRecord) {
 /// Reports that the playbook of a run has changed since the run started, and proposes a new run with the new text.
 pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
     report_changed_files(cli, saved);
+
     let Some(args) = load_run_options(&saved.folder).map(RunOptions::corrected) else { return };
     // A pipe cannot be read again.
     let Some(file) = args.file.as_deref().filter(|file| file.is_file() || !args.with.is_empty()) else {
@@ -194,6 +207,7 @@ pub(crate) fn report_changed_playbook(cli: &Cli, saved: &RunRecord) {
     if before.is_empty() || own_digest(&now.sources) == *before {
         return;
     }
+
     let name = one_line(&file.to_string_lossy());
     let text = format!("`{name}` or one of its modules has changed since this run started");
     cli.console.note(&format!("{text}, and the run keeps its old plan"));

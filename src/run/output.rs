@@ -172,6 +172,7 @@ impl RunOutput {
         if console.quiet {
             print_exceptions(console, saved);
         }
+
         let spent = saved.time_spent(summary.end);
         if spent.has_waited() || self.start > 0 {
             say(&format!("time of the whole run: {}", spent.text()));
@@ -179,11 +180,16 @@ impl RunOutput {
         if only_checks(saved.plan()) && console.style != Style::Human {
             say(&verdict_line(&Verdict::of_run(saved.plan(), summary)));
         }
-        harm_lines(saved.plan(), summary).iter().for_each(|line| say(line));
+        for line in harm_lines(saved.plan(), summary) {
+            say(&line);
+        }
         say(&format!("journal: {}", printable(&saved.folder.path().display().to_string())));
+
         // A run can be done although a part of its work is missing, for example because a node was left out.
-        for warning in warning_lines(saved).iter().filter(|_| outcome == Outcome::Done) {
-            say(&format!("{YELLOW}warning{RESET}: {warning}"));
+        if outcome == Outcome::Done {
+            for warning in warning_lines(saved) {
+                say(&format!("{YELLOW}warning{RESET}: {warning}"));
+            }
         }
     }
 }
@@ -197,7 +203,11 @@ impl Drop for RunOutput {
 
 /// Explains where the backups of a simulated run are, because their paths do not exist on this machine.
 fn explain_backups(console: Console, saved: &RunRecord) {
-    for (_, event) in saved.recorded.events.iter().filter(|_| saved.is_simulated()) {
+    if !saved.is_simulated() {
+        return;
+    }
+
+    for (_, event) in &saved.recorded.events {
         if let Event::StepDone { step, value, .. } = event
             && saved.plan().step(*step).action == "etcd backup"
             && let Some(path) = value.get("path").and_then(Value::as_text)

@@ -73,6 +73,7 @@ impl Interrupts {
         let this = self.clone();
         let (ready, listens) = std::sync::mpsc::channel();
         let handler = HANDLER.fetch_add(1, Ordering::Relaxed) + 1;
+
         std::thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
             let Ok(runtime) = runtime else { return };
@@ -83,6 +84,7 @@ impl Interrupts {
                 this.take(handler, signals).await;
             });
         });
+
         if listens.recv().is_err() {
             self.console.alarm("warning: signals cannot be handled; Ctrl-C will end kup at once");
         }
@@ -102,34 +104,20 @@ impl Interrupts {
                 self.hung_up();
                 continue;
             }
+
             terminated |= signal == Signal::TERM;
             let before = self.count.fetch_add(1, Ordering::Relaxed);
             self.send(if signal == Signal::TERM { SIGTERM } else { CTRL_C });
+
             if before >= 2 {
                 let code = self.exit.clone();
                 std::thread::spawn(move || {
                     std::thread::sleep(EXIT_DELAY);
                     exit(i32::from(code.load(Ordering::Relaxed)));
                 });
-            }
-            let text = match (before, terminated) {
-                (0, false) => {
-                    "stopping: no new steps start, and running steps finish. Press Ctrl-C again to cancel running \
-                     steps where that is safe"
-                }
-                (0, true) => {
-                    "stopping: no new steps start. Steps that still run in 10 seconds are cancelled where that is \
-                     safe, and kup ends 10 seconds later"
-                }
-                (1, _) => {
-                    "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once"
-                }
-                _ => "leaving at once; `kup status` shows the next command",
-            };
-            if before >= 2 {
                 self.console.view.close();
             }
-            self.console.alarm(text);
+            self.console.alarm(what_follows(before, terminated));
         }
     }
 
@@ -153,5 +141,21 @@ impl Interrupts {
             // The run is over, and kup only has to release its lock.
             Err(TrySendError::Closed(_)) => exit(i32::from(self.exit.load(Ordering::Relaxed))),
         }
+    }
+}
+
+/// Returns the message for a signal. `before` is the number of earlier signals, and `terminated` is true after a SIGTERM.
+fn what_follows(before: u32, terminated: bool) -> &'static str {
+    match (before, terminated) {
+        (0, false) => {
+            "stopping: no new steps start, and running steps finish. Press Ctrl-C again to cancel running \
+             steps where that is safe"
+        }
+        (0, true) => {
+            "stopping: no new steps start. Steps that still run in 10 seconds are cancelled where that is \
+             safe, and kup ends 10 seconds later"
+        }
+        (1, _) => "cancelling the running steps where that is safe. Press Ctrl-C again to leave at once",
+        _ => "leaving at once; `kup status` shows the next command",
     }
 }
