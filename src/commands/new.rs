@@ -132,10 +132,10 @@ fn create(console: Console, file: &Path, text: &str) -> Result<()> {
 
 fn exists(file: &Path) -> Error {
     let error = Error::usage(format!("there is a `{}` already", file.display()));
-    match file.ends_with(HOSTS) {
-        true => error.hint("create the playbook in another folder, or remove this file if nothing uses it"),
-        false => error.hint("give another name: `kup new NAME.kup`"),
+    if file.ends_with(HOSTS) {
+        return error.hint("create the playbook in another folder, or remove this file if nothing uses it");
     }
+    error.hint("give another name: `kup new NAME.kup`")
 }
 
 /// Selects the template by the options. Without them, asks on a terminal.

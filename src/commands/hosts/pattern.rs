@@ -29,10 +29,13 @@ fn split_port(pattern: &str) -> (&str, Option<&str>) {
     let split = pattern.rsplit_once(':').filter(|(_, port)| port.parse::<u16>().is_ok());
     let Some((host, port)) = split else { return (pattern, None) };
     let address = host.trim_matches(['[', ']']);
-    match host.split(['[', ']']).step_by(2).any(|outside| outside.contains(':')) {
-        true => (pattern, None),
-        false if address.parse::<std::net::Ipv6Addr>().is_ok() => (address, Some(port)),
-        false => (host, Some(port)),
+    let has_other_colon = host.split(['[', ']']).step_by(2).any(|outside| outside.contains(':'));
+    if has_other_colon {
+        (pattern, None)
+    } else if address.parse::<std::net::Ipv6Addr>().is_ok() {
+        (address, Some(port))
+    } else {
+        (host, Some(port))
     }
 }
 
