@@ -5,6 +5,7 @@ use serde_json::Value;
 use super::error::ApiError;
 use super::field_rules::FIELDS;
 use crate::object;
+use crate::store::Version;
 
 /// The selectors of a list or watch request.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -44,6 +45,16 @@ impl Selector {
                 };
                 same == *equal
             })
+    }
+
+    /// Returns whether the selectors match a stored object. A large cluster has too many pods to parse each of them.
+    pub(super) fn wants_stored(&self, version: &Version) -> bool {
+        if !self.fields.is_empty() {
+            return self.wants(&version.read());
+        }
+
+        let labels = version.labels();
+        self.labels.iter().all(|label| label.wants(&labels))
     }
 
     /// Takes out the node name, if the selector asks for the pods of one node only.

@@ -164,7 +164,7 @@ fn list(world: &World, target: &Target, params: &Params) -> Answer {
             Box::new(world.store.versions_after(&kind.resource, namespace, name).take_while(is_there))
         }
     };
-    let mut objects = objects.filter(|(.., version)| selects_all || select.wants(&version.read()));
+    let mut objects = objects.filter(|(.., version)| selects_all || select.wants_stored(version));
     let limit = if params.limit == 0 { usize::MAX } else { params.limit };
     let page: Vec<Listed> = objects.by_ref().take(limit).collect();
     let mut metadata = json!({"resourceVersion": world.store.revision().to_string()});

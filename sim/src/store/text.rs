@@ -3,6 +3,7 @@
 
 use std::ops::Range;
 
+use serde::Deserialize;
 use serde_json::Value;
 
 use crate::object;
@@ -65,6 +66,18 @@ pub(crate) struct Calculated {
     pub(crate) time: String,
 }
 
+/// An object without all but its labels.
+#[derive(Deserialize)]
+struct Labelled {
+    metadata: Metadata,
+}
+
+#[derive(Deserialize)]
+struct Metadata {
+    #[serde(default)]
+    labels: Value,
+}
+
 impl Text {
     /// Writes an object. It has `metadata`, so another field follows `kind` and `apiVersion`.
     pub(super) fn new(resource: &str, object: &Value) -> Text {
@@ -95,6 +108,11 @@ impl Text {
     pub(super) fn parse(&self) -> Value {
         // The text was written from an object, so it is valid.
         serde_json::from_str(&self.json).unwrap_or_default()
+    }
+
+    /// Returns the labels of the object. This is several times faster than to parse all of it.
+    pub(super) fn labels(&self) -> Value {
+        serde_json::from_str(&self.json).map_or(Value::Null, |object: Labelled| object.metadata.labels)
     }
 
     fn add_fields<'a>(&mut self, fields: impl Iterator<Item = (&'a String, &'a Value)>, part: &'static Part) {

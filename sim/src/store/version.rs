@@ -1,12 +1,14 @@
 //! A version of a stored object: its JSON tree, its text, or both. A tree needs about ten times the memory of its text, so most
 //! pods of a large cluster are at rest: they have only the text.
 
+use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::sync::{Arc, OnceLock};
 
 use serde_json::Value;
 
 use super::text::Text;
+use crate::object;
 
 /// A version of an object. At least one of its parts is there. Copies share the text, so it is written only once.
 #[derive(Clone, Debug)]
@@ -39,6 +41,14 @@ impl Version {
     /// Returns the object. Does not keep its tree if it was missing.
     pub(crate) fn read(&self) -> Arc<Value> {
         self.tree.get().cloned().unwrap_or_else(|| self.parse())
+    }
+
+    /// Returns the labels of the object.
+    pub(crate) fn labels(&self) -> Cow<'_, Value> {
+        match self.tree.get() {
+            Some(tree) => Cow::Borrowed(object::labels(tree)),
+            None => Cow::Owned(self.text.get().map(Text::labels).unwrap_or_default()),
+        }
     }
 
     fn parse(&self) -> Arc<Value> {
@@ -89,6 +99,7 @@ mod tests {
         resting.rest("pods");
         assert!(resting.is_at_rest() && !awake.is_at_rest() && resting.is(&awake));
         assert!(!resting.is(&Version::new(object.clone())));
+        assert_eq!([&*resting.labels(), &*awake.labels()], [&object["metadata"]["labels"]; 2]);
         assert_eq!((&*resting.read(), resting.is_at_rest()), (&object, true));
         assert_eq!((&**resting.tree(), resting.is_at_rest()), (&object, false));
         assert_eq!(resting.tree().to_string(), object.to_string(), "the fields have the same order");
