@@ -17,9 +17,12 @@ const USUAL: [&str; 6] =
 /// How long an API server keeps an event by default: `--event-ttl`.
 const KEPT: Duration = Duration::from_secs(3600);
 
-/// The maximum number of objects that a message names, and of characters that it shows of an event.
+/// The maximum number of objects that a message names.
 const MOST_NAMED: usize = 3;
-const MOST_CHARACTERS: usize = 200;
+
+/// The text of an event ends with the word that reaches the first length. Only the second length cuts a word.
+const ENOUGH_CHARACTERS: usize = 200;
+const MOST_CHARACTERS: usize = 400;
 
 const LOOK: &str = "kubectl get events --all-namespaces --field-selector type=Warning";
 
@@ -43,9 +46,9 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     let mut reasons: IndexMap<String, (IndexSet<String>, String)> = IndexMap::new();
     let add = |event: Event| {
         if first_time(&event).is_none_or(|first| first >= start) {
-            let message = event.message.as_deref().unwrap_or_default().chars().take(MOST_CHARACTERS);
+            let message = event.message.as_deref().unwrap_or_default();
             let entry = reasons.entry(event.reason.clone().unwrap_or_default());
-            entry.or_insert_with(|| (IndexSet::new(), message.collect())).0.insert(object(&event));
+            entry.or_insert_with(|| (IndexSet::new(), shortened(message))).0.insert(object(&event));
         }
     };
     let listed = async {
@@ -70,6 +73,17 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
         findings.note(format!("new events that are usual during an upgrade: {}", usual.join(", ")));
     }
     findings
+}
+
+/// Cuts a long text between two words, because a part of a URL or a name is useless. It marks the cut.
+fn shortened(message: &str) -> String {
+    let message = message.trim_end();
+    for (number, (at, c)) in message.char_indices().enumerate() {
+        if number >= MOST_CHARACTERS || (number >= ENOUGH_CHARACTERS && c.is_whitespace()) {
+            return format!("{} [...]", &message[..at]);
+        }
+    }
+    message.to_string()
 }
 
 /// Returns when an event first occurred. Clients of `events.k8s.io` set `eventTime` instead of `firstTimestamp`.
@@ -127,6 +141,21 @@ mod tests {
             )
         );
         assert_eq!(checked(200, |_| json!({ "metadata": {}, "items": [] })).await, "");
+    }
+
+    #[tokio::test]
+    async fn a_long_event_is_cut_after_its_url_and_not_inside() {
+        let url = "https://git.k8s.io/enhancements/keps/sig-node/5573-remove-cgroup-v1";
+        let message = format!("{}{url} and more words", "word ".repeat(35));
+        let text = checked(200, |ago| {
+            let event = json!({ "metadata": { "name": "e" }, "type": "Warning", "reason": "CgroupV1", "message": message,
+                "firstTimestamp": ago(60), "involvedObject": { "kind": "Node", "name": "w1" } });
+            json!({ "metadata": {}, "items": [event] })
+        })
+        .await;
+        assert!(text.contains(&format!("word {url} [...]")), "{text}");
+
+        assert_eq!(shortened(&"ä".repeat(1000)), format!("{} [...]", "ä".repeat(MOST_CHARACTERS)));
     }
 
     #[tokio::test]
