@@ -28,6 +28,7 @@ fn surge_comes_before_a_weaker_budget_and_one_command_has_all_settings() {
     let plan =
         kup.run(&format!("plan {JOB}")).exits(4).prints("`--set surge=true` starts a second pod first");
     assert!(!plan.stdout.contains("minAvailable"), "{}", plan.stdout);
+    assert!(plan.stderr.contains("`--set emptydir=delete` deletes their data"), "{}", plan.stderr);
     let next = plan.stderr.lines().find_map(|line| line.strip_prefix("next: kup plan ")).unwrap();
     assert!(next.contains("surge=true") && next.contains("emptydir=delete"), "{next}");
 

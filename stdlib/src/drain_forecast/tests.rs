@@ -486,10 +486,10 @@ fn a_drain_refuses_some_pods_unless_the_playbook_allows_it() {
     let forecast = table.drains(&[&["w1"]]).remove(0);
     assert_eq!(forecast.verdict, DrainVerdict::Blocked);
     let causes =
-        forecast.causes.iter().map(|cause| (cause.pods[0].as_str(), cause.fix.split(' ').next().unwrap()));
+        forecast.causes.iter().map(|cause| (cause.pods[0].as_str(), cause.fix.split('`').nth(1).unwrap()));
     assert_eq!(
         causes.collect::<Vec<_>>(),
-        [("shop/web-1", "`emptydir=delete`"), ("shop/web-2", "`unmanaged=delete`")]
+        [("shop/web-1", "--set emptydir=delete"), ("shop/web-2", "--set unmanaged=delete")]
     );
     let drain = DrainStep {
         emptydir: true,

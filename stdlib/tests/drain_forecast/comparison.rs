@@ -197,8 +197,8 @@ impl Case {
                     let patch = Patch::Merge(&patch);
                     budgets(namespace).patch(name, &PatchParams::default(), &patch).await.unwrap();
                 }
-                ["`emptydir=delete`", ..] => self.options.emptydir = true,
-                ["`unmanaged=delete`", ..] => self.options.unmanaged = true,
+                ["`--set", "emptydir=delete`", ..] => self.options.emptydir = true,
+                ["`--set", "unmanaged=delete`", ..] => self.options.unmanaged = true,
                 ["the", "changes", "for", "the", "other", "drains", ..] => {}
                 _ => panic!("the forecast proposes `{command}`"),
             }

@@ -35,11 +35,11 @@ pub(crate) struct SortedPods {
 const LOCAL_STORAGE: &str = "these pods have data in an emptyDir";
 const UNMANAGED: &str = "these pods have no controller";
 
-/// The argument that allows the eviction of pods with an emptyDir.
-pub(crate) const ALLOW_EMPTYDIR: &str = "`emptydir=delete` deletes their data";
+/// The option that allows the eviction of pods with an emptyDir.
+pub(crate) const ALLOW_EMPTYDIR: &str = "`--set emptydir=delete` deletes their data";
 
-/// The argument that allows the eviction of pods without a controller.
-pub(crate) const ALLOW_UNMANAGED: &str = "`unmanaged=delete` deletes pods that nothing will recreate";
+/// The option that allows the eviction of pods without a controller.
+pub(crate) const ALLOW_UNMANAGED: &str = "`--set unmanaged=delete` deletes pods that nothing will recreate";
 
 /// The decision of a drain about a pod.
 pub(crate) enum PodAction {

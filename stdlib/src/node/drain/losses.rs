@@ -257,7 +257,7 @@ impl Losses {
             hints.push(ALLOW_UNMANAGED);
         }
         if refused.iter().any(|loss| loss.ends_by_itself) {
-            hints.push("`job_wait=TIME` waits for pods that finish");
+            hints.push("`--set job_wait=TIME` waits for pods that finish");
         }
         if texts.is_empty() {
             return None;
