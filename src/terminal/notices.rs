@@ -46,8 +46,7 @@ impl Listener for Console {
             Notice::PasswordNeeded { nodes } => self.alarm(&self.layout().wrap(
                 "",
                 &format!(
-                    "sudo asks for a password on {}. Next time, add `--ask-sudo-password`, or in a script \
-                     `--sudo-password 'env(NAME)'`.",
+                    "sudo asks for a password on {}. In a script, use `--sudo-password 'env(NAME)'`.",
                     one_line(&first_of(nodes))
                 ),
             )),

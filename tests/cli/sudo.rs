@@ -101,7 +101,8 @@ fn at_a_terminal_kup_asks_for_a_missing_sudo_password_unless_it_has_a_yes() {
         return;
     };
     let screen = terminal.shows("password for sudo on the nodes:");
-    assert!(screen.contains("a password on w1. Next time, add `--ask-sudo-password`"), "{screen}");
+    let (_, notice) = screen.rsplit_once("sudo asks for a password on w1.").expect(&screen);
+    assert!(notice.contains("`--sudo-password") && !notice.contains("--ask-sudo-password"), "{screen}");
     terminal.types(PASSWORD);
     terminal.shows("[y/N]");
     terminal.types("y");
