@@ -199,7 +199,7 @@ fn row_name(plan: &Plan, scope: ScopeId) -> String {
 /// Returns the version of a scope, if it is a lane for one version of several.
 fn version_of(plan: &Plan, scope: ScopeId) -> Option<&str> {
     let ScopeKind::Lane { of, is_node: false } = &plan.scope(scope).kind else { return None };
-    of.parse::<Version>().is_ok().then_some(of.as_str())
+    if of.parse::<Version>().is_ok() { Some(of.as_str()) } else { None }
 }
 
 /// Returns the noun with which the summary counts a node.
