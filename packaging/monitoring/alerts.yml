@@ -1,5 +1,5 @@
 # Alerts for Prometheus about runs of kup. Add this file to `rule_files` in the configuration of Prometheus.
-# `kup doc monitoring` describes the metrics. The alerts consider a run until one day after its last sample.
+# `kup doc metrics` describes the metrics. The alerts consider a run until one day after its last sample.
 groups:
   - name: kup
     rules:

@@ -35,10 +35,11 @@ macro_rules! docs {
 
 /// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
 static PAGES: &[Page] = docs![
-    "access" "commands" "compatibility" "concepts" "findings" "first-upgrade" "guides/air-gap" "guides/applications" "guides/control-plane"
-    "guides/change-request" "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
-    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "install" "json"
-    "security" "troubleshooting" "tutorial"
+    "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "fleet-file"
+    "forecast-rules" "gates" "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request"
+    "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
+    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json"
+    "metrics" "security" "simulator" "troubleshooting" "tutorial"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.

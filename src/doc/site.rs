@@ -444,8 +444,8 @@ mod tests {
 
     #[test]
     fn links_lead_to_pages_of_the_site_and_others_are_only_text() {
-        let text = "[hosts](access.md#roles) and [tests](../tests/main.rs)";
-        let html = "<p><a href=\"access.html#roles\">hosts</a> and tests</p>\n";
+        let text = "[hosts](hosts.md#roles) and [tests](../tests/main.rs)";
+        let html = "<p><a href=\"hosts.html#roles\">hosts</a> and tests</p>\n";
         assert_eq!(markdown(text, "docs/access.md"), html);
     }
 

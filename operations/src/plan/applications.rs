@@ -9,7 +9,7 @@ use engine::params::ParamError;
 use engine::plan::Plan;
 use stdlib::validate::check_addresses::{HOW_TO_WRITE, mistake};
 
-const GATES: &str = "`kup doc applications` describes the file";
+const GATES: &str = "`kup doc gates` describes the file";
 
 fn error(message: String, hint: &str) -> ParamError {
     ParamError { message, hint: hint.to_string(), missing: None }

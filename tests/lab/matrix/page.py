@@ -1,5 +1,7 @@
 #!/usr/bin/env python3
-"""page.py [--check]: prints the measured part of docs/compatibility.md from results.jsonl, or only checks it."""
+"""page.py [--check]: writes the measured parts of the pages from results.jsonl, or only checks them.
+
+The README gets the headline, docs/compatibility.md the figures for users, and tests/lab/RESULTS.md the single runs."""
 
 import collections
 import json
@@ -11,9 +13,12 @@ from pathlib import Path
 
 RESULTS = Path(__file__).resolve().parent / "results.jsonl"
 ROOT = RESULTS.parents[3]
-PAGE = ROOT / "docs/compatibility.md"
 PART = re.compile(r"(<!-- measured[^\n]*-->\n).*?(<!-- end of measured -->)", re.S)
 LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`", "keepalived": "kubeadm with keepalived", "ipv6": "kubeadm with IPv6 first", "tutorial": "kubeadm as from a tutorial", "external-etcd": "kubeadm with external etcd", "rpm": "kubeadm with RPM packages", "hard-way": "self-built", "kubespray": "layout of Kubespray"}
+DEFAULTS = "default settings"
+
+# These rows do not show that kup upgrades a cluster.
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "refused-runtime", "bad-runtime")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -49,7 +54,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"] and result.get("row") not in ("by-hand", "then-by-hand", "way-back", "worker-back", *WAYS_OUT, *OTHER_CLUSTERS):
+        if result["from"] != result["to"] and result.get("row") not in (*NO_WHOLE_UPGRADE, *WAYS_OUT, *OTHER_CLUSTERS):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -90,7 +95,7 @@ def faults(results: list[dict]) -> list[str]:
     lines = [
         "### Upgrades with faults",
         "",
-        "Each run upgrades a new cluster to a later minor version. A fault begins at a random moment, and lasts 45 seconds.",
+        "Each run upgrades a new cluster to a later minor version. With `matrix/run hop FROM TO --fault SEED`, a fault begins at a random moment, and lasts 45 seconds.",
         "",
         "| fault | upgrades | failed | needed `kup resume` | failed web requests | lost objects |",
         "| --- | --- | --- | --- | --- | --- |",
@@ -108,14 +113,14 @@ def faults(results: list[dict]) -> list[str]:
         "Web requests count only on clusters with several workers. A request also counts as failed if it takes more than two seconds. "
         "An object is lost if the API has confirmed it during the upgrade, and does not have it afterwards.",
         "",
-        f"{failed} of {len(runs)} upgrades failed. These are too few runs for an exact rate. They show with 95% confidence that less than {upper_bound(failed, len(runs))}% of such upgrades fail. The next table has the cause of each failure.",
+        f"{failed} of {len(runs)} upgrades failed. These are too few runs for an exact rate. They show with 95% confidence that less than {upper_bound(failed, len(runs))}% of such upgrades fail. The lab lists [the cause of each failure](../tests/lab/RESULTS.md#runs-that-failed).",
         "",
     ]
 
 
 def failures(results: list[dict]) -> list[str]:
     """Returns each run that has failed. The field `cause` is added by hand."""
-    lines = ["### Runs that failed", "", "| command | fault | cause |", "| --- | --- | --- |"]
+    lines = ["## Runs that failed", "", "| command | fault | cause |", "| --- | --- | --- |"]
     for run in results:
         if not run["passed"]:
             fault = run["fault"]["kind"] if "fault" in run else "none"
@@ -154,7 +159,7 @@ def ways_out(passed: list[dict]) -> list[str]:
     runs = {run["row"]: run for run in passed if run.get("row") in WAYS_OUT}
     if not runs:
         return []
-    lines = ["### After a failure", "", "These runs used only commands that kup had printed:", ""]
+    lines = ["## After a failure", "", "These runs used only commands that kup had printed:", ""]
     lines += ["| situation | result | command in `tests/lab` |", "| --- | --- | --- |"]
     for row, (situation, result) in WAYS_OUT.items():
         if row in runs:
@@ -165,7 +170,7 @@ def ways_out(passed: list[dict]) -> list[str]:
 def other_clusters(results: list[dict]) -> list[str]:
     """Returns the last run on each other kind of cluster, also if it has failed."""
     runs = {run["row"]: run for run in results if run.get("row") in OTHER_CLUSTERS}
-    lines = ["### Other kinds of clusters in the lab", "", "kup had its default settings. The clients of the API did not retry.", ""]
+    lines = ["## Other kinds of clusters", "", "kup had its default settings. The clients of the API did not retry.", ""]
     lines += ["| cluster | nodes | result | failed API requests | command in `tests/lab` |", "| --- | --- | --- | --- | --- |"]
     for row, (cluster, result) in OTHER_CLUSTERS.items():
         if run := runs.get(row):
@@ -185,24 +190,37 @@ def frozen_member(passed: list[dict]) -> list[str]:
     return [f"While a member of etcd was frozen for 60 s, six clients got {before} before an upgrade, and {after} after it: `{runs[-1]['command']}`.", ""]
 
 
-def control_plane(passed: list[dict]) -> list[str]:
-    """Returns the time of the control plane and what API clients saw, for the newest hop that was also upgraded by hand."""
+def timed_runs(passed: list[dict]) -> list[dict]:
+    """Returns the upgrades of three control plane nodes without a fault, whose time and requests were measured."""
     is_plain = lambda run: run.get("row") in ("hop", "by-hand") and "fault" not in run and run["nodes"].startswith("3+")
-    runs = [run for run in passed if is_plain(run) and "control_plane_seconds" in run and "api_requests" in run]
+    return [run for run in passed if is_plain(run) and "control_plane_seconds" in run and "api_requests" in run]
+
+
+def compared(passed: list[dict]) -> dict[str, list[dict]]:
+    """Returns the runs of each way to upgrade, for the newest hop that was also upgraded by hand. That way comes first."""
+    runs = timed_runs(passed)
     hops = [(run["from"], run["to"]) for run in runs if run["row"] == "by-hand"]
-    if not hops:
-        return []
-    old, new = max(hops, key=lambda hop: minor(hop[1]))
+    newest = max(hops, key=lambda hop: minor(hop[1]))
+
     ways = collections.defaultdict(list)
     for run in sorted(runs, key=lambda run: (run["row"] != "by-hand", list(LAYOUTS).index(run["layout"]))):
-        if (run["from"], run["to"]) == (old, new):
+        if (run["from"], run["to"]) == newest:
             ways[way(run)].append(run)
-    median = lambda runs: statistics.median(run["control_plane_seconds"] for run in runs)
-    by_hand = median(next(iter(ways.values())))
+    return ways
+
+
+def median_seconds(runs: list[dict]) -> float:
+    return statistics.median(run["control_plane_seconds"] for run in runs)
+
+
+def control_plane(passed: list[dict]) -> list[str]:
+    """Returns the time of the control plane and what API clients saw."""
+    ways = compared(passed)
+    by_hand = next(iter(ways.values()))
     lines = [
         "### What clients of the API saw",
         "",
-        f"Three control plane nodes were upgraded from {old} to {new}, while clients read and wrote through the API without retries:",
+        f"Three control plane nodes were upgraded from {by_hand[0]['from']} to {by_hand[0]['to']}, while clients read and wrote through the API without retries:",
         "",
         "| upgrade | seconds for the control plane, in each run | median time, if by hand is 1 | failed requests, in each run | longest request | command in `tests/lab` |",
         "| --- | --- | --- | --- | --- | --- |",
@@ -211,8 +229,35 @@ def control_plane(passed: list[dict]) -> list[str]:
         seconds = ", ".join(str(run["control_plane_seconds"]) for run in own)
         failed = ", ".join(str(run["failed_api_requests"]) for run in own)
         requests, longest = sum(run["api_requests"] for run in own), max(run["longest_api_request"] for run in own)
-        lines.append(f"| {name} | {seconds} | {median(own) / by_hand:.2f} | {failed}, of {requests:,} in all | {longest} s | `{own[-1]['command']}` |")
-    return [*lines, "", *profile(runs)]
+        ratio = median_seconds(own) / median_seconds(by_hand)
+        lines.append(f"| {name} | {seconds} | {ratio:.2f} | {failed}, of {requests:,} in all | {longest} s | `{own[-1]['command']}` |")
+
+    if not any(DEFAULTS in name for name in ways):
+        lines += ["", "The default settings of kup are not measured in this way yet."]
+    return [*lines, ""]
+
+
+def failed_share(runs: list[dict]) -> str:
+    failed = sum(run["failed_api_requests"] for run in runs)
+    requests = sum(run["api_requests"] for run in runs)
+    return f"{failed / requests:.2%}" if failed else "none"
+
+
+def headline(results: list[dict]) -> list[str]:
+    """Compares the newest kup with the upgrade by hand, on the same kind of cluster, and with its defaults if they were measured."""
+    by_hand, *others = compared([result for result in results if result["passed"]]).values()
+    alike = [runs for runs in others if runs[0]["layout"] == by_hand[0]["layout"]]
+    release = lambda runs: [int(number) for number in re.findall(r"\d+", kup_of(runs[0]))]
+    runs = max(alike, key=lambda runs: (release(runs), DEFAULTS in way(runs[0]), len(runs)))
+
+    kup, settings = way(runs[0]).split(", ", 1)
+    saved = 1 - median_seconds(runs) / median_seconds(by_hand)
+    time = f"{abs(saved):.0%} {'less' if saved >= 0 else 'more'} time"
+    return [
+        f"On three real control plane nodes, {kup} ({settings}) needed {time} than the commands of the Kubernetes documentation. "
+        f"Clients used the API without retries, and {failed_share(runs)} of their requests failed, instead of {failed_share(by_hand)}.",
+        "",
+    ]
 
 
 def profile(runs: list[dict]) -> list[str]:
@@ -236,33 +281,67 @@ def way(run: dict) -> str:
     """Describes how a run has upgraded the control plane."""
     if run["row"] == "by-hand":
         return "by hand, as in the Kubernetes documentation"
-    parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else "default settings"]
+    parts = ["a cluster that has the flags" if run["layout"] == "smooth" else "`smooth=true`" if "--smooth" in run["command"] else DEFAULTS]
     parts += ["with `api_leave`"] * ("--balancer" in run["command"]) + ["with keepalived"] * (run["layout"] == "keepalived")
     return f"kup {kup_of(run)}, " + ", ".join(parts)
 
 
-def measured(results: list[dict]) -> str:
+def overview(results: list[dict]) -> list[str]:
+    """Returns how much has run, and which playbooks."""
     passed = [result for result in results if result["passed"]]
-    playbooks = sorted({playbook for result in passed for playbook in result["playbooks"]})
-    lines = [f"The nodes had these systems: {systems_of(passed, False)}. These upgrades have passed:", "", *upgrades(passed), ""]
-    lines += ["These playbooks have passed there: " + ", ".join(f"`{playbook}`" for playbook in playbooks) + ".", ""]
-    lines += other_clusters(results) + control_plane(passed) + frozen_member(passed) + applications(passed) + ways_out(passed) + faults(results) + failures(results)
-    return "\n".join(lines)
+    most_nodes = max(sum(map(int, result["nodes"].split("+"))) for result in passed)
+    ran = {playbook for result in passed for playbook in result["playbooks"]}
+    shipped = {f"std/{file.stem}" for file in (ROOT / "playbooks").glob("*.kup")}
+    names = lambda playbooks: ", ".join(f"`{playbook}`" for playbook in sorted(playbooks))
+    return [
+        f"The lab has recorded {len(results)} runs, and {len(passed)} of them have passed. **The largest cluster had {most_nodes} nodes.**",
+        "",
+        f"- These playbooks have passed: {names(ran)}.",
+        f"- These have no recorded run: {names(shipped - ran)}.",
+        "",
+    ]
 
 
-def text() -> str:
+def figures(results: list[dict]) -> list[str]:
+    passed = [result for result in results if result["passed"]]
+    return overview(results) + control_plane(passed) + applications(passed) + faults(results)
+
+
+def all_rows(results: list[dict]) -> list[str]:
+    """Returns how often each row has run. Runs of other scripts have no row."""
+    lines = ["## All rows", "", "| row | passed | last command |", "| --- | --- | --- |"]
+    for row in sorted({run["row"] for run in results if "row" in run}):
+        runs = [run for run in results if run.get("row") == row]
+        lines.append(f"| {row} | {sum(run['passed'] for run in runs)} of {len(runs)} | `{runs[-1]['command']}` |")
+    return [*lines, ""]
+
+
+def single_runs(results: list[dict]) -> list[str]:
+    passed = [result for result in results if result["passed"]]
+    lines = ["## Upgrades", "", f"The nodes had these systems: {systems_of(passed, False)}.", "", *upgrades(passed), ""]
+    lines += profile(timed_runs(passed)) + frozen_member(passed)
+    return lines + other_clusters(results) + ways_out(passed) + failures(results) + all_rows(results)
+
+
+# Each page with its measured part.
+PAGES = {"README.md": headline, "docs/compatibility.md": figures, "tests/lab/RESULTS.md": single_runs}
+
+
+def text(page: str) -> str:
     results = [json.loads(line) for line in RESULTS.read_text().splitlines()]
-    new, count = PART.subn(lambda part: part[1] + measured(results) + part[2], PAGE.read_text())
-    assert count == 1, f"{PAGE} has no part that begins with <!-- measured -->"
+    measured = "\n".join(PAGES[page](results))
+    new, count = PART.subn(lambda part: part[1] + measured + part[2], (ROOT / page).read_text())
+    assert count == 1, f"{page} has no part that begins with <!-- measured -->"
     return new
 
 
 def write() -> None:
-    PAGE.write_text(text())
+    for page in PAGES:
+        (ROOT / page).write_text(text(page))
 
 
 if __name__ == "__main__":
     if sys.argv[1:] != ["--check"]:
         write()
-    elif text() != PAGE.read_text():
-        sys.exit("docs/compatibility.md differs from the results of the lab: run tests/lab/matrix/page.py")
+    elif outdated := [page for page in PAGES if text(page) != (ROOT / page).read_text()]:
+        sys.exit(f"the results of the lab differ from {', '.join(outdated)}: run tests/lab/matrix/page.py")
