@@ -69,28 +69,29 @@ pub(super) struct Files<'a> {
 pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Loaded {
     let Files { root, prelude, implied, extensions } = files;
     let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
-    match loaded.open(root, loader) {
-        Ok(_) => {}
-        Err(error) => {
-            let problem = match error {
-                LoadError::NotUtf8 => Problem::Binary,
-                LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
-                LoadError::NotFound | LoadError::Io(_) => {
-                    Problem::Unreadable { path: root, why: &error.to_string() }
-                }
-            };
-            loaded.found.push(problem.of_file());
-            loaded.add(root, String::new());
-            loaded.chain = vec![0];
-            loaded.order = vec![0];
-            return loaded;
-        }
+    if let Err(error) = loaded.open(root, loader) {
+        let problem = match error {
+            LoadError::NotUtf8 => Problem::Binary,
+            LoadError::TooLarge { bytes, limit } => Problem::TooLarge { bytes, limit },
+            LoadError::NotFound | LoadError::Io(_) => {
+                Problem::Unreadable { path: root, why: &error.to_string() }
+            }
+        };
+        loaded.found.push(problem.of_file());
+        loaded.add(root, String::new());
+        loaded.chain = vec![0];
+        loaded.order = vec![0];
+        return loaded;
     }
+
+    // Add the modules that no `use` names.
     loaded.prelude = loaded.add_unnamed(prelude, loader);
     loaded.implied = loaded.add_unnamed(implied, loader);
     loaded.add_bases(loader, may_try);
     let extensions: Vec<&str> = extensions.iter().map(String::as_str).collect();
     let extensions = loaded.add_unnamed(&extensions, loader);
+
+    // Follow each `use`. The list of modules grows meanwhile.
     let mut next = 0;
     while next < loaded.modules.len() {
         let spans: Vec<Span> = loaded.modules[next].ast.uses().flatten().copied().collect();
@@ -109,6 +110,7 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
         loaded.modules[next].uses = uses;
         next += 1;
     }
+
     loaded.cycles();
     let firsts =
         loaded.prelude.iter().chain(&loaded.implied).chain(loaded.chain.iter().rev()).chain(&extensions);
