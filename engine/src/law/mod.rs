@@ -77,19 +77,24 @@ pub fn violations(plan: &Plan, inventory: &Inventory) -> Vec<Violation> {
         broken: HashSet::new(),
         has_overlap: false,
     };
+
     let versions = Versions::new(&judge);
     versions.judge_hops(&mut judge);
     versions.judge_skew(&mut judge);
+
     let outages = Outages::new(&judge);
     outages.judge_control_plane(&mut judge);
     outages.judge_batches(&mut judge);
     outages.judge_room(&mut judge);
+
     needs::judge(&mut judge, &versions);
     needs::judge_reboots(&mut judge);
     needs::judge_restores(&mut judge);
     departures::judge(&mut judge);
+
     rollback::judge(&mut judge, &versions);
     judge.judge_undo();
+
     judge.found.sort_by_key(|violation| (violation.step, violation.law));
     judge.found
 }

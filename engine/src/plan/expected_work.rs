@@ -34,10 +34,13 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     let known = usable_probes(probes, &branches);
     let order = Order::of(plan);
     let previous = repeats::previous(plan, &order);
+
     let surpassed = repeats::surpassed(plan, &order, &previous, probes);
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
+
+    // Find the steps that have work if each undecided `when` runs its steps.
     let mut expectation =
         Expectation::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
     expectation.blocks.note_unfinished(&known);
@@ -46,19 +49,25 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
     let blocks = &expectation.blocks;
     let counts = blocks.settle(&in_plan, |counts| expectation.wanted_with_reopened(counts, &purposes).0);
     let (wanted, is_any_reopened) = expectation.wanted_with_reopened(&counts, &purposes);
+
     // The steps that have work even if every undecided `when` skips its steps, and if no work must be repeated.
     let in_any_case: Vec<bool> = branches.iter().map(|branch| matches!(branch, InBranch::Runs)).collect();
-    let mut certain = match is_any_reopened || in_any_case != in_plan {
-        true => {
-            let wanted_of = |counts: &[bool]| expectation.wanted(counts, &purposes, &[]);
-            wanted_of(&blocks.settle(&in_any_case, wanted_of))
-        }
-        false => vec![true; plan.steps.len()],
-    };
-    blocks.of_later_canaries(&wanted).into_iter().for_each(|id| certain[id.0 as usize] = false);
-    blocks.of_repeated_points(&wanted).into_iter().for_each(|index| certain[index] = false);
+    let mut certain = vec![true; plan.steps.len()];
+    if is_any_reopened || in_any_case != in_plan {
+        let settled = blocks.settle(&in_any_case, |counts| expectation.wanted(counts, &purposes, &[]));
+        certain = expectation.wanted(&settled, &purposes, &[]);
+    }
+    for id in blocks.of_later_canaries(&wanted) {
+        certain[id.0 as usize] = false;
+    }
+    for index in blocks.of_repeated_points(&wanted) {
+        certain[index] = false;
+    }
+
     let (later, too_early) = late_checks(&expectation, &wanted, &counts);
     mark_unused(&mut branches, blocks, &in_plan, &counts);
+
+    // Write the result into the steps.
     for id in order.steps.iter().copied() {
         let i = id.0 as usize;
         let mut work = match &branches[i] {
@@ -73,11 +82,13 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         if later[i] && matches!(work, Work::Done(_)) {
             work = Work::Runs;
         }
+
         let is_certain = certain[i] && !may_follow(plan.step(id), known[i]);
         let step = &mut plan.steps[i];
         step.maybe = work.is_wanted() && !is_certain;
         step.work = work;
     }
+
     plan.holds = holding(plan, probes);
     let runs_again = |i: usize| later[i] && !too_early[i] && plan.steps[i].work.is_wanted();
     let failed = probes.iter().filter(|(id, probe)| probe.is_err() && runs_again(id.0 as usize));
@@ -214,6 +225,7 @@ fn work_of(step: &Step, probe: Option<&ProbeResult>, wanted: bool) -> Work {
         Some(Ok(Check::Done(note))) => Work::Done(note.clone()),
         _ => Work::Runs,
     };
+
     match (wanted, found) {
         (true, Work::Done(_)) if only_follows(step) => Work::Runs,
         // The note says why there may be no work.
@@ -326,12 +338,15 @@ impl<'a> Expectation<'a> {
             let i = id.0 as usize;
             let step = self.plan.step(id);
             let StepFacts { ensures, follows, ends, .. } = self.facts.of_step(id);
+
             if !wanted[i] && counts[i] && !step.prepares {
                 let is_undone = self.previous[i].is_some_and(|previous| wanted[previous.0 as usize])
                     || ensures.iter().any(|fact| ended.holds(id, *fact));
-                let mut follows = follows.iter();
-                wanted[i] = (is_undone && stands_alone(step)) || follows.any(|fact| sweep.holds(id, *fact));
+                wanted[i] =
+                    (is_undone && stands_alone(step)) || follows.iter().any(|fact| sweep.holds(id, *fact));
             }
+
+            // Note the effects of its work for the steps after it.
             if wanted[i] {
                 for fact in ensures {
                     sweep.note(id, *fact);
@@ -339,7 +354,9 @@ impl<'a> Expectation<'a> {
                         sweep.note(id, any);
                     }
                 }
-                ends.iter().for_each(|fact| ended.note(id, *fact));
+                for fact in ends {
+                    ended.note(id, *fact);
+                }
                 // A change of the cluster has no node, but it is a change of something.
                 if let Some(anything) = self.facts.anything
                     && step.touches_cluster()
