@@ -49,25 +49,31 @@ impl RunRequest {
             return Err(Error::usage("no playbook was given")
                 .hint("name one, e.g. `kup run std/kubeadm-minor --sim --set target=v1.37.4`"));
         };
+
         let environment = Environment::new(cx, &args)?;
         let params = params::read(&args)?;
         let accepted = accept::read(&args.accept, &args.why)?;
+
         let checked = compile::read(file, &args.path, &args.with)?;
         cx.report(Notice::Tables(&stdlib::tables::Tables::in_use()));
         cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
         let Some(program) = checked.program else {
-            return Err(match checked.diagnostics.is_empty() {
-                _ if checked.tried.is_some() => {
-                    let name = file.display();
-                    Error::usage(format!("`{name}` has no `playbook`: it is an extension")).hint(format!(
-                        "add it to a playbook with `--with {name}`, or begin it with `playbook std/NAME`"
-                    ))
-                }
-                true => Error::usage(format!("`{}` has no `playbook`: it is a module", file.display()))
-                    .hint("name the playbook that uses it"),
-                false => Error::reported(Exit::Usage),
-            });
+            let name = file.display();
+            if checked.tried.is_some() {
+                let hint = format!(
+                    "add it to a playbook with `--with {name}`, or begin it with `playbook std/NAME`"
+                );
+                return Err(
+                    Error::usage(format!("`{name}` has no `playbook`: it is an extension")).hint(hint)
+                );
+            }
+            if checked.diagnostics.is_empty() {
+                return Err(Error::usage(format!("`{name}` has no `playbook`: it is a module"))
+                    .hint("name the playbook that uses it"));
+            }
+            return Err(Error::reported(Exit::Usage));
         };
+
         let playbook_dir = playbook_dir(file)?;
         let sources = checked.sources;
         let options = cx.global.clone();

@@ -1,8 +1,6 @@
 //! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
 
 use dsl::program::{OnFailure, Program};
-use engine::event::Failure;
-use engine::law::Violation;
 use engine::plan::{Plan, Step, StepId};
 use stdlib::drain_forecast::{Decision, is_refusal};
 use stdlib::inventory::UnreachableNode;
@@ -32,40 +30,49 @@ impl Verdict {
     /// Returns the verdict about a plan. `unsendable` contains the messages that cannot be sent, with the reasons.
     pub fn of_plan(planned: &Planned, unsendable: &[(String, String)]) -> Verdict {
         let Planned { plan, blockers, fails_now, risks, violations, lost, rehearsed, .. } = planned;
-        let failed = |(id, failure): &(StepId, Failure)| reason(step_name(plan, *id), &failure.message);
-        let runs_again = |(id, failure): &(StepId, Failure)| {
-            let text = format!("fails now, and runs again during the run: {}", failure.message);
-            Reason::new(Topic::FailsNow, step_name(plan, *id), text)
-        };
-        let broken = |violation: &Violation| reason(format!("law {}", violation.law.name()), &violation.text);
-        let (forbidding, other): (Vec<&Violation>, Vec<&Violation>) =
-            violations.iter().partition(|violation| laws::forbids_run(violation.law));
+        let inventory = &planned.session.inventory;
         let mut verdict = Verdict::default();
-        verdict.warnings.extend(fails_now.iter().map(runs_again));
-        verdict.warnings.extend(warnings_of_checks(plan));
-        for blocker in blockers {
-            let mut reason = failed(blocker).with_fix(&blocker.1.hint);
-            if is_refusal(&reason.fix) {
-                reason = reason.with_entries(losses::entries(&planned.drains.losses.with(Decision::Refused)));
-            }
-            verdict.blockers.push(reason);
+
+        // What the probes of the steps have found.
+        for (id, failure) in fails_now {
+            let text = format!("fails now, and runs again during the run: {}", failure.message);
+            verdict.warnings.push(Reason::new(Topic::FailsNow, step_name(plan, *id), text));
         }
-        verdict.blockers.extend(forbidding.into_iter().map(broken));
-        verdict.warnings.extend(risks.iter().map(failed));
-        verdict.warnings.extend(other.into_iter().map(broken));
-        verdict.warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
-        let of_hosts = planned.session.inventory.warnings.iter();
-        verdict.warnings.extend(of_hosts.map(|text| reason("hosts file".into(), text)));
-        let unasked = stdlib::unasked_servers(plan, &planned.session.inventory);
-        verdict.warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
-        verdict.warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
-        verdict.warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
-        verdict
-            .warnings
-            .extend(commands::warnings(planned).iter().map(|text| reason("commands".into(), text)));
-        verdict.warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
-        verdict.warnings.extend(warnings_of_forecast(planned));
-        verdict.warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
+        verdict.warnings.extend(warnings_of_checks(plan));
+        for (id, failure) in blockers {
+            let mut blocker = reason(step_name(plan, *id), &failure.message).with_fix(&failure.hint);
+            if is_refusal(&blocker.fix) {
+                blocker =
+                    blocker.with_entries(losses::entries(&planned.drains.losses.with(Decision::Refused)));
+            }
+            verdict.blockers.push(blocker);
+        }
+        for (id, failure) in risks {
+            verdict.warnings.push(reason(step_name(plan, *id), &failure.message));
+        }
+
+        for violation in violations {
+            let broken = reason(format!("law {}", violation.law.name()), &violation.text);
+            if laws::forbids_run(violation.law) {
+                verdict.blockers.push(broken);
+            } else {
+                verdict.warnings.push(broken);
+            }
+        }
+
+        // All other sources only warn.
+        let warnings = &mut verdict.warnings;
+        warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
+        warnings.extend(inventory.warnings.iter().map(|text| reason("hosts file".into(), text)));
+        let unasked = stdlib::unasked_servers(plan, inventory);
+        warnings.extend(unasked.iter().map(|text| reason("control plane".into(), text)));
+        warnings.extend(rehearsed.warnings.iter().map(|text| reason("rehearsal".into(), text)));
+        warnings.extend(logins::warning(plan).map(|text| reason("login".into(), &text)));
+        warnings.extend(commands::warnings(planned).iter().map(|text| reason("commands".into(), text)));
+        warnings.extend(snapshots::warning(planned).map(|text| reason("snapshots".into(), &text)));
+        warnings.extend(warnings_of_forecast(planned));
+        warnings.extend(unsendable.iter().map(|(message, why)| reason(message.clone(), why)));
+
         Verdict { blockers: ranked(verdict.blockers), warnings: ranked(verdict.warnings), overrun: None }
     }
 

@@ -26,6 +26,7 @@ pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
             }
             continue;
         }
+
         // Keep runs that are unreadable or that can still be resumed or rolled back.
         let Ok(saved) = RunRecord::open(cx, Some(&run)) else {
             cx.report(Notice::UnreadableRunKept { run: &run });
@@ -36,10 +37,12 @@ pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
         }
     }
     over.truncate(over.len().saturating_sub(keep));
+
     // kup needs all runs on a simulated cluster to rebuild it.
     let old: HashSet<String> = over.iter().map(|(folder, _)| folder.run().to_string()).collect();
     let stays = |run: &String| !old.contains(run) && store.get(run).is_some();
     over.retain(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));
+
     let (over, titles): (Vec<_>, Vec<_>) = over.into_iter().unzip();
     store.remove_all(&unused)?;
     store.remove_all(&over)?;

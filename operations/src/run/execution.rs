@@ -143,6 +143,7 @@ impl Execution<'_> {
         if readers.attendance.gives_approvals() {
             scheduler.set_attended();
         }
+
         let plan = scheduler.plan().clone();
         let actions = readers.followers.actions().measuring_harm();
         let time_of = self.journal.times();
@@ -153,11 +154,15 @@ impl Execution<'_> {
                 readers.has_stopped.store(true, Ordering::Relaxed);
             }
             readers.has_begun |= matches!(event, Event::WorkFound { .. } | Event::UndoStarted { .. });
+
             let time = time_of(at);
             readers.attendance.event(&plan, at, time, self.saved.add(at, time, event.clone()));
-            readers.witness.iter_mut().for_each(|witness| witness.event(event));
+            if let Some(witness) = &mut readers.witness {
+                witness.event(event);
+            }
             readers.followers.event(&plan, at, event);
         };
+
         let session = self.session.clone();
         let run = Run { scheduler: &mut scheduler, journal: &mut self.journal, actions, session };
         driver::drive(run, inputs, &mut sink).await

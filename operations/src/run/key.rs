@@ -48,6 +48,8 @@ impl RunKey {
             return Err(Error::usage(format!("`{}` cannot be a key", one_line(key)))
                 .hint("a key has at most 63 lowercase letters, digits and `-`, and begins and ends with a letter or digit"));
         }
+
+        // Only the process with the lock on the file of the key may use it.
         let path = path(&cx.store()?, key);
         let failed = |e: std::io::Error| Error::of_file(Exit::Environment, "write", &path, &e);
         let folder = path.parent().unwrap_or(&path);
@@ -55,6 +57,7 @@ impl RunKey {
         let mut options = OpenOptions::new();
         options.read(true).write(true).create(true).truncate(false).mode(0o600);
         let file = options.open(&path).map_err(failed)?;
+
         let locked = lock_alone(&file);
         // Read only after locking, because another process may have begun the run before.
         let last = last(&cx.store()?, key);
@@ -64,6 +67,7 @@ impl RunKey {
             }
             TryLockError::Error(e) => failed(e),
         })?;
+
         let namespace = cx.global.journal.as_deref();
         let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
         if namespace.is_some() && is_in_pod && pod::uid().is_none() {
@@ -71,6 +75,7 @@ impl RunKey {
             return Err(Error::environment(message).hint("set it to `fieldPath: metadata.uid` of the pod"));
         }
         let secrets = namespace.map(|namespace| SecretStore::connect(cx, namespace)).transpose()?;
+
         let owner = lock_owner();
         let me =
             format!("{}@{}, process {} ({})", owner.user, owner.host, std::process::id(), random_code(6)?);
@@ -194,13 +199,16 @@ fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Resu
         nodes.sort();
         nodes.join(", ")
     };
+
     // The same file can have another path on another machine.
     let hosts = args.hosts.as_deref().map(|path| loader::read(path, "hosts file")).transpose()?;
     let hosts = hosts.map(|text| format!("a file with the hash {:.12}", digest(&text)));
+
     // The digest has the texts of the user's own files, but not the names of the shipped ones.
     let shipped =
         args.file.iter().chain(&args.with).filter(|path| !is_extension_file(path) && !args.with.is_empty());
     let shipped: Vec<String> = shipped.map(|path| path.display().to_string()).collect();
+
     let options = [
         ("--with", shipped.join(", ")),
         ("--without", names(args.without)),
@@ -214,6 +222,7 @@ fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Resu
         ("--no-cluster", if args.no_cluster { "given".to_string() } else { String::new() }),
         ("--journal", journal.unwrap_or_default().to_string()),
     ];
+
     let options = options.into_iter().filter(|(_, value)| !value.is_empty());
     Ok(KeyedRequest {
         key: key.to_string(),

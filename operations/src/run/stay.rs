@@ -30,6 +30,7 @@ pub fn answers(
 ) -> Result<Option<Vec<Input>>> {
     let cannot = |e: std::io::Error| Error::environment(format!("cannot wait: {}", reason(&e)));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
+
     runtime.block_on(async {
         let (sender, mut receiver) = mpsc::channel(64);
         let _control = control_socket::listen(saved, sender.clone(), true)
@@ -38,6 +39,7 @@ pub fn answers(
         if let Place::Owned(owner) = &saved.place {
             owner.listen(saved.scheduler().plan().clone(), sender.clone(), true, std::sync::Arc::default());
         }
+
         let mut ended = std::pin::pin!(interruption);
         let mut given: Vec<Input> = Vec::new();
         // kup carries out such a decision at once, so that the next command finds the new state of the run.
@@ -58,12 +60,13 @@ pub fn answers(
                 },
             }
         }
+
         // The commands that sent these answers have already reported success.
         receiver.close();
         while let Some(input) = receiver.recv().await {
             given.push(input);
         }
-        Ok((!given.is_empty()).then_some(given))
+        Ok(if given.is_empty() { None } else { Some(given) })
     })
 }
 
@@ -92,11 +95,13 @@ pub fn carry_out(
         }
         done => done,
     };
+
     let is_waiting = waits_for_a_person(&saved);
     let mut pause = None;
     // Writes a decision to the journal without continuing the run.
     let mut record = |input: Input| report(saved.append(input, "it is too late for this decision"));
     let mut rest: Vec<Input> = Vec::new();
+
     for input in inputs {
         if replaces_earlier(&input) {
             rest.retain(|earlier| !continues(earlier));
@@ -112,13 +117,17 @@ pub fn carry_out(
             input => rest.push(input),
         }
     }
+
     // `kup resume` also retries these steps. After it, the scheduler would ignore the retries, because the steps are running.
     if rest.iter().any(|input| matches!(input, Input::StartRun { .. })) {
         rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(&mut record)?;
     }
-    if let Some(pause) = pause.filter(|_| !is_waiting) {
+    if let Some(pause) = pause
+        && !is_waiting
+    {
         saved.append_if_new(pause)?;
     }
+
     // The person has already got an answer, so the rollback must not be lost if kup ends before it has reached the nodes.
     for input in &rest {
         if let Input::Rollback { by, why } = input {
@@ -127,11 +136,11 @@ pub fn carry_out(
             saved.append_if_new(input.clone())?;
         }
     }
+
     let rest = with_continuation(rest, &saved);
     if !rest.is_empty() {
-        report(
-            launch::resume(cx, operator, key.saved(cx)?.with_repaired_files(), rest, key.claim()).map(drop),
-        )?;
+        let saved = key.saved(cx)?.with_repaired_files();
+        report(launch::resume(cx, operator, saved, rest, key.claim()).map(drop))?;
     }
     Ok(final_exit(&key.saved(cx)?).unwrap_or(Exit::Paused))
 }
