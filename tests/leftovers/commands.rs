@@ -59,6 +59,18 @@ fn a_run_names_at_its_end_the_leftovers_that_it_has_not_finished() {
 }
 
 #[test]
+fn a_release_names_what_remains_on_a_node_that_it_leaves_out() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F23@w2 --yes").exits(3);
+    kup.enter("abort --why 'no time' --yes").exits(0);
+
+    let release = kup.run(&format!("run std/release --without w2 {} --yes", same_cluster(&kup)));
+    let release = release.exits(0).says("left behind: w2: cordoned by run");
+    assert_eq!(release.stderr.matches("next: ").count(), 1, "{}", release.stderr);
+    assert!(next(&release, "std/release").contains("--only w2"), "{}", release.stderr);
+}
+
+#[test]
 fn abort_names_the_pod_of_an_interrupted_surge() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 2 }]\n\
                  workload = [{ name = \"wiki\", namespace = \"shop\", startup = \"720h\" }]\n";

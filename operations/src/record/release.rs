@@ -24,9 +24,7 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
             (step.touches_cluster() && !step.only_downloads()) || step.kind == Kind::AttachmentBegin;
         can_take && record.undo_state.is_some() && record.state != StepState::Undone
     };
-    // A new run of the same playbook is proposed anyway.
-    let releases = plan.steps.iter().any(|step| step.kind == Kind::Release);
-    if releases || !plan.ids().any(has_changed) {
+    if !plan.ids().any(has_changed) {
         return None;
     }
     command(saved)
@@ -34,6 +32,11 @@ pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
 
 /// Returns the command for the cluster of a run, with the values of this run.
 pub(crate) fn command(saved: &RunRecord) -> Option<Proposal> {
+    // Such a run has its own proposals: a new run after an abort, and one for the nodes that it has left out.
+    if saved.plan().steps.iter().any(|step| step.kind == Kind::Release) {
+        return None;
+    }
+
     // A run from another machine does not have its command.
     let old = saved.run_options().or_else(|| (!saved.is_simulated()).then(RunOptions::default))?;
     let mut args = RunOptions {

@@ -165,12 +165,13 @@ pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
     findings.notes.extend(survey.unseen_text());
 }
 
-/// Looks again for the leftovers at the end of a run whose plan has warned of some, and describes them. A run finishes only
-/// those that are on its way.
+/// Looks again for the leftovers at the end of a run that returns them, or whose plan has warned of some, and describes them. A
+/// run finishes only those that are on its way.
 pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
     // The hint of each leftover names this playbook.
     let mut warnings = plan.steps.iter().flat_map(|step| step.work.warnings());
-    if !warnings.any(|warning| warning.contains("std/release")) {
+    let releases = plan.steps.iter().any(|step| step.kind == dsl::program::Kind::Release);
+    if !releases && !warnings.any(|warning| warning.contains("std/release")) {
         return Vec::new();
     }
 
