@@ -142,9 +142,23 @@ fn kube_proxy_goes_back_before_the_api_servers_although_a_worker_is_dead() {
     kup.run("resume --without w3 --yes").exits(0);
 
     let refused = cluster_back(&kup, &format!("{sim} --without w3 --without w2")).exits(4);
-    refused.says("w2 is left out, but its kubelet v1.34.2 would be newer than the apiservers");
+    let refused = refused.says("w2 is left out, but its kubelet v1.34.2 would be newer than the apiservers");
+    assert!(!refused.stderr.contains("--accept check-rollback"), "{}", refused.stderr);
+    refused.says("`kup run std/rollback-worker --set to=v1.33.4 --set which=w2 --without w3 --sim run:");
     let all = changes(&cluster_back(&kup, &format!("{sim} --without w3")).exits(0));
     assert!(position(&all, "replace kube-proxy pods") < position(&all, "restore static pods on cp1"));
+}
+
+#[test]
+fn the_commands_for_going_back_include_a_broken_worker_that_was_left_out_but_not_a_dead_one() {
+    for (fault, is_left_out) in [("F23", false), ("F68", true)] {
+        let kup = Kup::new();
+        kup.run(&format!("{UPGRADE} --sim 1+3@v1.33.4 --fault {fault}@w3")).exits(3);
+        kup.run("resume --without w3 --yes").exits(0);
+
+        let refused = kup.run("rollback").says("`kup run std/rollback-worker --set to=v1.33.4");
+        assert_eq!(refused.stderr.contains("--without w3"), is_left_out, "{}", refused.stderr);
+    }
 }
 
 #[test]

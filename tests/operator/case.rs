@@ -151,7 +151,8 @@ impl Case {
 
         let mut nodes = if is_for_workers { self.workers.clone() } else { self.nodes().cloned().collect() };
         let chosen = words.windows(2).filter(|pair| pair[0] == "--only");
-        let chosen: Vec<&str> = chosen.flat_map(|pair| pair[1].split(',')).collect();
+        let mut chosen: Vec<&str> = chosen.flat_map(|pair| pair[1].split(',')).collect();
+        chosen.extend(words.iter().filter_map(|word| word.strip_prefix("which=")));
         nodes.retain(|node| chosen.is_empty() || chosen.contains(&node.as_str()));
         Some(Goal { version, nodes })
     }

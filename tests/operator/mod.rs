@@ -312,7 +312,10 @@ impl Operator {
         }
 
         if self.visits.insert(screen.identity(), 1).is_some() {
-            return Err("the same check blocks the run after the repair of what it names".to_string());
+            let Some(command) = screen.run_in_hint() else {
+                return Err("the same check blocks the run after the repair of what it names".to_string());
+            };
+            return Ok(Some(Choice { name: name_of(&command), command, is_printed: true }));
         }
         self.repair(screen);
         let command = screen

@@ -38,6 +38,12 @@ impl Screen {
         self.text.lines().filter_map(|line| line.strip_prefix("next: ")).map(str::to_string).collect()
     }
 
+    /// Returns the first new run that a hint proposes.
+    pub(super) fn run_in_hint(&self) -> Option<String> {
+        let hints = self.text.lines().filter(|line| line.starts_with("hint: "));
+        hints.flat_map(|line| line.split('`')).find(|part| part.starts_with("kup run ")).map(str::to_string)
+    }
+
     /// Returns the command that accepts all findings, with a reason.
     pub(super) fn acceptance(&self) -> Option<String> {
         let line = self.text.lines().rfind(|line| line.starts_with("to accept "))?;

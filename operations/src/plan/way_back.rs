@@ -5,11 +5,13 @@ use std::path::{Path, PathBuf};
 use dsl::program::Program;
 use dsl::value::{Value, Version};
 use engine::claim::Name;
+use engine::component::versioned;
 use engine::exceptions::Exception;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::params::Origin;
 use engine::plan::{self, Plan, Step, StepId, Undo};
+use engine::scheduler::StepState;
 use indexmap::{IndexMap, IndexSet};
 
 use crate::environment::Environment;
@@ -24,6 +26,7 @@ use crate::plan::estimate::about;
 use crate::plan::params;
 use crate::plan::planning::Planned;
 use crate::playbook::compile;
+use crate::record::culprits::{Blame, blames};
 use crate::record::run_record::RunRecord;
 use crate::wording::count;
 
@@ -177,11 +180,23 @@ pub fn for_run(saved: &RunRecord) -> Vec<(String, String)> {
     let mut args = load_run_options(&saved.folder).unwrap_or_default();
     args.sim = saved.is_simulated().then(|| format!("{OF_RUN}{}", saved.id()));
     args.without = saved.exceptions().nodes(Exception::LeftOut);
+    args.without.retain(|node| !needs_way_back(saved, node));
 
     let later =
         LaterRuns { plan: saved.plan(), inventory: &saved.stored.inventory, args, global: &saved.options };
     let purpose = |phase: Phase| Some((phase.when.trim_start_matches(LATER).to_string(), phase.command?));
     later.ways_back("").into_iter().filter_map(purpose).collect()
+}
+
+/// Returns whether a node that is left out has a new version, and still answered when its step failed. Going back may repair it.
+fn needs_way_back(saved: &RunRecord, node: &str) -> bool {
+    let plan = saved.plan();
+    let is_upgrade = |id: StepId| {
+        saved.state().step(id).state == StepState::Done && versioned(plan.step(id)).any(|name| name == node)
+    };
+    let has_answered =
+        |blame: &Blame| plan.step(blame.step).node.as_deref() == Some(node) && !blame.culprit.is_down;
+    plan.ids().any(is_upgrade) && blames(saved).iter().any(has_answered)
 }
 
 /// The runs of shipped playbooks that can follow a run.

@@ -39,14 +39,18 @@ fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Res
             continue;
         };
         let name = &node.name;
+        let back = format!("kup run std/rollback-worker --set to={to} --set which={name}");
         if node.ready {
             let text =
                 format!("{name} is left out, but its kubelet {kubelet} would be newer than the apiservers");
-            return Err(Failure::last(text).with_hint("do not leave it out, or remove it from the cluster"));
+            let others = left_out.iter().filter(|other| *other != name);
+            let without: String = others.map(|other| format!(" --without {other}")).collect();
+            let hint = format!("do not leave it out, or take it back first: `{back}{without}`");
+            let never = "Kubernetes does not support it".to_string();
+            return Err(Failure::of(vec![Finding { never, ..nameless(text).with_hint(hint) }]));
         }
         warnings.push(format!(
-            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: \
-             `kup run std/rollback-worker --set to={to} --set which={name}`"
+            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: `{back}`"
         ));
     }
     Ok(warnings)
