@@ -212,6 +212,30 @@ fn a_worker_whose_runtime_does_not_come_back_has_its_error_and_goes_back() {
 }
 
 #[test]
+fn a_worker_goes_back_after_a_person_has_installed_the_old_package_that_no_repository_has() {
+    sim::runtime().block_on(async {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::new(root.path());
+        let cluster = cluster(APT, "w1", &[(CONFIGURATION, &format!("{RUNC}{SYSTEMD}{UNKNOWN_IO}"))]);
+        let world = cluster.world.clone();
+        let install_old = || {
+            lock(&world).nodes["w1"].packages.others.insert("containerd.io".into(), "1.7.27-0ubuntu1".into());
+        };
+        install_old();
+
+        let run = upgrade(cluster, AUTO).await;
+        assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
+        run.resume(&store, &ann(), roll_back("w1")).await;
+        let events = format!("{:?}", run.events(&store));
+        assert!(events.contains("no repository of w1 has containerd.io 1.7.27-0ubuntu1"), "{events}");
+
+        install_old();
+        run.resume(&store, &ann(), roll_back("w1")).await;
+        assert_eq!(releases(&run, "w1").await, "v1.35.12 containerd://1.7.27 v1.35.0");
+    });
+}
+
+#[test]
 fn a_control_plane_node_has_its_old_runtime_again_at_the_pause() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();

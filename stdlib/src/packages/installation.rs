@@ -197,18 +197,20 @@ pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Valu
 
 /// Lets `packages` use a repository that has the old packages, and returns them as its index writes them.
 async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]) -> Result<Vec<Package>> {
-    let available = packages.available(names).await?;
-    let in_index = |package: &Package| available.iter().find(|other| other.is_same(package)).cloned();
-    if let Some(exact) = old.iter().map(in_index).collect::<Option<Vec<Package>>>() {
+    if let Some(exact) = find_in_index(packages, names, old).await? {
         return Ok(exact);
+    }
+
+    // A distribution removes a package from its repository when it publishes the next one.
+    if packages.project == Project::Other {
+        packages.update().await?;
+        return find_in_index(packages, names, old).await?.ok_or_else(|| no_longer_offered(packages, old));
     }
 
     // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
     let version = old.first().and_then(|package| kubernetes(&package.version));
     let mut is_fresh = false;
-    if let Some(version) = version
-        && packages.project != Project::Other
-    {
+    if let Some(version) = version {
         let base = packages.base_for(&version).await?;
         is_fresh = packages.use_other(version.minor(), base.as_deref()).await?;
     }
@@ -216,6 +218,26 @@ async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]
         packages.update().await?;
     }
     Ok(old.to_vec())
+}
+
+/// Returns the packages as the index names them, or `None` if it lacks one.
+async fn find_in_index(
+    packages: &Packages<'_>,
+    names: &[String],
+    wanted: &[Package],
+) -> Result<Option<Vec<Package>>> {
+    let available = packages.available(names).await?;
+    Ok(wanted.iter().map(|package| available.iter().find(|other| other.is_same(package)).cloned()).collect())
+}
+
+fn no_longer_offered(packages: &Packages<'_>, old: &[Package]) -> Failure {
+    let node = &packages.host.name;
+    let listed: Vec<String> =
+        old.iter().map(|package| format!("{} {}", package.name, package.version)).collect();
+
+    Failure::last(format!("no repository of {node} has {}", listed.join(", "))).with_hint(format!(
+        "add a repository with this version to {node}, or install its file there; then repeat the rollback"
+    ))
 }
 
 /// Returns the direction of the installation, and that of its undo.
