@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository of its own
+# extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository that also has the old one
 #           kernel         the same, and unpacks User-mode Linux
 #           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
 #           keepalived     downloads the packages of keepalived that the nodes lack
@@ -11,7 +11,7 @@ set -euo pipefail
 W=$(mktemp -d -p "$LAB"); trap 'rm -rf "$W"' EXIT
 
 containerd() {
-  local module=github.com/containerd/containerd/v2 out=$LAB/repo/containerd c
+  local module=github.com/containerd/containerd/v2 out=$LAB/repo/containerd c old
   [ ! -e "$out/Release.key" ] || return 0
   mkdir -p "$W/root"/{usr/bin,lib/systemd/system}
   for c in containerd containerd-shim-runc-v2 ctr; do
@@ -20,6 +20,9 @@ containerd() {
   done
   cp "$LAB/rootfs.base/lib/systemd/system/containerd.service" "$W/root/lib/systemd/system/"
   pack containerd "$CONTAINERD-1" runc "container runtime" "$W/root" "$out/amd64"
+  # A rollback needs the old package, and the nodes cannot reach Debian.
+  old=$(dpkg-query --admindir "$LAB/rootfs.base/var/lib/dpkg" --show --showformat '${Version}' containerd)
+  (cd "$out/amd64" && apt-get -qq -o APT::Sandbox::User=root download "containerd=$old")
   index "$out"
 }
 

@@ -13,13 +13,13 @@ ETCD = "3.6.11"
 CONFIGURATION = "/etc/containerd/config.toml"
 SOURCE = "deb [signed-by=/etc/apt/keyrings/kubernetes-apt-keyring.gpg] http://pkgs.k8s.lab/containerd/ /"
 
-# Only containerd 2 imports this folder, so only the downloaded program can find the mistake.
-DROP_IN = "/etc/containerd/conf.d/mirrors.toml"
-MIRRORS = """version = 2
-[plugins."io.containerd.grpc.v1.cri".registry]
-config_path = "/etc/containerd/certs.d"
-[plugins."io.containerd.grpc.v1.cri".registry.mirrors."docker.io"]
+# With containerd 1, an imported file replaces all settings of a plugin. containerd 2 merges them, and then has both of these.
+IMPORTED = "/etc/containerd/mirrors.toml"
+MIRRORS = """[plugins."io.containerd.grpc.v1.cri".registry.mirrors."docker.io"]
 endpoint = ["https://mirror.example"]
+"""
+CONFIG_PATH = """[plugins."io.containerd.grpc.v1.cri".registry]
+config_path = "/etc/containerd/certs.d"
 """
 
 
@@ -102,7 +102,9 @@ def refused_runtime(trial: Any) -> None:
     """the new containerd cannot use the configuration of the last worker, and nothing changes"""
     cluster, node = trial.cluster, trial.cluster.workers[-1]
     offer_containerd(cluster)
-    cluster.on(node, f"mkdir -p $(dirname {DROP_IN}) && cat > {DROP_IN}", text=MIRRORS)
+    usual = cluster.on(node, f"cat {CONFIGURATION}").strip()
+    cluster.on(node, f"cat > {IMPORTED}", text=f"{usual}\n{MIRRORS}")
+    cluster.on(node, f"cat > {CONFIGURATION}", text=f'imports = ["{IMPORTED}"]\n{usual}\n{CONFIG_PATH}')
     before = {one: state(cluster, one) for one in cluster.planes + cluster.workers}
 
     assert start(trial) == PAUSED, "the run does not pause"
