@@ -279,10 +279,14 @@ impl Operator {
             }
             Idea::Other if next.len() > 1 => {
                 let other = &next[self.dice.usize(1..next.len())];
-                if self.dice.bool() {
+                // kup proposes a replacement only for the case that the machine is lost.
+                let lost = other.split(' ').find_map(|word| word.strip_prefix("old="));
+                if self.dice.bool() && lost.is_none() {
                     self.repair(screen);
                 }
-                return printed(name_of(other), other);
+                if !self.repaired.iter().any(|node| Some(node.as_str()) == lost) {
+                    return printed(name_of(other), other);
+                }
             }
             _ => {}
         }
