@@ -25,6 +25,13 @@ fn a_user_decides_about_a_control_plane_node_that_was_deleted() {
 }
 
 #[test]
+fn a_rollback_names_a_node_that_is_not_ready_any_more_although_the_run_has_not_changed_it() {
+    let kup = Kup::new();
+    kup.run("run std/node-reboot --set always=true --sim 3+3@v1.36.8 --seed 6 --fault F21@w3 --yes").exits(3);
+    kup.run("rollback --yes").exits(0).says("left behind: node w3 is not Ready");
+}
+
+#[test]
 fn a_worker_that_was_left_out_and_then_deleted_needs_no_undo() {
     let book = "playbook \"Install\"\nstage one {\n  each node in workers {\n    \
                 run command \"install-app\" { undo { run command \"remove-app\" } }\n  }\n}\n\

@@ -96,7 +96,16 @@ impl Execution<'_> {
                     }
                     Outcome::Paused | Outcome::Failed => Vec::new(),
                 };
+                let mut nodes = Vec::new();
+                if outcome == Outcome::Compensated {
+                    nodes =
+                        stdlib::leftovers::broken_nodes(&self.saved.stored.inventory, &self.session).await;
+                }
+
                 readers.attendance.ended(&self.saved, outcome, is_rollback);
+                if !nodes.is_empty() {
+                    self.cx.report(Notice::Leftovers { lines: &nodes, command: None });
+                }
                 self.report_leftovers(&leftovers);
                 Ok(exit)
             }

@@ -181,6 +181,22 @@ pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<Stri
     lines
 }
 
+/// Describes the nodes that were Ready `before` a run, and are not after its rollback. An undo only looks at its own node, and
+/// leaves it cordoned if it is broken.
+pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> {
+    let Some(kube) = &session.ports.kube else { return Vec::new() };
+    let Ok(nodes) = api::live_nodes(kube).await else { return Vec::new() };
+
+    let mut lines = Vec::new();
+    for node in nodes.iter().filter(|node| !node.is_ready() && node.cordoned_by.is_none()) {
+        let was_ready = before.nodes.get(&node.name).is_some_and(|known| known.ready);
+        if was_ready && let Some(why) = crate::health::node::unfit(node) {
+            lines.push(format!("{}, but it was before the run", failure::printable(&why)));
+        }
+    }
+    lines
+}
+
 /// Implements `check leftovers`.
 async fn check_leftovers(cx: &Context) -> Result<Note> {
     let survey = Survey::of(cx).await;
