@@ -310,7 +310,7 @@ pub(super) const REHEARSALS: [Rehearsal; 32] = [
     Rehearsal {
         playbook: "containerd",
         own_given: None,
-        shapes: [("1+2@v1.33.4", 18), (DNF_33, 24), (EXTERNAL_GPU, 18)],
+        shapes: [("1+2@v1.33.4", 18), (DNF_33, 30), (EXTERNAL_GPU, 18)],
         again: [0; 3],
         rollback: [Rollback::Nodes(""), Rollback::Nodes("")],
         faults: &[
