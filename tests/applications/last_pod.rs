@@ -96,6 +96,25 @@ async fn it_stays_if_the_workload_has_grown_during_the_run() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn one_of_two_pods_stays_until_a_rollout_has_begun() {
+    let run_controllers = |world: &mut World, up: bool| {
+        let key = ("cp1".to_string(), "kube-controller-manager".to_string());
+        world.static_pods.get_mut(&key).unwrap().up = up;
+        let version = json!({ "annotations": { "version": up.to_string() } });
+        patch(world, "deployments", "shop/web", json!({ "spec": { "template": { "metadata": version } } }));
+    };
+    let trial = Trial::prepared(&shape(2, &[r#"name = "web", replicas = 2"#]), ONE_BY_ONE, |_| ()).await;
+    trial.world(|world| run_controllers(world, false));
+    let lowest = trial.lowest("web");
+
+    assert!(tokio::time::timeout(Duration::from_secs(30), trial.begin()).await.is_err());
+    assert_eq!(trial.world(|world| (is_cordoned(world, "w1"), ready(world, "web"))), (true, 2));
+
+    trial.world(|world| run_controllers(world, true));
+    assert_eq!((trial.resume().await, lowest()), (Outcome::Done, 1));
+}
+
+#[tokio::test(start_paused = true)]
 async fn it_stays_if_the_workload_has_shrunk_to_its_ready_pods() {
     // Two of the four pods find no node.
     let cluster = shape(2, &[r#"name = "web", replicas = 4, one_per_node = true, startup = "5m""#]);

@@ -12,6 +12,8 @@ pub(crate) struct Controller {
     pub(crate) wanted: Option<u32>,
     pub(super) is_deleted: bool,
     pub(crate) is_ignored: bool,
+    /// Whether it has not acted on its newest `spec` yet.
+    pub(super) is_behind: bool,
     /// Its `minReadySeconds`.
     pub(crate) min_ready: Duration,
     /// Whether its owner allows a second pod.
@@ -29,11 +31,14 @@ impl Controller {
         let spec = &object["spec"];
         let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
         let most = &spec["strategy"]["rollingUpdate"]["maxSurge"];
+        let observed = object["status"]["observedGeneration"].as_i64();
+
         Controller {
             // CloudNativePG calls them instances.
             wanted: number("replicas").or_else(|| number("instances")),
             is_deleted: !metadata["deletionTimestamp"].is_null(),
             is_ignored: annotations::ignores(metadata["annotations"][HEALTH].as_str()),
+            is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
             surge: annotations::surge(object),
             mistakes: annotations::mistakes(object),

@@ -38,6 +38,8 @@ enum Answer {
     Evict,
     Surge,
     Delay,
+    /// A rollout is about to begin.
+    Rollout,
     Wait(Obstacle),
     NoNode(Obstacle),
 }
@@ -67,15 +69,22 @@ impl State {
         }
 
         let (_, kind, _) = parts(self.pods.name(index));
-        let surges = kind == "Deployment"
-            && workload.living == 1
-            && workload.controller.as_ref().is_some_and(|(controller, _)| controller.surges(setting));
+        let controller = workload.controller.as_ref().map(|(controller, _)| controller);
+        let deployment = controller.filter(|_| kind == "Deployment");
+        let counts = self.counts(index, now);
+
+        // A rollout stops an old pod by a count that can still have the evicted one. kubeadm starts one of CoreDNS just before a drain.
+        if counts.available == 2 && counts.keeps_last_pod() && deployment.is_some_and(|own| own.is_behind) {
+            return Answer::Rollout;
+        }
+
+        let surges = workload.living == 1 && deployment.is_some_and(|own| own.surges(setting));
         let facts = PodFacts {
             is_steady: pod.is_steady(workload.settle(), now),
             surges,
             is_replaced: pod.is_replaced,
         };
-        let decision = self.counts(index, now).round(facts, || Missing {
+        let decision = counts.round(facts, || Missing {
             is_ending: workload.ending > 0 || workload.available() < workload.ready,
             is_starting: self.is_starting(index),
             is_homeless: self.pods.unready(index).any(|pod| pod.is_homeless),
@@ -184,6 +193,9 @@ impl Watch {
             Answer::Evict => Round::Evict,
             Answer::Surge => Round::Surge,
             Answer::Delay => Round::Wait("another pod of its workload must be replaced first".into()),
+            Answer::Rollout => {
+                Round::Wait("the controller manager has not seen the change of its Deployment yet".into())
+            }
             Answer::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
             Answer::NoNode(obstacle) => {
                 let name = obstacle.pod.as_ref().map_or("", |(name, _)| name);

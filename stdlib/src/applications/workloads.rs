@@ -159,7 +159,7 @@ impl State {
 
     fn must_read_controller(&self, index: WorkloadId, moment: Moment, now: Duration) -> bool {
         let workload = &self.pods.workloads[index];
-        let Some((_, read_at)) = &workload.controller else { return true };
+        let Some((controller, read_at)) = &workload.controller else { return true };
         if workload.has_grown {
             return true;
         }
@@ -167,6 +167,8 @@ impl State {
         let age = now.saturating_sub(*read_at);
         match moment {
             Moment::Look => false,
+            // After this eviction, a rollout that begins could take the last pod.
+            Moment::Eviction if workload.available() == 2 => controller.is_behind || age >= FEWER_PODS,
             // A controller can want a second pod, and fail to create it.
             Moment::Eviction => workload.wanted() == Some(1) && age >= FEWER_PODS,
             Moment::Wait if workload.living < self.need(index) => age >= FEWER_PODS,
