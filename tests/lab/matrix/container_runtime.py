@@ -22,6 +22,15 @@ CONFIG_PATH = """[plugins."io.containerd.grpc.v1.cri".registry]
 config_path = "/etc/containerd/certs.d"
 """
 
+# The layout of Kubespray, and a mirror of the archive in the folder that all nodes share.
+PROGRAMS = "containerd containerd-shim-runc-v2 ctr"
+AS_FILES = f"""cd /usr/bin && cp {PROGRAMS} /usr/local/bin
+sed s,/usr/bin/containerd,/usr/local/bin/containerd, /lib/systemd/system/containerd.service > /etc/systemd/system/containerd.service
+systemctl daemon-reload && systemctl restart containerd"""
+MIRROR = "/srv/releases"
+PUBLISH = """mkdir -p {folder} && cd {folder} && apt-get -qq download containerd && dpkg -x ./*.deb package
+tar -czf {archive} -C package/usr bin && sha256sum {archive} > {archive}.sha256sum"""
+
 
 def offer_containerd(cluster: Any) -> str:
     """Gives all nodes a repository with containerd 2, and returns its release."""
@@ -134,3 +143,24 @@ def bad_runtime(trial: Any) -> None:
     cluster.kubectl("wait", "--for=condition=Ready", f"node/{node}", "--timeout=60s")
     after = state(cluster, node)
     assert after == before, f"{node} has lost {sorted(before - after)}, and gained {sorted(after - before)}"
+
+
+def runtime_files(trial: Any) -> None:
+    """std/containerd replaces plain files from an archive, and its rollback brings the old ones back"""
+    cluster = trial.cluster
+    nodes, release = cluster.planes + cluster.workers, offer_containerd(cluster)
+    folder = f"{MIRROR}/containerd/containerd/releases/download/v{release}"
+    cluster.on(nodes[0], "set -e\n" + PUBLISH.format(folder=folder, archive=f"containerd-{release}-linux-amd64.tar.gz"))
+    for node in nodes:
+        cluster.on(node, "set -e\n" + AS_FILES)
+
+    sums = f"cd /usr/local/bin && cksum {PROGRAMS}"
+    before, old = {node: cluster.on(node, sums) for node in nodes}, runtimes(cluster)
+    trial.run("std/containerd", release=release, runtime_mirror=MIRROR, soak="10s")
+    assert set(runtimes(cluster).values()) == {"containerd://" + release}, f"the nodes have {runtimes(cluster)}"
+
+    assert trial.kup("rollback", trial.status()["run"], "--yes") == 0, "the rollback has failed"
+    trial.expect(trial.old)
+    assert runtimes(cluster) == old, f"the nodes have {runtimes(cluster)}"
+    assert {node: cluster.on(node, sums) for node in nodes} == before, "the old programs are not back"
+    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=120s")

@@ -18,12 +18,14 @@ LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`",
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "refused-runtime", "bad-runtime")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
     "bad-server": ("The new kubelet of a control plane node does not start.", "At the pause, it runs its old kubelet, and etcd has {pause[healthy_members]} healthy members. The longest time between two answers of the API was {pause[longest_api_gap]} s."),
     "bad-worker": ("The new kubelet of a worker does not start.", "It goes back alone, and the other nodes stay upgraded."),
+    "refused-runtime": ("The new containerd cannot use the configuration of a worker.", "The run pauses after the downloads, and names the setting. No node has changed."),
+    "bad-runtime": ("The new containerd of a worker starts without its CRI plugin.", "The pause quotes its error, and the worker goes back alone."),
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
     "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),
@@ -167,6 +169,24 @@ def ways_out(passed: list[dict]) -> list[str]:
     return [*lines, ""]
 
 
+def whole_node(passed: list[dict]) -> list[str]:
+    """Compares one run for Kubernetes and the runtime with two runs."""
+    ways = {"whole-node": "one run with `container_runtime=auto`", "separate-runs": "`std/containerd`, then `std/kubeadm-minor`"}
+    runs = {run["row"]: run for run in passed if run.get("row") in ways}
+    if not runs:
+        return []
+
+    lines = ["### Kubernetes, containerd and etcd together", ""]
+    lines += ["Each cluster got a patch of etcd, the next minor version of Kubernetes, and containerd 2.3 instead of 1.6. Each time is from one run:", ""]
+    lines += ["| way | nodes | seconds | drains | failed web requests | failed API requests | command in `tests/lab` |", "| --- | --- | --- | --- | --- | --- | --- |"]
+    for row, name in ways.items():
+        if run := runs.get(row):
+            work = "{seconds} | {drains}".format(**run["figures"]["upgrade"])
+            failed = share([run], "failed_requests", "requests") + " | " + share([run], "failed_api_requests", "api_requests")
+            lines.append(f"| {name} | {run['nodes']} | {work} | {failed} | `{run['command']}` |")
+    return [*lines, ""]
+
+
 def other_clusters(results: list[dict]) -> list[str]:
     """Returns the last run on each other kind of cluster, also if it has failed."""
     runs = {run["row"]: run for run in results if run.get("row") in OTHER_CLUSTERS}
@@ -304,7 +324,7 @@ def overview(results: list[dict]) -> list[str]:
 
 def figures(results: list[dict]) -> list[str]:
     passed = [result for result in results if result["passed"]]
-    return overview(results) + control_plane(passed) + applications(passed) + faults(results)
+    return overview(results) + control_plane(passed) + applications(passed) + whole_node(passed) + faults(results)
 
 
 def all_rows(results: list[dict]) -> list[str]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from applications import applications
 from cluster import HERE, Cluster
-from container_runtime import bad_runtime, offer_containerd, refused_runtime, separate_runs, whole_node
+from container_runtime import bad_runtime, offer_containerd, refused_runtime, runtime_files, separate_runs, whole_node
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
 from first_try import first_try
@@ -235,6 +235,6 @@ ROWS = {
     row.__name__.replace("_", "-"): row
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
-    + [whole_node, separate_runs, refused_runtime, bad_runtime]
+    + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try]
 }
