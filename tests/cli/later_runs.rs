@@ -144,6 +144,7 @@ fn after_the_replacement_of_a_control_plane_node_a_new_run_finishes_the_upgrade(
         |ran: &Ran| ran.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap().to_string();
     assert!(printed(&replaced).starts_with(&format!("abort {run} ")), "{}", replaced.stderr);
     let aborted = kup.enter(&format!("{} --yes", printed(&replaced))).exits(0);
+    assert!(!aborted.stderr.contains("next: kup run std/node-replace"), "{}", aborted.stderr);
     kup.enter(&format!("{} --yes", printed(&aborted))).exits(0);
 }
 

@@ -217,6 +217,12 @@ impl<'r> LaterRuns<'r> {
             let node = command.line.split_once(" --node ").map(|(_, node)| node);
             command.kind != Some(Kind::Rollback) || self.overtaken_by(Direction::Back(node)).is_none()
         });
+        // The node of this name is a new machine now.
+        for node in self.all.iter().flat_map(|later| &later.deleted_servers) {
+            let replacement = format!("std/node-replace --set {} ", shell_word(&format!("old={node}")));
+            commands.retain(|command| !command.line.contains(&replacement));
+        }
+
         let state = self.saved.state();
         // kup does not continue a run on a control plane with other machines.
         let replacement = self.all.iter().find(|later| !later.deleted_servers.is_empty());
