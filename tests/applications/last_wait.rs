@@ -119,7 +119,7 @@ fn it_does_not_wait_for_the_pods_of_a_node_that_is_left_out() {
 fn the_wait_after_a_drain_does_not_wait_for_them_either_but_the_last_pod_stays() {
     let database = "name = \"db\", kind = \"StatefulSet\", replicas = 2, startup = \"90s\"";
     let paused = |workers: usize| {
-        let kup = Kup::new().with("shape.toml", &shape(workers, &[database]).replace("v1.33.4", "v1.36.8"));
+        let kup = Kup::new().with("shape.toml", shape(workers, &[database]).replace("v1.33.4", "v1.36.8"));
         let ran = kup.run("upgrade v1.37.3 --sim shape.toml --fault F68@w1 --yes").exits(3);
         ran.says("w2 wait applications failed").says(" --without w1");
         kup
@@ -128,6 +128,13 @@ fn the_wait_after_a_drain_does_not_wait_for_them_either_but_the_last_pod_stays()
     let resumed = paused(2).run("resume --without w1 --yes").exits(0);
     resumed.prints("kup does not wait for the pods of StatefulSet shop/db");
 
-    let resumed = paused(3).run("resume --without w1 --yes").exits(3);
+    let kup = paused(3);
+    let resumed = kup.run("resume --without w1 --yes").exits(3);
     resumed.says("w3 drain failed").says("to accept not-recovered@shop/StatefulSet/db");
+
+    // A run that leaves out the dead node from its start blames it too, and not the one that waits.
+    let runs = kup.run("runs --json").json();
+    let run = runs[0]["run"].as_str().unwrap();
+    let again = kup.run(&format!("upgrade v1.37.3 --without w1 --sim run:{run} --yes")).exits(3);
+    again.says("w3 drain failed").says("to repair: node w1, which does not answer");
 }

@@ -45,8 +45,13 @@ impl Scheduler {
     fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
         let Some(culprit) = &mut failure.culprit else { return };
         let Some(node) = self.blamed_node(culprit) else {
-            // For example the machine that runs kup.
-            if culprit.is_down {
+            let is_left_out =
+                self.inventory.as_ref().is_some_and(|known| known.excluded.contains(&culprit.name));
+            if culprit.is_down && is_left_out {
+                // It was down before the run, so no step waits for it.
+                culprit.waiting_helps = false;
+            } else if culprit.is_down {
+                // For example the machine that runs kup.
                 failure.culprit = None;
             }
             return;
