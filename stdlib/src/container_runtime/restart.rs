@@ -10,7 +10,7 @@ use crate::release::numbers;
 use crate::verb::*;
 
 /// How long a rollback waits for the report of the kubelet.
-const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(30);
+const ROLLBACK_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct RestartRuntime;
 
@@ -53,9 +53,17 @@ impl Action for RestartRuntime {
 pub(super) async fn go_back(cx: &Context, host: &Host) -> Result<()> {
     let unit = Unit::of(host).await?;
     unit.restart().await?;
-    restart_kubelet::go_back(cx, host, None).await?;
 
-    // A later undo may repair what stops the kubelet, so only an error of the runtime ends the rollback.
+    // The old runtime ends the pods that the new one has started, and the running kubelet must start them again. A new kubelet
+    // starts no pod while its API server hangs without etcd.
+    wait_for_report(cx, &unit).await?;
+
+    restart_kubelet::go_back(cx, host, None).await?;
+    wait_for_report(cx, &unit).await
+}
+
+/// Gives the kubelet time to report the release. A later undo may repair what stops it, so only an error of the runtime fails.
+async fn wait_for_report(cx: &Context, unit: &Unit<'_>) -> Result<()> {
     let since = cx.ports.clock.now();
     while unit.problem(cx).await?.is_some() && cx.ports.clock.now().saturating_sub(since) < ROLLBACK_TIMEOUT {
         cx.ports.clock.sleep(POLL_INTERVAL).await;
