@@ -31,6 +31,11 @@ MIRROR = "/srv/releases"
 PUBLISH = """mkdir -p {folder} && cd {folder} && apt-get -qq download containerd && dpkg -x ./*.deb package
 tar -czf {archive} -C package/usr bin && sha256sum {archive} > {archive}.sha256sum"""
 
+RESTART_ETCD = """for task in $(ctr -n k8s.io containers ls -q "labels.\\"io.kubernetes.pod.name\\"==etcd-$(hostname)"); do
+  ctr -n k8s.io tasks kill -s SIGKILL "$task"
+done
+sleep 5; curl -skf --retry 40 --retry-all-errors --retry-delay 2 --max-time 5 https://127.0.0.1:6443/readyz"""
+
 
 def offer_containerd(cluster: Any) -> str:
     """Gives all nodes a repository with containerd 2, and returns its release."""
@@ -159,6 +164,8 @@ def runtime_files(trial: Any) -> None:
     trial.run("std/containerd", release=release, runtime_mirror=MIRROR, soak="10s")
     assert set(runtimes(cluster).values()) == {"containerd://" + release}, f"the nodes have {runtimes(cluster)}"
 
+    # The old containerd ends a pod that the new one has started. It is worst if this is etcd, and the API server goes on.
+    cluster.on(nodes[0], RESTART_ETCD)
     assert trial.kup("rollback", trial.status()["run"], "--yes") == 0, "the rollback has failed"
     trial.expect(trial.old)
     assert runtimes(cluster) == old, f"the nodes have {runtimes(cluster)}"
