@@ -19,7 +19,7 @@ const MOST_ROWS_OF_WORKERS: usize = 8;
 /// The name for the steps outside of all stages.
 const NO_STAGE: &str = "run";
 
-/// What a part consists of.
+/// The content of a part.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Form {
     /// The steps of one lane, which usually belongs to a node.

@@ -72,10 +72,10 @@ pub(super) struct StatusLine {
     /// The later run because of which this one cannot continue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     overtaken_by: Option<String>,
-    /// What the run has measured. Runs of older versions have measured nothing.
+    /// The measurements of the run. Runs of older versions have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     harm: Option<HarmLine>,
-    /// What someone has to repair before the run can continue.
+    /// The culprits that a person must repair before the run can continue.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     culprits: Vec<Culprit>,
     /// The causes of waits and failures, as in `kup why --json`.

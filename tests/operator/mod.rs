@@ -52,7 +52,7 @@ fn ideas(night: Night) -> [Idea; 10] {
     }
 }
 
-/// What the operator does at a stop.
+/// The action of the operator at a stop.
 struct Choice {
     /// Its name in the counts.
     name: &'static str,

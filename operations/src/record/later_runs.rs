@@ -48,7 +48,7 @@ pub struct ChangingRun {
     deleted_servers: Vec<String>,
 }
 
-/// What a command is about to do with a run.
+/// The action that a command is about to take on a run.
 #[derive(Clone, Copy)]
 pub enum Direction<'a> {
     /// It continues the run, and leaves out these further nodes.

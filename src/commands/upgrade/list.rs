@@ -41,7 +41,7 @@ struct Row {
     playbook: Option<String>,
     /// The verdict of its plan, or `not_checked`.
     verdict: &'static str,
-    /// What blocks the upgrade, its warnings, or why it was not checked.
+    /// The blockers and warnings of the upgrade, or the reason why it was not checked.
     reasons: Vec<String>,
     /// The last day of its support by the Kubernetes project, if this day is over.
     support_ended: Option<Date>,

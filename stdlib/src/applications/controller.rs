@@ -20,7 +20,7 @@ pub(crate) struct Controller {
     pub(super) surge: Option<bool>,
     /// Whether a rolling restart would start a new pod first.
     pub(super) may_surge: bool,
-    /// What is wrong with its annotations for kup.
+    /// The mistakes in its annotations for kup.
     pub(crate) mistakes: Vec<String>,
 }
 

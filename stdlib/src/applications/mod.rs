@@ -60,13 +60,13 @@ pub(crate) struct Watch {
     drains: HashMap<StepId, String>,
     is_at_work: watch::Sender<bool>,
     state: Mutex<State>,
-    /// What kup reads once for all lanes. A lane keeps the lock while it reads, so that no other one sends the same requests.
+    /// The objects that kup reads once for all lanes. A lane keeps the lock while it reads, so that no other one sends the same requests.
     shared: tokio::sync::Mutex<turn::Shared>,
     /// See [`decide_alone`].
     decisions: tokio::sync::Mutex<()>,
 }
 
-/// What the watch knows now.
+/// The current state of the watch.
 #[derive(Default)]
 struct State {
     pods: Pods,

@@ -12,7 +12,7 @@ use super::workloads::Moment;
 use super::{State, Watch};
 use crate::verb::*;
 
-/// What a drain does with a pod now.
+/// The next action of a drain for a pod.
 pub(crate) enum Round {
     /// It evicts the pod. If this fails, it must call [`Watch::keep`].
     Evict,

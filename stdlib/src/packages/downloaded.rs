@@ -10,7 +10,7 @@ use crate::verb::*;
 /// The packages of one version in the cache of a package manager.
 pub(crate) struct Cache {
     paths: String,
-    /// What follows the name of a package in the name of its file.
+    /// The text after the name of a package in the name of its file.
     after_name: String,
 }
 
@@ -52,7 +52,7 @@ pub(crate) struct Downloaded {
     file: String,
 }
 
-/// What a program says.
+/// The answer of a program.
 pub(crate) enum Answer {
     /// It has succeeded, with this output.
     Accepted(String),
