@@ -217,8 +217,15 @@ impl Fleet {
             format!("PidFile={}", self.at(&format!("{host}.pid"))),
             format!("AuthorizedKeysFile={}", self.at("keys/user.pub")),
         ];
+
+        // Real hosts have different machine IDs. If they do not, kup needs one more command to tell them apart.
+        let machine_id = self.at(&format!("{host}.machine-id"));
+        done(fs::write(&machine_id, format!("{port:032x}\n")));
+        let script = "mount --bind \"$1\" /etc/machine-id && shift && exec \"$@\"";
+
         done(
-            Command::new("/usr/sbin/sshd")
+            Command::new("unshare")
+                .args(["--mount", "sh", "-c", script, "sh", &machine_id, "/usr/sbin/sshd"])
                 .args(["-D", "-e", "-f", "/dev/null", "-h", &self.at("keys/host"), "-p", &port.to_string()])
                 .args(options.iter().flat_map(|option| ["-o", option.as_str()]))
                 .stdin(Stdio::null())
