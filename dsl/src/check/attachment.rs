@@ -96,42 +96,46 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Sorts the lines of an `at` block by their kind, and reports those that it cannot have.
     fn lines(&mut self, point: &Point, block: &'a ast::Block) -> Lines<'a> {
         let mut lines = Lines::default();
         for stmt in &block.stmts {
             let first = self.text(stmt.span()).split_whitespace().next().unwrap_or_default();
-            let policy = stmt.policy();
-            let is_repeated = match policy.map(|policy| &policy.kind) {
-                Some(PolicyKind::Before(block)) => lines.before.replace(block).is_some(),
-                Some(PolicyKind::After(block)) => lines.after.replace(block).is_some(),
-                Some(PolicyKind::Allow(what, why)) if self.text(*what) == NO_MATCH => {
-                    self.references.add(*what, Meaning::Law);
-                    lines.may_miss.replace(self.plain(why, "the reason").unwrap_or_default()).is_some()
+            let Some(policy) = stmt.policy() else {
+                match self.assignments(stmt) {
+                    Some(assignments) => {
+                        lines.assignments.extend(assignments);
+                        self.refuse_at_canary(point, first, stmt.span());
+                    }
+                    // A line with a syntax error was reported already.
+                    None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
+                    None => self.report(Problem::StepInAttachment, stmt.span()),
                 }
-                Some(
-                    PolicyKind::Timeout(_)
-                    | PolicyKind::Retry(..)
-                    | PolicyKind::Approve(_)
-                    | PolicyKind::Window(_),
-                ) => {
-                    lines.policies.extend(policy);
+                continue;
+            };
+
+            let is_repeated = match &policy.kind {
+                PolicyKind::Before(block) => lines.before.replace(block).is_some(),
+                PolicyKind::After(block) => lines.after.replace(block).is_some(),
+                PolicyKind::Allow(what, why) if self.text(*what) == NO_MATCH => {
+                    self.references.add(*what, Meaning::Law);
+                    let reason = self.plain(why, "the reason").unwrap_or_default();
+                    lines.may_miss.replace(reason).is_some()
+                }
+                PolicyKind::Timeout(_)
+                | PolicyKind::Retry(..)
+                | PolicyKind::Approve(_)
+                | PolicyKind::Window(_) => {
+                    lines.policies.push(policy);
                     self.refuse_at_canary(point, first, stmt.span());
                     false
                 }
-                Some(_) => {
+                PolicyKind::Allow(..)
+                | PolicyKind::Undo(_)
+                | PolicyKind::Name(_)
+                | PolicyKind::Long
+                | PolicyKind::Hosts(_) => {
                     self.report(Problem::NotInAnAttachment(first), stmt.span());
-                    false
-                }
-                None => {
-                    match self.assignments(stmt) {
-                        Some(assignments) => {
-                            lines.assignments.extend(assignments);
-                            self.refuse_at_canary(point, first, stmt.span());
-                        }
-                        // A line with a syntax error was reported already.
-                        None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
-                        None => self.report(Problem::StepInAttachment, stmt.span()),
-                    }
                     false
                 }
             };
@@ -194,34 +198,44 @@ impl<'a> Checker<'a> {
         if (program.attachments.is_empty() && assigned.is_empty()) || program.releases() {
             return;
         }
+
         let read_anywhere = self.read_by(program);
         for (_, name) in assigned.iter().filter(|(id, _)| !read_anywhere.contains(id)) {
             self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
         }
+
         let calls = own_steps(program);
         let is_of_node = |id: &u32| Attachment::NODE_SETTINGS.contains(&program.param(*id).name.as_str());
         let mut reader = Reader::new(&program.tasks);
         for attachment in &program.attachments {
             // Only a plan shows whether a point drains its node.
             let mut read: Ids = program.run_settings.iter().copied().filter(is_of_node).collect();
-            let is_found = match &attachment.point {
+            let mut is_found = false;
+            match &attachment.point {
                 Point::Verb(name) => {
-                    let of_verb =
-                        calls.iter().filter(|step| program.tasks[step.task.0 as usize].name == *name);
-                    of_verb.map(|step| reader.step(step, &mut read)).count() > 0
+                    for step in &calls {
+                        if program.tasks[step.task.0 as usize].name == *name {
+                            reader.step(step, &mut read);
+                            is_found = true;
+                        }
+                    }
                 }
                 Point::Stage(name) => {
-                    let stages =
-                        program.stages.iter().filter(|stage| name.iter().all(|name| stage.name == *name));
-                    stages.map(|stage| reader.scope(&stage.policy, &stage.body, &mut read)).count() > 0
+                    for stage in &program.stages {
+                        if name.iter().all(|name| stage.name == *name) {
+                            reader.scope(&stage.policy, &stage.body, &mut read);
+                            is_found = true;
+                        }
+                    }
                 }
                 // Only a plan shows which lanes have an outage.
                 Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => {
                     let loops = own_blocks(program).into_iter().flat_map(|block| &block.0);
                     reader.block(&Block(loops.filter(|stmt| is_loop(stmt)).cloned().collect()), &mut read);
-                    true
+                    is_found = true;
                 }
-            };
+            }
+
             if !is_found {
                 self.missing_point(program, attachment, &calls);
                 continue;
@@ -244,39 +258,23 @@ impl<'a> Checker<'a> {
         self.found.push(problem);
     }
 
+    /// Reports an attachment that matches nothing, unless this is allowed.
     fn missing_point(&mut self, program: &Program, attachment: &Attachment, calls: &[&Step]) {
-        let roles = || ROLES.into_iter().map(|(name, _)| name);
         let hint = match &attachment.point {
-            Point::Stage(Some(name)) if attachment.may_miss.is_none() => {
-                let stages = || program.stages.iter().map(|stage| stage.name.as_str());
-                match (roles().find(|role| role == name), nearest(name, stages())) {
-                    (Some(role), _) => format!("did you mean `at {role}`?"),
-                    (None, Some(near)) => format!("did you mean `at stage {near}`?"),
-                    (None, None) => format!("the stages are {}", name_list(stages())),
-                }
-            }
+            Point::Stage(Some(name)) if attachment.may_miss.is_none() => missing_stage_hint(program, name),
             Point::Verb(name) => {
                 let is_verb =
                     program.tasks.iter().any(|task| task.name == *name) || self.is_shipped_verb(name);
-                let called = calls.iter().map(|step| program.tasks[step.task.0 as usize].name.as_str());
-                let is_stage = program.stages.iter().any(|stage| stage.name == *name);
-                // The words after a verb can be its arguments, as in `install kubelet`.
-                let with_arguments = called.clone().filter(|verb| name.starts_with(&format!("{verb} ")));
-                let verb = with_arguments.max_by_key(|verb| verb.len());
-                match verb.or_else(|| nearest(name, called.chain(roles()))) {
-                    _ if is_verb && attachment.may_miss.is_some() => return,
-                    _ if is_stage => format!("did you mean `at stage {name}`?"),
-                    _ if is_verb => {
-                        "no step calls this verb; if that is right, add `allow no-match \"reason\"`".into()
-                    }
-                    Some(near) => format!("did you mean `at {near}`?"),
-                    None => {
-                        format!("a point is a verb, `stage`, `stage NAME`, or one of {}", name_list(roles()))
-                    }
+                // `allow no-match` does not excuse a mistyped verb.
+                if is_verb && attachment.may_miss.is_some() {
+                    return;
                 }
+                missing_verb_hint(program, name, is_verb, calls)
             }
             Point::Stage(_) | Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => return,
         };
+
+        // A shipped playbook is named as users write it, without `.kup`.
         let playbook = self.loaded.modules[self.loaded.playbook].path.as_str();
         let playbook =
             playbook.strip_suffix(".kup").filter(|name| name.starts_with("std/")).unwrap_or(playbook);
@@ -313,4 +311,40 @@ fn own_steps(program: &Program) -> Vec<&Step> {
     let stmts = own_blocks(program).into_iter().flat_map(|block| &block.0);
     let steps = stmts.filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None });
     steps.chain(&program.recovery).collect()
+}
+
+fn role_names<'n>() -> impl Iterator<Item = &'n str> {
+    ROLES.into_iter().map(|(name, _)| -> &'n str { name })
+}
+
+/// Returns the hint for `at stage NAME` if no stage has this name.
+fn missing_stage_hint(program: &Program, name: &str) -> String {
+    if role_names().any(|role| role == name) {
+        return format!("did you mean `at {name}`?");
+    }
+
+    let stages = program.stages.iter().map(|stage| stage.name.as_str());
+    match nearest(name, stages.clone()) {
+        Some(near) => format!("did you mean `at stage {near}`?"),
+        None => format!("the stages are {}", name_list(stages)),
+    }
+}
+
+/// Returns the hint for `at NAME` if no step calls such a verb. `is_verb` is true if the verb exists.
+fn missing_verb_hint(program: &Program, name: &str, is_verb: bool, calls: &[&Step]) -> String {
+    if program.stages.iter().any(|stage| stage.name == name) {
+        return format!("did you mean `at stage {name}`?");
+    }
+    if is_verb {
+        return "no step calls this verb; if that is right, add `allow no-match \"reason\"`".into();
+    }
+
+    // The words after a verb can be its arguments, as in `install kubelet`.
+    let called = calls.iter().map(|step| program.tasks[step.task.0 as usize].name.as_str());
+    let with_arguments = called.clone().filter(|verb| name.starts_with(&format!("{verb} ")));
+    let verb = with_arguments.max_by_key(|verb| verb.len());
+    match verb.or_else(|| nearest(name, called.chain(role_names()))) {
+        Some(near) => format!("did you mean `at {near}`?"),
+        None => format!("a point is a verb, `stage`, `stage NAME`, or one of {}", name_list(role_names())),
+    }
 }

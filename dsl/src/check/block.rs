@@ -65,7 +65,9 @@ impl<'a> Checker<'a> {
                 _ => has_step = true,
             }
         }
+
         let (policy, mut around) = self.policies(frame, &policies);
+
         let outside = std::mem::replace(&mut frame.in_lane, in_lane);
         let known = frame.locals.len();
         let body = self.statements(frame, block, true);
@@ -226,6 +228,7 @@ impl<'a> Checker<'a> {
             self.block(&mut lenient(&frame, block), block, true);
             return None;
         };
+
         self.no_interruption(block);
         let (step, _) = self.whole_step(&mut frame, written)?;
         let task = &self.tasks[step.task.0 as usize];
@@ -233,6 +236,7 @@ impl<'a> Checker<'a> {
             self.report(Problem::HandlerNeedsDecision, written.span);
             return None;
         }
+
         let argument = step.args.first().map(|a| (&a.kind, a.span));
         match (task.name.as_str(), argument) {
             ("pause", Some((ExprKind::Literal(value), _))) => Some(OnFailure::Pause(value.to_string())),

@@ -22,6 +22,8 @@ where
         if progress[start] != Progress::New {
             continue;
         }
+
+        // A depth-first search. `path` has each node on the way, with the edges that it has not followed yet.
         progress[start] = Progress::Started;
         let mut path = vec![(start, edges(start))];
         while let Some((node, remaining)) = path.last_mut() {
@@ -35,6 +37,7 @@ where
                     progress[to] = Progress::Started;
                     path.push((to, edges(to)));
                 }
+                // The edge leads back to a node of the path.
                 Progress::Started => {
                     let cycle = path.iter().map(|(node, _)| *node).skip_while(|node| *node != to);
                     found.push((cycle.chain([to]).collect(), span));

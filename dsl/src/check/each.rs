@@ -18,10 +18,14 @@ impl<'a> Checker<'a> {
         let over = self.keep(over);
         self.must_be_in_time(frame, over.as_ref(), "the set of an `each`");
         let element = over.as_ref().and_then(|over| self.element_type(each, &over.ty));
+
+        // The keys of the order and the options cannot read the variable of the loop.
         let variable = self.text(each.name);
         let order = self.order_keys(frame, each, element.as_ref());
         let mut options = self.each_options(frame, each);
         let [batch, canary, soak] = [&BATCH, &CANARY, &SOAK].map(|option| options.remove(option.name));
+
+        // Declare the variable. If its type is unknown, its uses are not reported as further errors.
         let slot = frame.slots;
         let outside = frame.locals.len();
         frame.slots += 1;
@@ -30,20 +34,24 @@ impl<'a> Checker<'a> {
             frame.locals.push(variable, (element.clone(), slot));
             self.references.declare(slot, variable, element, each.name, each.block.span);
         }
-        let unknown = element.is_none() && self.broken_names.insert(variable);
+        let is_broken = element.is_none() && self.broken_names.insert(variable);
         let outer = frame.here;
         if is_node {
             frame.here = Here::Local(slot);
         }
+
         let asks = each.asks.as_ref().and_then(|asked| self.asked(frame, asked));
         let in_lane = frame.in_lane || element == Some(Type::Node);
         let (policy, body) = self.scope_of(frame, &each.block, in_lane);
+
+        // The scope of the variable ends.
         frame.here = outer;
-        if unknown {
+        if is_broken {
             self.broken_names.remove(variable);
         }
         element.as_ref()?;
         frame.locals.truncate(outside);
+
         let name = variable.to_string();
         let over = over?;
         Some(Each { name, slot, over, order, asks, batch, canary, soak, policy, body, span: each.span })

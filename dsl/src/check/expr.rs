@@ -143,6 +143,7 @@ impl<'a> Checker<'a> {
             ast::ExprKind::Binary(op, left, right) => self.binary(frame, *op, [left, right], span)?,
             ast::ExprKind::Where(set, cond) => self.filter(frame, set, cond, span)?,
         };
+
         match want {
             Some(want) => fit(expr, want),
             None => Ok(expr),
@@ -178,32 +179,38 @@ impl<'a> Checker<'a> {
         Ok(Expr { kind: ExprKind::Fact(Box::new(of), text.to_string()), ty, span })
     }
 
+    /// Resolves a bare word. The first meaning wins: a member of the wanted type, a fact, a variable, a set, a constant.
     fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let name = self.text(span);
         let bare_want = want.map(Type::bare);
         let element = bare_want.map(Type::element);
         let variable = self.variable(frame, name, span);
-        if let Some(Type::Word(members)) = element
-            && members.iter().any(|m| m == name)
+
+        if let Some(wanted @ Type::Word(members)) = element
+            && members.iter().any(|member| member == name)
         {
-            let same = |v: &Expr| element.is_some_and(|wanted| v.ty.bare().is_part_of(wanted));
-            return Ok(match variable {
-                Some(variable) if same(&variable) => self.used(variable),
-                _ => {
-                    self.references.add(span, Meaning::Member);
-                    literal(Value::Word(name.to_string()), Type::Word(members.clone()), span)
-                }
-            });
+            // Only a variable of a fitting type hides a member.
+            if let Some(variable) = variable
+                && variable.ty.bare().is_part_of(wanted)
+            {
+                return Ok(self.used(variable));
+            }
+            self.references.add(span, Meaning::Member);
+            return Ok(literal(Value::Word(name.to_string()), Type::Word(members.clone()), span));
         }
+
+        // A fact that a later version of kup has added does not hide a variable.
+        let keeps_variable = variable.is_some() && LATER_FACTS.contains(&name);
         if frame.it
             && bare_want != Some(&Type::Nodes)
-            && !(variable.is_some() && LATER_FACTS.contains(&name))
+            && !keeps_variable
             && let Some(ty) = fact(name)
         {
             self.references.add(span, Meaning::Fact);
             let it = Expr { kind: ExprKind::It, ty: Type::Node, span };
             return Ok(Expr { kind: ExprKind::Fact(Box::new(it), name.to_string()), ty, span });
         }
+
         if let Some(variable) = variable {
             return Ok(self.used(variable));
         }
@@ -211,6 +218,7 @@ impl<'a> Checker<'a> {
             self.references.add(span, Meaning::Set);
             return Ok(Expr { kind: ExprKind::Set(set), ty: Type::Nodes, span });
         }
+
         if CONSTANTS.doc(name).is_some() {
             self.references.add(span, Meaning::Constant);
         }
@@ -275,46 +283,62 @@ impl<'a> Checker<'a> {
 
     fn list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span, want: Option<&Type>) -> Checked {
         match want.map(Type::bare) {
-            Some(Type::Batch) => {
-                let mut parts = Vec::with_capacity(items.len());
-                for item in items {
-                    parts.push(self.expr(frame, item, None).and_then(|part| match part.ty {
-                        Type::Number | Type::Share => Ok(part),
-                        _ => Err(wrong(&Type::Batch, &part.ty, part.span)),
-                    }));
-                }
-                let parts = self.all(parts)?;
-                if parts.is_empty() {
-                    return Err(Problem::EmptyList.at(span));
-                }
-                let values: Option<Vec<Value>> = parts.iter().map(value).collect();
-                let Some(values) = values else {
-                    return Ok(Expr { kind: ExprKind::List(parts), ty: Type::Batch, span });
-                };
-                let sizes = parts.iter().zip(&values).map(|(part, value)| batch_size(value, part.span));
-                let batch = Batch(sizes.collect::<Result<_, _>>()?);
-                Ok(literal(Value::Batch(batch), Type::Batch, span))
-            }
+            Some(Type::Batch) => self.batch_list(frame, items, span),
             Some(Type::Nodes) => {
                 let parts = items.iter().map(|i| self.expr(frame, i, Some(&Type::Node))).collect();
                 Ok(Expr { kind: ExprKind::List(self.all(parts)?), ty: Type::Nodes, span })
             }
-            want => {
-                let mut of = match want {
-                    Some(Type::List(of)) => Some((**of).clone()),
-                    _ => None,
-                };
-                let mut parts = Vec::with_capacity(items.len());
-                for item in items {
-                    let part = self.expr(frame, item, of.as_ref());
-                    of = of.or_else(|| part.as_ref().ok().map(|part| part.ty.clone()));
-                    parts.push(part);
-                }
-                let parts = self.all(parts)?;
-                let Some(of) = of else { return Err(Problem::EmptyList.at(span)) };
-                Ok(list_of(parts, Type::List(Box::new(of)), span))
-            }
+            Some(Type::List(of)) => self.uniform_list(frame, items, span, Some((**of).clone())),
+            _ => self.uniform_list(frame, items, span, None),
         }
+    }
+
+    /// Checks a list of batch sizes, such as `[1, 10%]`.
+    fn batch_list(&mut self, frame: &Frame<'a>, items: &[ast::Expr], span: Span) -> Checked {
+        let mut parts = Vec::with_capacity(items.len());
+        for item in items {
+            parts.push(self.expr(frame, item, None).and_then(|part| match part.ty {
+                Type::Number | Type::Share => Ok(part),
+                _ => Err(wrong(&Type::Batch, &part.ty, part.span)),
+            }));
+        }
+        let parts = self.all(parts)?;
+        if parts.is_empty() {
+            return Err(Problem::EmptyList.at(span));
+        }
+
+        // The sizes can be checked now only if all of them are literals.
+        let values: Option<Vec<Value>> = parts.iter().map(value).collect();
+        let Some(values) = values else {
+            return Ok(Expr { kind: ExprKind::List(parts), ty: Type::Batch, span });
+        };
+        let sizes = parts.iter().zip(&values).map(|(part, value)| batch_size(value, part.span));
+        let batch = Batch(sizes.collect::<Result<_, _>>()?);
+        Ok(literal(Value::Batch(batch), Type::Batch, span))
+    }
+
+    /// Checks a list whose items have one type. If `item_type` is not given, the first valid item determines it.
+    fn uniform_list(
+        &mut self,
+        frame: &Frame<'a>,
+        items: &[ast::Expr],
+        span: Span,
+        mut item_type: Option<Type>,
+    ) -> Checked {
+        let mut parts = Vec::with_capacity(items.len());
+        for item in items {
+            let part = self.expr(frame, item, item_type.as_ref());
+            if item_type.is_none()
+                && let Ok(part) = &part
+            {
+                item_type = Some(part.ty.clone());
+            }
+            parts.push(part);
+        }
+
+        let parts = self.all(parts)?;
+        let Some(item_type) = item_type else { return Err(Problem::EmptyList.at(span)) };
+        Ok(list_of(parts, Type::List(Box::new(item_type)), span))
     }
 
     /// Checks several values that are joined by commas.
@@ -333,21 +357,10 @@ impl<'a> Checker<'a> {
             return Err(Problem::UnknownFunction(text).at(name).suggest(text, function_names()));
         };
         let Function { takes, argument, result, .. } = func.entry();
-        let mut want = argument;
-        let mut ty = result;
         self.references.add(name, Meaning::Function);
-        let name = args.iter().find_map(|arg| match &arg.kind {
-            ast::ExprKind::Named(name, _) => Some(name),
-            _ => None,
-        });
-        if let Some(name) = name
-            && (func != Func::Hops || self.text(*name) != "to")
-        {
-            let known = if func == Func::Hops { "only the name `to`" } else { "no argument with a name" };
-            let of = &format!("`{text}`");
-            let hint = &format!("`{text}` takes {known}");
-            return Err(Problem::UnknownArgument { name: self.text(*name), of, hint }.at(*name));
-        }
+        self.refuse_argument_name(func, text, args)?;
+
+        // Functions with several arguments have their own checks.
         let arg = match (func, args) {
             (Func::Groups, [set, key]) => return self.groups(frame, set, key, span),
             (Func::Nodes, [_, ..]) => return self.named_nodes(frame, args, span),
@@ -363,20 +376,45 @@ impl<'a> Checker<'a> {
             }
             (_, [arg]) => arg,
         };
+
         // Outside a `where`, `label` refers to the node of the loop.
-        let node = || here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span));
-        let of = if func == Func::Label && !frame.it { Some(node()?) } else { None };
+        let mut node = None;
+        if func == Func::Label && !frame.it {
+            node = Some(here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?);
+        }
+
+        // `first` and `rest` of a list get their types from this list.
+        let mut want = argument;
+        let mut ty = result;
         if matches!(func, Func::First | Func::Rest)
             && let Some(Type::List(of)) = self.listed(frame, arg)
         {
             ty = if func == Func::Rest { Type::List(of.clone()) } else { (*of).clone() };
             want = Some(Type::List(of));
         }
+
         let arg = match want {
             Some(want) => self.expr(frame, arg, Some(&want))?,
             None => self.set_or_list(frame, arg)?,
         };
-        Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(of).collect()), ty, span })
+        Ok(Expr { kind: ExprKind::Call(func, std::iter::once(arg).chain(node).collect()), ty, span })
+    }
+
+    /// Refuses the first argument with a name, unless it is the `to` of `hops`. `text` is the name of the function.
+    fn refuse_argument_name(&self, func: Func, text: &str, args: &[ast::Expr]) -> Fallible<()> {
+        let name = args.iter().find_map(|arg| match &arg.kind {
+            ast::ExprKind::Named(name, _) => Some(*name),
+            _ => None,
+        });
+        let Some(name) = name else { return Ok(()) };
+        if func == Func::Hops && self.text(name) == "to" {
+            return Ok(());
+        }
+
+        let known = if func == Func::Hops { "only the name `to`" } else { "no argument with a name" };
+        let of = &format!("`{text}`");
+        let hint = &format!("`{text}` takes {known}");
+        Err(Problem::UnknownArgument { name: self.text(name), of, hint }.at(name))
     }
 
     /// Checks a call with a text and a second argument.
@@ -518,24 +556,9 @@ impl<'a> Checker<'a> {
     /// Checks both sides of an operator. The type of one side determines the meaning of a bare word on the
     /// other side.
     fn sides(&mut self, frame: &Frame<'a>, left: &ast::Expr, right: &ast::Expr) -> Sides {
-        let is_word = |side: &ast::Expr| matches!(side.kind, ast::ExprKind::Word | ast::ExprKind::Version);
         let (left, right) = match self.expr(frame, left, None) {
             Ok(left) => {
-                // The type of the left side determines the meaning of words and record fields on the right
-                // side.
-                let is_none = matches!(right.kind, ast::ExprKind::Word) && self.text(right.span) == "none";
-                let decides = match &left.ty {
-                    Type::Optional(_) if is_none => true,
-                    ty => matches!(ty.bare(), Type::Word(_) | Type::Record(_)),
-                };
-                let member = decides.then(|| left.ty.clone());
-                let right = match self.expr(frame, right, member.as_ref()) {
-                    // Check the word again as a string, so that the hint proposes quotes.
-                    Err(_) if is_word(right) && is_like_text(&left) => {
-                        self.expr(frame, right, Some(&Type::Text))?
-                    }
-                    right => right?,
-                };
+                let right = self.right_side(frame, &left, right)?;
                 (left, right)
             }
             Err(problem) => match self.expr(frame, right, None) {
@@ -551,6 +574,7 @@ impl<'a> Checker<'a> {
                 Err(other) => return self.both(Err(problem), Err(other)),
             },
         };
+
         // Convert both sides to the less specific type: a version is compared with a minor version by its
         // minor version, and a node with a string by its name.
         let to = match (left.ty.bare(), right.ty.bare()) {
@@ -559,6 +583,22 @@ impl<'a> Checker<'a> {
             _ => return Ok((left, right)),
         };
         Ok((fit(left, &to)?, fit(right, &to)?))
+    }
+
+    /// Checks the right side of an operator. The type of the left side determines the meaning of its words and record fields.
+    fn right_side(&mut self, frame: &Frame<'a>, left: &Expr, right: &ast::Expr) -> Checked {
+        let is_none = matches!(right.kind, ast::ExprKind::Word) && self.text(right.span) == "none";
+        let want = match (&left.ty, left.ty.bare()) {
+            (Type::Optional(_), _) if is_none => Some(&left.ty),
+            (_, Type::Word(_) | Type::Record(_)) => Some(&left.ty),
+            _ => None,
+        };
+
+        match self.expr(frame, right, want) {
+            // Check the word again as a string, so that the hint proposes quotes.
+            Err(_) if is_word(right) && is_like_text(left) => self.expr(frame, right, Some(&Type::Text)),
+            checked => checked,
+        }
     }
 }
 
@@ -616,6 +656,7 @@ fn fit(expr: Expr, want: &Type) -> Checked {
     if expr.ty == *want {
         return Ok(expr);
     }
+
     let span = expr.span;
     let retyped = |expr: Expr| Ok(Expr { ty: want.clone(), ..expr });
     match (&expr.ty, want) {
@@ -655,6 +696,11 @@ fn fit(expr: Expr, want: &Type) -> Checked {
         }
         (found, want) => Err(wrong(want, found, span)),
     }
+}
+
+/// Returns whether an expression is a word without quotes. A version counts as one.
+fn is_word(written: &ast::Expr) -> bool {
+    matches!(written.kind, ast::ExprKind::Word | ast::ExprKind::Version)
 }
 
 impl Op {

@@ -33,28 +33,43 @@ impl<'a> Checker<'a> {
             self.found.push(Problem::UnknownEvent(&text).at(event).or_did_you_mean(near.as_deref()));
             return None;
         };
-        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::of_extension(module) };
-        let is_of_step = matches!(on, HookSubject::Step | HookSubject::Attempt);
-        for (slot, name) in (0..).zip(Hook::NAMES) {
-            let known = match name {
-                "node" => is_of_step || on == HookSubject::Node,
-                "stage" => on != HookSubject::Run,
-                "step" => is_of_step || when == HookEvent::Failed && on != HookSubject::Run,
-                _ => matches!(when, HookEvent::Failed | HookEvent::Waiting),
-            };
-            if known {
-                let ty = if name == "node" && on == HookSubject::Node { Type::Node } else { Type::Text };
-                self.references.declare(slot, name, &ty, event, block.span);
-                frame.locals.push(name, (ty, slot));
-            }
-        }
-        if on == HookSubject::Node {
-            frame.here = Here::Local(0);
-        }
+
+        let mut frame = self.hook_frame(module, on, when, event, block.span);
         self.no_interruption(block);
         let body = self.inner(&mut frame, block);
         self.no_changes(&body);
         Some((Hook { on, stage: None, when, body, slots: frame.slots, text, span: event }, stage))
+    }
+
+    /// Returns the frame of a hook, with those of [`Hook::NAMES`] that have a value at its event.
+    fn hook_frame(
+        &mut self,
+        module: usize,
+        on: HookSubject,
+        when: HookEvent,
+        event: Span,
+        block: Span,
+    ) -> Frame<'a> {
+        let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::of_extension(module) };
+        if on == HookSubject::Node {
+            frame.here = Here::Local(0);
+        }
+
+        let is_of_step = matches!(on, HookSubject::Step | HookSubject::Attempt);
+        for (slot, name) in (0..).zip(Hook::NAMES) {
+            let has_value = match name {
+                "node" => is_of_step || on == HookSubject::Node,
+                "stage" => on != HookSubject::Run,
+                "step" => is_of_step || (when == HookEvent::Failed && on != HookSubject::Run),
+                _ => matches!(when, HookEvent::Failed | HookEvent::Waiting),
+            };
+            if has_value {
+                let ty = if name == "node" && on == HookSubject::Node { Type::Node } else { Type::Text };
+                self.references.declare(slot, name, &ty, event, block);
+                frame.locals.push(name, (ty, slot));
+            }
+        }
+        frame
     }
 
     /// Resolves the stage that the event of a hook refers to.

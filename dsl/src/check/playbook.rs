@@ -29,6 +29,7 @@ impl<'a> Checker<'a> {
         let mut hosts = Vec::new();
         let mut around = Around::default();
         let mut outer_slots = 0;
+
         for (module, item) in loaded.items() {
             match item {
                 ast::Item::At(written) => attachments.push(self.attachment(module, written)),
@@ -76,10 +77,13 @@ impl<'a> Checker<'a> {
                 | ast::Item::Test(_) => {}
             }
         }
+
+        // Names of stages can be resolved only now, when all stages are known.
         self.require_title_and_stage(title.as_deref(), &stages);
         self.order(&mut stages, &earlier);
         let mut hooks = self.hooks_with_stages(hooks, &stages);
         let stages = stages_around(stages, &mut hooks, around, outer_slots);
+
         let title = title.unwrap_or_default();
         let on_failure = on_failure.unwrap_or_default();
         policy.hosts.extend(hosts);
@@ -137,7 +141,9 @@ impl<'a> Checker<'a> {
                 known.push(name);
             }
         }
+
         for (i, (stage, names)) in stages.iter_mut().zip(earlier).enumerate() {
+            // Without `after`, a stage follows the one above it.
             if names.is_none() && i > 0 {
                 stage.after.push(StageId(i as u32 - 1));
             }
@@ -154,6 +160,7 @@ impl<'a> Checker<'a> {
                 }
             }
         }
+
         self.stage_cycle(stages);
     }
 
@@ -195,16 +202,24 @@ fn stages_around(mut stages: Vec<Stage>, hooks: &mut [Hook], around: Around, slo
         slots,
         span,
     };
+
+    // The new first stage moves each ID by one, and precedes the stages that followed no other.
     if let Some(before) = around.before {
-        for one in &mut stages {
-            one.after.iter_mut().for_each(|id| id.0 += 1);
-            if one.after.is_empty() {
-                one.after.push(StageId(0));
+        for later in &mut stages {
+            for id in &mut later.after {
+                id.0 += 1;
+            }
+            if later.after.is_empty() {
+                later.after.push(StageId(0));
             }
         }
-        hooks.iter_mut().filter_map(|hook| hook.stage.as_mut()).for_each(|id| id.0 += 1);
+        for id in hooks.iter_mut().filter_map(|hook| hook.stage.as_mut()) {
+            id.0 += 1;
+        }
         stages.insert(0, stage("before", before, Vec::new()));
     }
+
+    // The new last stage follows the stages that no other follows.
     if let Some(after) = around.after {
         let is_last = |id: &StageId| stages.iter().all(|stage| !stage.after.contains(id));
         let last: Vec<StageId> = (0..stages.len() as u32).map(StageId).filter(is_last).collect();

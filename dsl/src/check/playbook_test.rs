@@ -84,13 +84,17 @@ impl<'a> Checker<'a> {
     fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
         let lines = &written.lines;
         let span = written.name.span;
-        lines.repeated.iter().for_each(|line| self.duplicate_line("line", *line));
+        for line in &lines.repeated {
+            self.duplicate_line("line", *line);
+        }
         let (subject, path) = self.subject(written, is_playbook)?;
+
         // An `expect` with a syntax error was reported already.
         let is_expect = |line: &str| line.trim_start().starts_with("expect");
         if lines.expected.is_empty() && !self.text(written.block.span).lines().any(is_expect) {
             self.report(Problem::NothingExpected, span);
         }
+
         let (joins, leaves) = self.joins_and_leaves(&lines.nodes);
         let test = Test {
             name,
@@ -218,11 +222,12 @@ impl<'a> Checker<'a> {
 
     /// Checks the parameter values of a test, and that no required parameter is missing.
     fn set(&mut self, values: &[ast::Named], subject: &Subject, test: Span) -> Vec<(String, String)> {
-        let (own, params) = match subject {
+        let (is_own, params) = match subject {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
         };
         let names = || params.iter().map(|p| p.name.as_str());
+
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
         for (name, written) in values {
             let text = self.text(*name);
@@ -231,12 +236,13 @@ impl<'a> Checker<'a> {
                 self.found.push(self.unknown_argument(text, *name, "the playbook", &known));
                 continue;
             };
-            if own {
+            if is_own {
                 self.references.add(*name, Meaning::Param(at as u32));
             }
             if set.iter().any(|(known, _)| known == text) {
                 self.duplicate("parameter", *name);
             }
+
             // Variables have no value here, so only literals are allowed.
             let whole = ast::span_of(written);
             if !is_of_nodes(&params[at].ty) {
@@ -246,17 +252,20 @@ impl<'a> Checker<'a> {
                     self.report(Problem::NotLiteral("the value of a parameter in a test"), whole);
                 }
             }
+
             let given = written[0].literal_text().unwrap_or_else(|| self.text(whole).to_string());
             set.push((text.to_string(), given));
         }
+
         // A test with steps needs only the parameters that these steps use, so nothing is reported here.
-        let needed = matches!(subject, Subject::File | Subject::Other(_));
-        for param in params.iter().filter(|p| needed && p.default.is_none()) {
-            let given = values.iter().any(|(name, _)| self.text(*name) == param.name);
-            if !given && !matches!(param.ty, Type::Optional(_)) {
-                let ty = &param.ty.describe();
-                let example = &param.ty.example();
-                self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
+        if matches!(subject, Subject::File | Subject::Other(_)) {
+            for param in &params {
+                let is_required = param.default.is_none() && !matches!(param.ty, Type::Optional(_));
+                if is_required && !values.iter().any(|(name, _)| self.text(*name) == param.name) {
+                    let ty = &param.ty.describe();
+                    let example = &param.ty.example();
+                    self.report(Problem::MissingTestParam { name: &param.name, ty, example }, test);
+                }
             }
         }
         set
@@ -301,6 +310,8 @@ impl<'a> Checker<'a> {
             Subject::File | Subject::Steps(_) => (true, &self.tasks),
             Subject::Other(program) => (false, &program.tasks),
         };
+
+        // The longest verb wins.
         let verb = (1..=words.len()).rev().find_map(|n| {
             let name = words[..n].join(" ");
             tasks.iter().position(|task| task.name == name).map(|id| (id, n))
@@ -315,13 +326,17 @@ impl<'a> Checker<'a> {
             ));
             return None;
         };
+
         let task = tasks[id].clone();
         if is_own {
             let verb = args[0].span().to(args[count - 1].span());
             self.references.add(verb, Meaning::Verb(id as u32));
         }
+
         let (args, mistake) = self.selected(&task, &args[count..])?;
         let node = steps.node.map(|node| self.text(node).to_string());
+
+        // Find out whether no step of a plan can match.
         let has_node = task.params.iter().any(|p| p.name == "node" || p.name == "on");
         let mistake = match task.body {
             TaskBody::Steps { .. } if !args.is_empty() => {
@@ -375,10 +390,14 @@ impl<'a> Checker<'a> {
                     (param, values)
                 }
             };
-            let value = self.selected_value(task, param, values).unwrap_or_else(|why| {
-                mistake.get_or_insert(why);
-                None
-            });
+
+            let value = match self.selected_value(task, param, values) {
+                Ok(value) => value,
+                Err(why) => {
+                    mistake.get_or_insert(why);
+                    None
+                }
+            };
             selected.push(SelectedArgument { param: param.name.clone(), value, text: self.as_shown(arg) });
         }
         Some((selected, mistake))
@@ -396,9 +415,12 @@ impl<'a> Checker<'a> {
             _ => None,
         };
         if is_of_nodes(&param.ty) {
-            let node = word.filter(|_| *param.ty.bare() == Type::Node);
-            return Ok(node.map(|name| Value::Node(name.to_string())));
+            return Ok(match word {
+                Some(name) if *param.ty.bare() == Type::Node => Some(Value::Node(name.to_string())),
+                _ => None,
+            });
         }
+
         // An expectation does not use the names of the playbook, so the check leaves no trace.
         let references = self.references.all.len();
         let found = self.found.len();
@@ -407,6 +429,7 @@ impl<'a> Checker<'a> {
         self.references.all.truncate(references);
         self.found.truncate(found);
         self.used_params = used_params;
+
         match (value, word) {
             (Ok(Expr { kind: ExprKind::Literal(value), .. }), _) => Ok(Some(value)),
             (Ok(value), _) if is_constant(&value) => Ok(None),
@@ -454,27 +477,33 @@ pub(super) fn complete(
 ) -> Vec<Test> {
     // Clone the program only if a test needs it, because it can be large.
     let is_tested = tests.iter().any(|test| matches!(test.subject, Subject::File));
-    let file = file.filter(|_| is_tested).map(|program| Arc::new(program.clone()));
-    let own = |title: &str, stage: Stage| {
-        let mut program = Program {
-            title: title.to_string(),
-            tasks: tasks.to_vec(),
-            stages: vec![stage],
-            ..Program::default()
-        };
-        checker.add_recovery(&mut program);
-        checker.add_params(&mut program);
-        program
-    };
-    let complete = |Incomplete { subject, test }: Incomplete| {
+    let file = if is_tested { file.cloned().map(Arc::new) } else { None };
+
+    let mut completed = Vec::with_capacity(tests.len());
+    for Incomplete { subject, test } in tests {
         let program = match subject {
-            Subject::File => file.clone()?,
-            Subject::Steps(stage) => Arc::new(own(&test.name, *stage)),
-            Subject::Other(program) => program,
+            Subject::File => file.clone(),
+            Subject::Steps(stage) => Some(Arc::new(program_of_steps(checker, tasks, &test.name, *stage))),
+            Subject::Other(program) => Some(program),
         };
-        Some(Test { program, ..test })
+        if let Some(program) = program {
+            completed.push(Test { program, ..test });
+        }
+    }
+    completed
+}
+
+/// Returns a program whose only stage has the steps of a test.
+fn program_of_steps(checker: &Checker<'_>, tasks: &[Task], title: &str, stage: Stage) -> Program {
+    let mut program = Program {
+        title: title.to_string(),
+        tasks: tasks.to_vec(),
+        stages: vec![stage],
+        ..Program::default()
     };
-    tests.into_iter().filter_map(complete).collect()
+    checker.add_recovery(&mut program);
+    checker.add_params(&mut program);
+    program
 }
 
 /// Warns about expectations that mean the steps of a verb which the test never calls. Only `expect no VERB` can

@@ -24,7 +24,7 @@ impl<'a> Checker<'a> {
         let mut policy = Policy::default();
         let mut around = Around::default();
         for line in lines {
-            let twice = match &line.kind {
+            let is_repeated = match &line.kind {
                 PolicyKind::Timeout(span) => policy.timeout.replace(self.timeout(frame, *span)).is_some(),
                 PolicyKind::Retry(times, backoff) => {
                     policy.retry.replace(self.retry(*times, *backoff)).is_some()
@@ -56,12 +56,12 @@ impl<'a> Checker<'a> {
                 PolicyKind::Allow(law, reason) => {
                     let name = self.law_name(*law);
                     let reason = self.plain(reason, "the reason").unwrap_or_default();
-                    let twice = policy.allow.iter().any(|(law, _)| law == name);
+                    let is_allowed_already = policy.allow.iter().any(|(law, _)| law == name);
                     policy.allow.push((name.to_string(), reason));
-                    twice
+                    is_allowed_already
                 }
             };
-            if twice {
+            if is_repeated {
                 self.duplicate_line("policy", line.span);
             }
         }

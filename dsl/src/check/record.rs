@@ -27,6 +27,7 @@ impl<'a> Checker<'a> {
             Some(Type::Record(fields)) => Some(fields),
             _ => None,
         };
+
         let mut given: Fields = Vec::with_capacity(fields.len());
         for (name, value) in fields {
             let text = self.text(*name).to_string();
@@ -42,6 +43,7 @@ impl<'a> Checker<'a> {
             };
             given.push((text, self.expr(frame, value, ty.as_ref())?));
         }
+
         let ty = match wanted {
             Some(wanted) => {
                 given = complete(given, wanted, span)?;
@@ -49,6 +51,8 @@ impl<'a> Checker<'a> {
             }
             None => Type::Record(given.iter().map(|(name, of)| (name.clone(), of.ty.clone())).collect()),
         };
+
+        // A record of literals is a literal itself.
         let values: Option<IndexMap<String, Value>> =
             given.iter().map(|(name, of)| Some((name.clone(), value(of)?))).collect();
         Ok(match values {

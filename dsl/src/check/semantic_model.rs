@@ -90,27 +90,37 @@ impl SemanticModel {
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
             loaded.found.push(Problem::Empty.of_file());
         }
+
         let mut model = SemanticModel::default();
-        if !is_module && loaded.found.iter().any(|d| d.span.is_none()) {
+        let has_error_of_whole_file = loaded.found.iter().any(|d| d.span.is_none());
+        if !is_module && has_error_of_whole_file {
             model.diagnostics = loaded.found;
         } else {
-            let has_tests = kind != FileKind::TestedPlaybook;
-            let tested = has_tests.then(|| tested_playbooks(&loaded, loader, prelude));
+            let tested = if kind == FileKind::TestedPlaybook {
+                None
+            } else {
+                Some(tested_playbooks(&loaded, loader, prelude))
+            };
             let mut checker = Checker::new(&loaded, loader, tested.as_ref(), kind);
             if !is_module {
                 model.program = checker.check_playbook();
                 model.is_playbook = !checker.found.iter().any(|d| d.code == NO_PLAYBOOK);
             }
-            if is_module || (matches!(kind, FileKind::Any | FileKind::InEditor) && !model.is_playbook) {
+
+            // A file that turns out to be no playbook is checked again, as a module.
+            let may_be_module = matches!(kind, FileKind::Any | FileKind::InEditor);
+            if is_module || (may_be_module && !model.is_playbook) {
                 checker = Checker::new(&loaded, loader, tested.as_ref(), kind);
                 checker.check_module();
             }
+
             if checker.missing_modules.iter().any(|module| !implied.contains(module)) {
                 let implied: Vec<&str> = implied.iter().copied().chain(checker.missing_modules).collect();
                 return SemanticModel::new(Files { implied: &implied, ..files }, loader, kind);
             }
             model.fill(checker);
         }
+
         model.diagnostics.sort_by_key(|d| d.span.map(|s| (s.file, s.start)));
         model.is_tried = loaded.is_tried;
         model.tree = loaded.modules.swap_remove(0).ast;
@@ -140,20 +150,25 @@ impl SemanticModel {
                 checker.references.add(span, Meaning::Module(base as u32));
             }
         }
+
         if !checker.has_errors() {
             let program = self.program.as_ref();
             let tests = std::mem::take(&mut checker.tests);
-            self.tests =
-                complete(tests, program, &checker, program.map_or(&checker.tasks, |program| &program.tasks));
+            let tasks = program.map_or(&checker.tasks, |program| &program.tasks);
+            self.tests = complete(tests, program, &checker, tasks);
             checker.found.extend(self.tests.iter().flat_map(absent_verbs));
         }
-        let stage =
-            |item: &ast::Item| if let ast::Item::Stage { name, .. } = item { Some(*name) } else { None };
-        self.stages =
-            checker.loaded.modules[checker.loaded.playbook].ast.items.iter().filter_map(stage).collect();
+
+        self.stages.clear();
+        for item in &checker.loaded.modules[checker.loaded.playbook].ast.items {
+            if let ast::Item::Stage { name, .. } = item {
+                self.stages.push(*name);
+            }
+        }
         if checker.references.is_active {
             self.declarations = checker.declarations.iter().map(|(_, task)| (*task).clone()).collect();
         }
+
         self.references = checker.references.all;
         self.locals = checker.references.locals;
         self.diagnostics = checker.found;

@@ -81,18 +81,23 @@ impl<'a> Checker<'a> {
             self.broken_names.insert(name);
             return;
         };
+
         let known = self.param_scopes[module].get(name);
         if known.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
             return self.duplicate("parameter", param.name);
         }
         // `param soak: duration = soak` only shows a setting to the readers of a playbook.
         let names_itself = param.default.as_ref().is_some_and(|default| self.text(default.span) == name);
-        if let Some(id) = known.copied().filter(|id| names_itself && self.params[*id as usize].ty == ty) {
+        if names_itself
+            && let Some(&id) = known
+            && self.params[id as usize].ty == ty
+        {
             return self.references.add(param.name, Meaning::Param(id));
         }
         if is_taken(name) && name != "none" {
             return self.report(Problem::ReservedName(name), param.name);
         }
+
         let default = match &param.default {
             Some(default) => {
                 let expr = self.default_value(&Frame::of_extension(module), default, &ty);
@@ -101,6 +106,7 @@ impl<'a> Checker<'a> {
             None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
             None => None,
         };
+
         let id = self.params.len() as u32;
         let doc = task::param_doc(self.loaded.sources.text(param.name.file), param.span);
         self.param_scopes[module].insert(name, id);

@@ -59,17 +59,21 @@ impl<'a> Checker<'a> {
         let mut others: Vec<Diagnostic> = Vec::new();
         let mut likely = None;
         let begin = self.references.all.len();
+
         // Start with the longest verb, because its error is the one to report.
         for words in (1..=leading.min(self.longest)).rev() {
             let name = self.words(&step.args[..words]);
             let Some(ids) = self.scopes[frame.module].get(&*name) else { continue };
             for id in ids.clone() {
+                // Try this task, and keep its references and errors apart from the earlier ones.
                 let references = self.references.all.len();
                 let known = self.found.len();
                 let arguments = self.arguments(frame, id, &step.args[words..], step.span);
                 let found = self.found.split_off(known);
+
                 match arguments {
                     Ok(args) => {
+                        // Forget the references of the attempts that have failed.
                         if readings.is_empty() {
                             self.references.all.drain(begin..references);
                         }
@@ -87,6 +91,7 @@ impl<'a> Checker<'a> {
                     }
                     Err(_) => {}
                 }
+
                 // If there is an error, editors show the step as the longest verb that matches.
                 if likely.is_some() || !readings.is_empty() {
                     self.references.all.truncate(references);
@@ -94,22 +99,23 @@ impl<'a> Checker<'a> {
                 likely = likely.or(Some((id, words)));
             }
         }
+
         if let [(first, _), (second, _), ..] = readings.as_slice() {
-            let name = |id: u32| {
-                let task = &self.tasks[id as usize];
-                format!("`{}` of `{}`", task.name, task.module)
-            };
-            return Err(Problem::Ambiguous { first: &name(*first), second: &name(*second) }.at(step.span));
+            let first = &name_with_module(&self.tasks[*first as usize]);
+            let second = &name_with_module(&self.tasks[*second as usize]);
+            return Err(Problem::Ambiguous { first, second }.at(step.span));
         }
-        let Some((id, args)) = readings.pop() else {
-            if let Some((id, words)) = likely {
-                self.add_call(id, step, words);
-            }
-            self.found.append(&mut others);
-            self.note_missing_modules(frame, &self.words(&step.args[..leading]));
-            return Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)));
-        };
-        Ok((id, args))
+        if let Some(reading) = readings.pop() {
+            return Ok(reading);
+        }
+
+        // No task fits.
+        if let Some((id, words)) = likely {
+            self.add_call(id, step, words);
+        }
+        self.found.append(&mut others);
+        self.note_missing_modules(frame, &self.words(&step.args[..leading]));
+        Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)))
     }
 
     /// Records the verb of a step and the parameters that it names.
@@ -166,24 +172,26 @@ impl<'a> Checker<'a> {
         let count = self.tasks[id as usize].params.len();
         let takes = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
         let mut given: Vec<Option<Expr>> = vec![None; count];
-        let mut plain = 0;
-        let mut named = false;
-        let mut args = args.iter().peekable();
         let mut tried = vec![false; count];
         let mut misplaced = false;
         let mut wrong: Vec<Diagnostic> = Vec::new();
+
+        let mut next_position = 0;
+        let mut is_after_named = false;
+        let mut args = args.iter().peekable();
         while let Some(arg) = args.next() {
             let next = args.peek().copied();
+            // Find the parameter by the position or the name of the argument.
             let (at, values) = match arg {
                 Arg::Plain(values) => {
                     let span = values[0].span;
-                    if named {
+                    if is_after_named {
                         let problem = || self.misplaced(frame, Problem::PositionalAfterNamed.at(span));
                         wrong.push(self.without_equals(id, arg, next).unwrap_or_else(problem));
                         misplaced = true;
                         break;
                     }
-                    if plain >= takes {
+                    if next_position >= takes {
                         // After another error, this argument may be a part of it.
                         if wrong.is_empty() {
                             let problem = || self.misplaced(frame, self.too_many(id, &given, takes, span));
@@ -192,11 +200,11 @@ impl<'a> Checker<'a> {
                         misplaced = true;
                         break;
                     }
-                    plain += 1;
-                    (plain - 1, values)
+                    next_position += 1;
+                    (next_position - 1, values)
                 }
                 Arg::Named(name, values) => {
-                    named = true;
+                    is_after_named = true;
                     let text = self.text(*name);
                     let Some(at) = self.tasks[id as usize].slot_of(text) else {
                         wrong.push(self.unknown_task_argument(text, *name, &self.tasks[id as usize]));
@@ -210,12 +218,14 @@ impl<'a> Checker<'a> {
                     if let Some(problem) = self.separate_unit(values, next) {
                         wrong.push(problem);
                         tried[at] = true;
+                        // The next argument is the unit of this one.
                         args.next();
                         continue;
                     }
                     (at, values)
                 }
             };
+
             tried[at] = true;
             let ty = self.tasks[id as usize].params[at].ty.clone();
             match self.joined(frame, values, &ty) {
@@ -362,4 +372,9 @@ fn default_argument(frame: &Frame<'_>, task: &Task, param: &TaskParam, step: Spa
         node.ty = param.ty.clone();
     }
     Ok(node)
+}
+
+/// Names a task so that it differs from a task with the same name in another module.
+fn name_with_module(task: &Task) -> String {
+    format!("`{}` of `{}`", task.name, task.module)
 }

@@ -28,6 +28,8 @@ impl<'a> Checker<'a> {
             self.broken_names.insert(text);
             return None;
         };
+
+        // The body of the task determines the type of the result.
         if !self.body(step.task.0 as usize) {
             // The task calls itself, which is reported separately.
             self.broken_names.insert(text);
@@ -39,12 +41,14 @@ impl<'a> Checker<'a> {
             self.broken_names.insert(text);
             return Some(around.around_step(step));
         };
+
         if is_taken(text) {
             self.report(Problem::ReservedName(text), name);
         }
         if frame.locals.named(text).any(|(_, slot)| frame.results.contains(slot)) {
             self.duplicate("result", name);
         }
+
         let slot = frame.slots;
         frame.slots += 1;
         frame.results.insert(slot);

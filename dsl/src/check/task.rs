@@ -33,7 +33,9 @@ impl<'a> Checker<'a> {
         let module = &self.loaded.modules[m];
         let mut ids = Vec::new();
         let is_based = self.loaded.chain.contains(&m) && module.ast.bases().next().is_some();
+
         for item in &module.ast.items {
+            // An item that is allowed here continues the loop. The others are reported below.
             let (what, span) = match item {
                 ast::Item::Task(task) => {
                     ids.push(self.declare_task(m, task));
@@ -63,6 +65,7 @@ impl<'a> Checker<'a> {
                 ast::Item::Stage { name, .. } => ("stage", *name),
                 ast::Item::On { event, .. } => ("on failure", *event),
             };
+
             match (is_based, what) {
                 (true, "playbook") => self.report(Problem::TwoPlaybooks, span),
                 (true, _) => self.report(Problem::NotInABasedPlaybook(what), span),
@@ -79,22 +82,27 @@ impl<'a> Checker<'a> {
             std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
         visible.sort_unstable();
         visible.dedup();
+
+        let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
         let mut scope = Verbs::default();
         for id in visible.into_iter().flat_map(|v| own[v].iter()) {
             let same = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
-            let module = |t: u32| self.declarations[t as usize].0;
-            if module(*id) == m && same.iter().any(|t| module(*t) == m) {
+            if is_own(id) && same.iter().any(is_own) {
                 let Task { name, span, .. } = &self.tasks[*id as usize];
                 self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
             } else {
                 same.push(*id);
             }
         }
+
         // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
-        let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
-        for same in scope.values_mut().filter(|same| same.iter().any(is_own)) {
-            same.retain(is_own);
+        for same in scope.values_mut() {
+            if same.iter().any(is_own) {
+                same.retain(is_own);
+            }
         }
+
+        // A module that no `use` names only adds the verbs that are still missing.
         for id in self.loaded.implied.iter().flat_map(|implied| &own[*implied]) {
             scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
         }
@@ -107,38 +115,12 @@ impl<'a> Checker<'a> {
         if RESERVED.contains(&first) {
             self.report(Problem::KeywordAsVerb(first), task.words[0]);
         }
-        let mut params: Vec<TaskParam> = Vec::new();
-        for (param, positional) in &task.params {
-            let name = self.text(param.name).to_string();
-            if params.iter().any(|p| p.name == name) {
-                self.duplicate("parameter", param.name);
-                continue;
-            }
-            let Some(ty) = self.ty(&param.ty) else {
-                self.broken_names.insert(self.text(param.name));
-                self.broken_tasks.insert(self.tasks.len() as u32);
-                continue;
-            };
-            let default = match &param.default {
-                Some(default) => {
-                    // `here` is resolved at the call only if it is the whole default value.
-                    let here =
-                        matches!(default.kind, ast::ExprKind::Word) && self.text(default.span) == "here";
-                    let here = if here { Here::Task } else { Here::Nowhere };
-                    let frame = Frame { module, here, task: Some(HEADER), ..Frame::default() };
-                    let expr = self.expr(&frame, default, Some(&ty));
-                    if expr.is_err() {
-                        self.broken_tasks.insert(self.tasks.len() as u32);
-                    }
-                    self.keep(expr)
-                }
-                None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
-                None => None,
-            };
-            params.push(TaskParam { name, ty, positional: *positional, default });
-        }
+
+        let id = self.tasks.len() as u32;
+        let params = self.task_params(module, id, task);
+
         self.longest = self.longest.max(task.words.len());
-        self.references.add(task.name(), Meaning::Verb(self.tasks.len() as u32));
+        self.references.add(task.name(), Meaning::Verb(id));
         self.declarations.push((module, task));
         self.tasks.push(Task {
             name,
@@ -149,7 +131,43 @@ impl<'a> Checker<'a> {
             body: TaskBody::Native,
             span: task.name(),
         });
-        self.tasks.len() as u32 - 1
+        id
+    }
+
+    /// Checks the parameters of the task that will get `id`. If a type or a default is wrong, the task is marked as broken.
+    fn task_params(&mut self, module: usize, id: u32, task: &'a ast::Task) -> Vec<TaskParam> {
+        let mut params: Vec<TaskParam> = Vec::new();
+        for (param, positional) in &task.params {
+            let name = self.text(param.name).to_string();
+            if params.iter().any(|p| p.name == name) {
+                self.duplicate("parameter", param.name);
+                continue;
+            }
+            let Some(ty) = self.ty(&param.ty) else {
+                self.broken_names.insert(self.text(param.name));
+                self.broken_tasks.insert(id);
+                continue;
+            };
+
+            let default = match &param.default {
+                Some(default) => {
+                    // `here` is resolved at the call only if it is the whole default value.
+                    let is_here =
+                        matches!(default.kind, ast::ExprKind::Word) && self.text(default.span) == "here";
+                    let here = if is_here { Here::Task } else { Here::Nowhere };
+                    let frame = Frame { module, here, task: Some(HEADER), ..Frame::default() };
+                    let expr = self.expr(&frame, default, Some(&ty));
+                    if expr.is_err() {
+                        self.broken_tasks.insert(id);
+                    }
+                    self.keep(expr)
+                }
+                None if matches!(ty, Type::Optional(_)) => Some(none(&ty, param.span)),
+                None => None,
+            };
+            params.push(TaskParam { name, ty, positional: *positional, default });
+        }
+        params
     }
 
     /// Checks the headers and bodies of all tasks.
@@ -178,9 +196,11 @@ impl<'a> Checker<'a> {
             Progress::Started => return false,
             Progress::Done => return true,
         }
+
         // The body of a caller may be only half checked. Keep its slots, and restore them at the end.
         let slots = std::mem::take(&mut self.references.slots);
         self.declare_params(id);
+
         let ast::Task { body, clauses, .. } = self.declarations[id].1;
         if !clauses.is_empty() || matches!(body, ast::TaskBody::Native) {
             self.tasks[id].header = self.header(id, clauses);
@@ -199,6 +219,7 @@ impl<'a> Checker<'a> {
                 self.tasks[id].body = TaskBody::Steps { policy, body, gives, slots: frame.slots };
             }
         }
+
         self.references.slots = slots;
         self.progress[id] = Progress::Done;
         true
@@ -277,15 +298,17 @@ impl<'a> Checker<'a> {
                 ("disrupts", Some("node")) => Some(Effect::DisruptsNode),
                 _ => None,
             };
+
             let span = of.map_or(*word, |of| word.to(of));
-            match read {
-                None => self.report(Problem::UnknownEffect, span),
-                Some(_) if effect.is_some() => self.duplicate("effect", span),
-                Some(_) => {}
+            if read.is_none() {
+                self.report(Problem::UnknownEffect, span);
+            } else if effect.is_some() {
+                self.duplicate("effect", span);
             }
             // An invalid effect was already reported, so do not report a missing one.
-            effect = effect.or(read).or(Some(Effect::Reads));
+            effect.get_or_insert(read.unwrap_or(Effect::Reads));
         }
+
         if effect.is_none() {
             self.found.push(Problem::NoEffect(&self.tasks[id].name).at(self.tasks[id].span));
         }
@@ -320,6 +343,7 @@ impl<'a> Checker<'a> {
         let mut header = self.tasks[id].header.clone();
         let mut frame = Frame { task: Some(HEADER), ..self.frame(id) };
         let mut policies = Vec::new();
+
         for clause in clauses {
             match clause {
                 ast::Clause::Effect(..) | ast::Clause::Gives(..) | ast::Clause::Detail(..) => {}
@@ -348,11 +372,14 @@ impl<'a> Checker<'a> {
                         }
                     };
                     let when = when.as_ref().and_then(|w| self.condition(&frame, w));
-                    header.undo.extend(class.map(|c| (c, when)));
+                    if let Some(class) = class {
+                        header.undo.push((class, when));
+                    }
                 }
                 ast::Clause::Policy(policy) => policies.push(policy),
             }
         }
+
         (header.policy, _) = self.policies(&mut frame, &policies);
         header
     }

@@ -32,13 +32,14 @@ impl<'a> Checker<'a> {
         if text.starts_with("\"\"\"") {
             return;
         }
+
         let mut pieces = text.split("{{");
         let mut before = pieces.next().unwrap_or_default();
         let mut start = before.len();
         for piece in pieces {
             // The syntax of CI systems is `\${{ name }}`.
             let is_escaped = before.ends_with('$');
-            if let Some((inner, _)) = piece.split_once("}}").filter(|_| !is_escaped) {
+            if !is_escaped && let Some((inner, _)) = piece.split_once("}}") {
                 let name = inner.trim();
                 let place = string.range(start..start + inner.len() + 4);
                 let variable = self.variable(frame, name, place);

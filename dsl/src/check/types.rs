@@ -18,9 +18,11 @@ impl Checker<'_> {
                 let mut fields: Vec<(String, Type)> = Vec::with_capacity(written.len());
                 for (name, ty) in written {
                     let ty = self.ty(ty)?;
-                    match fields.iter().any(|(known, _)| known == self.text(*name)) {
-                        true => self.duplicate("field", *name),
-                        false => fields.push((self.text(*name).to_string(), ty)),
+                    let text = self.text(*name);
+                    if fields.iter().any(|(known, _)| known == text) {
+                        self.duplicate("field", *name);
+                    } else {
+                        fields.push((text.to_string(), ty));
                     }
                 }
                 Type::Record(fields)
@@ -32,14 +34,17 @@ impl Checker<'_> {
             ast::TypeKind::Words(words) => {
                 let mut members: Vec<String> = Vec::with_capacity(words.len());
                 for word in words {
-                    match members.iter().any(|known| known == self.text(*word)) {
-                        true => self.duplicate("word", *word),
-                        false => members.push(self.text(*word).to_string()),
+                    let text = self.text(*word);
+                    if members.iter().any(|known| known == text) {
+                        self.duplicate("word", *word);
+                    } else {
+                        members.push(text.to_string());
                     }
                 }
                 Type::Word(members)
             }
         };
+
         Some(if written.optional { Type::Optional(Box::new(ty)) } else { ty })
     }
 }

@@ -21,12 +21,19 @@ impl<'a> Checker<'a> {
                 Problem::NotAMember { word: name, members: &members.join(" | "), choices: &choices };
             return problem.at(span).suggest(name, members.iter().map(String::as_str));
         }
+
+        // The name can have a meaning, but not at this place.
         if self.broken_names.contains(name) {
             return Problem::Consequence.at(span);
         }
         if let Some(why) = self.result_elsewhere(name, span) {
             return Problem::ResultOutOfScope { name, why }.at(span);
         }
+        if let Some(hint) = self.meaning_elsewhere(frame, name) {
+            return Problem::UnknownName { name, hint: &hint }.at(span);
+        }
+
+        // Otherwise it can be a mistyped form of a name in scope.
         let mut known: Vec<&str> = frame.locals.iter().map(|(name, _)| *name).collect();
         let params = self.params.iter().map(|param| param.name.as_str());
         known.extend(params.filter(|name| self.param_id(frame, name).is_some()));
@@ -34,9 +41,7 @@ impl<'a> Checker<'a> {
         if frame.it {
             known.extend(fact_names().map(|fact| -> &str { fact }));
         }
-        if let Some(hint) = self.meaning_elsewhere(frame, name) {
-            return Problem::UnknownName { name, hint: &hint }.at(span);
-        }
+
         let hint = match want {
             Some(Type::Text | Type::Path) => format!("write strings in quotes: `\"{name}\"`"),
             _ if frame.it => format!("write strings in quotes: `\"{name}\"`"),

@@ -60,11 +60,14 @@ impl<'a> Checker<'a> {
         let verbs: Vec<&str> =
             if is_compared { scope.keys().map(String::as_str).collect() } else { Vec::new() };
         let near = nearest_verb(typed, &verbs);
+
         // Find the wrong word: the first one with which no verb continues.
         let good = (1..=typed.len()).take_while(|n| !continuing(&typed[..*n], &verbs).is_empty()).count();
         let words = near.map_or((good + 1).min(typed.len()), |near| width(typed, near));
         let span = spans[good.min(words - 1)].to(spans[words - 1]);
         let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
+
+        // The line can be a command of a program, or the consequence of another error.
         if good == 0
             && let Some(problem) = command_of_program(scope, typed)
         {
@@ -73,6 +76,8 @@ impl<'a> Checker<'a> {
         if self.broken_names.contains(typed[0]) || (near.is_none() && self.lacks_module(frame)) {
             return Problem::Consequence.at(span);
         }
+
+        // The words can also be a synonym, or a verb of a shipped module.
         let is_meant =
             |(name, verb): &(&str, &str)| begins_with(&typed.join(" "), name) && scope.contains_key(*verb);
         let near = near.or_else(|| synonyms::VERBS.pairs().find(is_meant).map(|(_, verb)| verb));
@@ -80,6 +85,7 @@ impl<'a> Checker<'a> {
             let words = width(typed, verb);
             return unknown(words, spans[0].to(spans[words - 1])).did_you_mean(verb);
         }
+
         // The start of several verbs does not say which one is meant.
         let longer = continuing(&typed[..good], &verbs);
         let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !longer.contains(near));
@@ -92,13 +98,14 @@ impl<'a> Checker<'a> {
         {
             return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
+
         // It can also be a line of a block or of a test, such as `timeout 5m`.
         let lines = POLICIES.names().chain(TEST_LINES.names());
         let problem = unknown(words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
-        match is_compared.then(|| certain_verb(scope, typed)).flatten() {
-            Some((verb, words)) => problem.fix(spans[0].to(spans[words - 1]), verb),
-            None => problem,
+        if is_compared && let Some((verb, words)) = certain_verb(scope, typed) {
+            return problem.fix(spans[0].to(spans[words - 1]), verb);
         }
+        problem
     }
 
     /// Returns whether a verb can be in a module that could not be loaded or parsed.

@@ -15,14 +15,10 @@ impl Checker<'_> {
                 self.found.push(Problem::UnusedParam(&param.name).at(param.span));
             }
         }
-        let mut next: Vec<usize> = (0..self.tasks.len()).filter(|t| self.used_tasks[*t]).collect();
-        while let Some(task) = next.pop() {
-            for (called, _) in &self.calls[task] {
-                if !std::mem::replace(&mut self.used_tasks[*called as usize], true) {
-                    next.push(*called as usize);
-                }
-            }
-        }
+
+        self.mark_called_tasks();
+
+        // A module is used if it changes its user, or if one of its settings or tasks is used.
         let mut used_modules: Vec<bool> =
             self.loaded.modules.iter().map(|m| m.ast.changes_its_user()).collect();
         for id in &self.used_params {
@@ -35,10 +31,25 @@ impl Checker<'_> {
                 self.found.push(Problem::UnusedTask(&self.tasks[i].name).at(declaration.name()));
             }
         }
+
         for (module, span) in self.root().used() {
             if !used_modules[module] && module != 0 {
                 let deletion = deletion::module(&self.loaded.sources, &self.root().ast, span);
                 self.found.push(Problem::UnusedModule(self.text(span)).at(span).delete(deletion));
+            }
+        }
+    }
+
+    /// Marks each task as used that a used task calls, directly or through other tasks.
+    fn mark_called_tasks(&mut self) {
+        let mut pending: Vec<usize> = (0..self.tasks.len()).filter(|task| self.used_tasks[*task]).collect();
+        while let Some(task) = pending.pop() {
+            for (called, _) in &self.calls[task] {
+                let called = *called as usize;
+                if !self.used_tasks[called] {
+                    self.used_tasks[called] = true;
+                    pending.push(called);
+                }
             }
         }
     }
