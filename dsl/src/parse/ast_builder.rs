@@ -321,7 +321,9 @@ impl<'t> Builder<'t> {
         let name = self.next_span(&mut inner);
         let over = self.expr(next(&mut inner));
         let block = inner.next_back().expect("the grammar ends `each` with a block");
+        // The span of a loop is its head, without the block.
         let end = inner.clone().next_back().map_or(over.span, |last| self.span_of(&last)).end;
+
         let mut order = Vec::new();
         let mut asks = None;
         let mut options = Vec::new();
@@ -333,12 +335,14 @@ impl<'t> Builder<'t> {
             for key in pair.into_inner() {
                 if key.as_rule() == Rule::order_key {
                     let mut parts = key.into_inner();
-                    order.push((self.next_span(&mut parts), parts.next().is_some()));
+                    let fact = self.next_span(&mut parts);
+                    order.push((fact, parts.next().is_some()));
                 } else if key.as_rule() == Rule::asked {
                     asks = Some(Step { span: self.span_of(&key), ..self.step(key) });
                 }
             }
         }
+
         Each { name, over, order, asks, options, block: self.block(block), span: Span { end, ..whole } }
     }
 
@@ -375,6 +379,7 @@ impl<'t> Builder<'t> {
         let mut block = None;
         let mut joined = false;
         let mut facts = 0;
+
         for pair in inner {
             let place = self.span_of(&pair);
             match pair.as_rule() {
@@ -392,6 +397,7 @@ impl<'t> Builder<'t> {
                     let (name, values) = self.named(pair);
                     args.push(Arg::Named(name, values));
                 }
+                // A fact belongs to the value before it.
                 Rule::fact => {
                     facts += 1;
                     if facts <= MAX_PARTS
@@ -432,11 +438,14 @@ impl<'t> Builder<'t> {
         if inner.len() == 1 {
             return self.atom(next(&mut inner));
         }
+
+        // The limit counts the parts of the enclosing expressions too.
         let around = self.parts;
         if around + inner.len() > MAX_PARTS {
             return Expr { kind: ExprKind::Endless, span: place };
         }
         self.parts += inner.len();
+
         // The closures cannot all borrow this builder.
         let light = Builder::new(self.file, self.source, self.offset);
         let expr = PRECEDENCE
@@ -508,9 +517,12 @@ impl<'t> Builder<'t> {
         if special(0).is_none() {
             return ExprKind::Text(body.to_string());
         }
+
         let base = span.start as usize + 1 - self.offset;
         // Where the last template ends. This is searched once, and not for each `${{`.
         let last_end = LazyCell::new(|| body.rfind("}}"));
+
+        // `text` collects the plain text since `text_start`. Each `${ }` moves it to `parts`.
         let mut parts = Vec::new();
         let mut text = String::new();
         let mut text_start = 0;
@@ -525,10 +537,7 @@ impl<'t> Builder<'t> {
                 && *last_end > Some(i)
                 && let Some((name, width)) = template(&body[i..])
             {
-                let place = self.span(base + i, base + i + width);
-                let instead = format!("write `${{{name}}}`");
-                let problem = Problem::foreign(NO_TEMPLATES, instead).at(place);
-                self.found.push(problem.fix(place, format!("${{{name}}}")));
+                self.report_template(name, self.span(base + i, base + i + width));
                 i += width;
                 text_start = i;
             } else if body[i..].starts_with("${") {
@@ -543,11 +552,13 @@ impl<'t> Builder<'t> {
                 i += written.len();
                 text_start = i;
             } else {
+                // Copy all up to the next special character at once.
                 let end = special(i + width).map_or(body.len(), |length| i + width + length);
                 text.push_str(&body[i..end]);
                 i = end;
             }
         }
+
         if parts.is_empty() {
             return ExprKind::Text(text);
         }
@@ -556,6 +567,13 @@ impl<'t> Builder<'t> {
             parts.push(Expr { kind: ExprKind::Text(text), span: part });
         }
         ExprKind::Interpolated(parts)
+    }
+
+    /// Reports `${{ name }}`, which is the syntax of CI systems.
+    fn report_template(&mut self, name: &str, place: Span) {
+        let instead = format!("write `${{{name}}}`");
+        let problem = Problem::foreign(NO_TEMPLATES, instead).at(place);
+        self.found.push(problem.fix(place, format!("${{{name}}}")));
     }
 
     /// Returns the character that an escape means, or reports an unknown escape. Its backslash is at `at`.
@@ -579,6 +597,7 @@ impl<'t> Builder<'t> {
             let span = Span { start: place.start + 2, end: place.end - 1, ..place };
             return Some(Expr { kind: ExprKind::Word, span });
         }
+
         let inner = closed.unwrap_or(&written[2..]);
         if part_starts(self.file, inner).is_err() {
             self.found.push(Problem::TooDeep.at(place));
@@ -590,25 +609,24 @@ impl<'t> Builder<'t> {
             self.found.push(Problem::foreign("kup has no `#` in `${ }`", instead).at(place));
             return None;
         }
+
         let start = place.start as usize + 2;
-        let parsed = Grammar::parse(Rule::single_expr, inner);
-        let error = parsed.as_ref().err();
-        let foreign = error.and_then(|error| in_interpolation(inner, syntax_error::position(error)));
-        match (closed, parsed) {
+        let foreign = match (closed, Grammar::parse(Rule::single_expr, inner)) {
             (Some(_), Ok(mut pairs)) => {
                 let offset = std::mem::replace(&mut self.offset, start);
                 let expr = self.expr(next(&mut next(&mut pairs).into_inner()));
                 self.offset = offset;
-                Some(expr)
+                return Some(expr);
             }
-            (closed, _) => {
-                self.found.push(match foreign.filter(|_| closed.is_some()) {
-                    Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
-                    None => Problem::InvalidInterpolation(written).at(place),
-                });
-                None
-            }
-        }
+            (Some(_), Err(error)) => in_interpolation(inner, syntax_error::position(&error)),
+            (None, _) => None,
+        };
+
+        self.found.push(match foreign {
+            Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
+            None => Problem::InvalidInterpolation(written).at(place),
+        });
+        None
     }
 }
 

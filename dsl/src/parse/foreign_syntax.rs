@@ -154,6 +154,8 @@ impl<'t> Place<'t> {
             let end = rest.lines().next().map_or(1, |l| l.trim_end().len());
             return Some(ForeignSyntax { problem: Problem::UnclosedString, at: at..at + end, fix: None });
         }
+
+        // A correct string can stand at a place that takes none.
         if let Some(title) = rest.strip_prefix('"') {
             return match (first_word(self.text), self.last) {
                 ("stage", "stage") => {
@@ -168,6 +170,8 @@ impl<'t> Place<'t> {
                 _ => None,
             };
         }
+
+        // Single quotes can be replaced if the text means the same in double quotes.
         let line = rest.strip_prefix('\'')?.lines().next().unwrap_or_default();
         let (text, is_closed) = line.split_once('\'').map_or(("", false), |(text, _)| (text, true));
         let is_certain = is_closed && !text.contains(['"', '\\', '$']);
@@ -214,6 +218,8 @@ impl<'t> Place<'t> {
         if rest.starts_with('\u{a0}') {
             return Some(self.report("this is a non-breaking space", "write a plain space", 2).fix(" "));
         }
+
+        // The operators of C.
         let operators = [("&&", "and", "`&&` is not an operator"), ("||", "or", "`||` is not an operator")];
         if let Some((_, word, what)) = operators.into_iter().find(|(sign, ..)| rest.starts_with(sign)) {
             let found = self.report(what, format!("write `{word}`"), 2);
@@ -223,6 +229,8 @@ impl<'t> Place<'t> {
             let found = self.report("`!` is not an operator", "write `not`", 1);
             return Some(found.fix_at(at..self.after_blanks(at + 1), "not "));
         }
+
+        // The signs of a shell.
         if let Some(name) = rest.strip_prefix('$') {
             let is_certain = name.starts_with(|c: char| c.is_ascii_alphabetic());
             return Some(self.report("a name has no `$`", USE_NAME, 1).fix_if(is_certain, at..at + 1, ""));
@@ -233,11 +241,19 @@ impl<'t> Place<'t> {
             let found = self.report("a step ends with its line", "write the next step on the next line", 1);
             return Some(found.fix_if(is_certain, at..at + 1, ""));
         }
+        self.command_flag()
+    }
+
+    /// Recognizes a flag such as `--force`.
+    fn command_flag(&self) -> Option<ForeignSyntax> {
+        let rest = self.rest;
         let is_flag = rest.starts_with("--")
             || (rest.starts_with('-') && rest[1..].starts_with(|c: char| c.is_ascii_alphabetic()));
         if !is_flag {
             return None;
         }
+
+        // If the step is the command of a program, this is the mistake to report.
         let start = match self.text.find('=') {
             Some(equals) if first_word(self.text) == "let" => self.after_blanks(equals + 1),
             Some(_) | None => 0,
@@ -246,6 +262,7 @@ impl<'t> Place<'t> {
         if let Some(problem) = program(step) {
             return Some(ForeignSyntax { problem, at: start..start + first_word(step).len(), fix: None });
         }
+
         let end = rest.find(char::is_whitespace).unwrap_or(rest.len());
         Some(self.report("a step has no flags", "write `name=value`; `kup doc VERB` shows the names", end))
     }
@@ -257,12 +274,15 @@ impl<'t> Place<'t> {
         if first_word(self.text) == "let" && !before.contains('=') {
             return None;
         }
+
         let sign = SIGNS.into_iter().find(|sign| rest.starts_with(sign));
         let Some(sign) = sign else {
             return self.space_after_equals();
         };
         let start = self.after_blanks(at + sign.len());
         let value = value_at(&self.text[start..]);
+
+        // Records, conditions and parameters have their own signs.
         if sign != ":" && in_record(before) {
             let instead = format!("write `{last}: {value}`");
             return Some(self.report("a field needs a colon", instead, sign.len()).fix(":"));
@@ -277,8 +297,13 @@ impl<'t> Place<'t> {
         }
         if first_word(self.text) == "param" {
             let instead = format!("write `param {last}: TYPE = {value}`");
-            return (sign != ":").then(|| self.report("a parameter needs a type", instead, sign.len()));
+            if sign == ":" {
+                return None;
+            }
+            return Some(self.report("a parameter needs a type", instead, sign.len()));
         }
+
+        // What remains is an argument of a step.
         let named = before[..before.len() - last.len()].trim_end();
         if sign == "=" && named.ends_with(',') && named.contains('=') {
             let comma = named.len() - 1;
@@ -287,6 +312,7 @@ impl<'t> Place<'t> {
             let found = ForeignSyntax::new(what, instead, comma..comma + 1);
             return Some(found.fix_at(comma..before.len() - last.len(), " "));
         }
+
         // If there is no text before the word, the word is the verb.
         let is_verb = before.trim_start() == last;
         if sign == ":" {
@@ -384,6 +410,7 @@ impl<'t> Place<'t> {
         let end = self.at + word.len();
         let remove = |found: ForeignSyntax| Some(found.fix_at(self.at..self.after_blanks(end), ""));
         let is_count = !self.last.is_empty() && self.last.bytes().all(|b| b.is_ascii_digit());
+
         match (word, first_word(self.text)) {
             ("then", "if") => remove(self.report("an `if` has no `then`", "write `if CONDITION { ... }`", 4)),
             ("do", "each") => {
@@ -400,15 +427,18 @@ impl<'t> Place<'t> {
             ("times", "retry") if is_count => {
                 remove(self.report("`retry` needs only a number", format!("write `retry {}`", self.last), 5))
             }
-            _ => {
-                let is_percent = self.rest.starts_with('%');
-                let (word, end) = if is_percent { ("percent", self.at + 1) } else { (word, end) };
-                let whole = format!("{}{}", self.last, synonyms::UNITS.translate(word).filter(|_| is_count)?);
-                let start = self.before.len() - self.last.len();
-                let instead = format!("write `{whole}`");
-                Some(ForeignSyntax::new(SEPARATE_UNIT, instead, start..end).fix(whole))
-            }
+            _ if is_count => self.unit_after_count(word),
+            _ => None,
         }
+    }
+
+    /// Recognizes a unit that is separated from its number, as in `5 minutes`. `word` follows the number.
+    fn unit_after_count(&self, word: &str) -> Option<ForeignSyntax> {
+        let (word, width) = if self.rest.starts_with('%') { ("percent", 1) } else { (word, word.len()) };
+        let whole = format!("{}{}", self.last, synonyms::UNITS.translate(word)?);
+        let start = self.before.len() - self.last.len();
+        let instead = format!("write `{whole}`");
+        Some(ForeignSyntax::new(SEPARATE_UNIT, instead, start..self.at + width).fix(whole))
     }
 }
 

@@ -66,6 +66,7 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
     let input = hide(text, &quotes);
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
     let parts: Vec<Range<usize>> = starts.iter().copied().zip(ends).map(|(start, end)| start..end).collect();
+
     let parse = |parts: &[Range<usize>]| {
         let parse_part = |at: &Range<usize>| part(file, &text[at.clone()], &input[at.clone()], at.start);
         parts.iter().map(|at| keep(parse_part(at))).collect::<Vec<T>>()
@@ -73,6 +74,7 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
     if parts.len() == 1 {
         return parse(&parts);
     }
+
     let threads = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         let mut shares = parts.chunks(parts.len().div_ceil(threads));
@@ -97,6 +99,7 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
     if text.contains('\0') {
         return Err(Problem::Binary.of_file());
     }
+
     // A `)` does not close a block, so braces are counted separately.
     let mut braces = 0usize;
     let mut others = 0usize;
@@ -113,7 +116,10 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
             _ => {
                 let open = if mark == b'}' { &mut braces } else { &mut others };
                 *open = open.saturating_sub(1);
-                if braces + others == 0 && at - starts[starts.len() - 1] > PART_SIZE {
+
+                // A part can end only between two items.
+                let part_size = at - starts[starts.len() - 1];
+                if braces + others == 0 && part_size > PART_SIZE {
                     starts.extend(next_item(text, at + 1));
                 }
             }

@@ -24,14 +24,18 @@ impl Builder<'_> {
             Rule::missing_close => self.missing_close(at, block.span),
             Rule::invalid_test => self.found.push(syntax_error::test(self.written(&pair), at)),
             Rule::test_of => {
-                lines.repeated.extend(lines.playbook.replace(self.next_span(&mut inner)).map(|_| at))
+                if lines.playbook.replace(self.next_span(&mut inner)).is_some() {
+                    lines.repeated.push(at);
+                }
             }
             Rule::test_on => {
                 let cluster = match next(&mut inner) {
                     shape if shape.as_rule() == Rule::shape => TestCluster::Shape(self.span_of(&shape)),
                     hosts => TestCluster::Hosts(hosts.into_inner().map(|p| self.atom(p)).collect()),
                 };
-                lines.repeated.extend(lines.cluster.replace(cluster).map(|_| at));
+                if lines.cluster.replace(cluster).is_some() {
+                    lines.repeated.push(at);
+                }
                 lines.seed = self.spans(inner, Rule::quantity).pop();
             }
             Rule::test_fault => lines.faults.extend(self.spans(inner, Rule::fault)),

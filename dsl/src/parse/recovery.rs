@@ -45,6 +45,7 @@ impl<'t> Builder<'t> {
             let Some(open) = opening(&text[start..], line_end - start).map(|open| start + open) else {
                 break;
             };
+
             // Without the text after the block, because the parser would search it for the end of a string.
             let written = &text[open..closing(&mut marks, open).unwrap_or(text.len())];
             let input = parser_input(written);
@@ -52,15 +53,18 @@ impl<'t> Builder<'t> {
             let Some(pair) = parsed.ok().and_then(|mut pairs| pairs.next()) else { break };
             let head = self.span(at + start, at + open);
             let end = open + pair.as_str().len();
-            let around = self.source;
+
+            // Build the block as if it were the whole source.
+            let outer_source = self.source;
             let offset = self.offset;
             let missing = self.missing;
             let known = self.found.len();
             self.source = written;
             self.offset = offset + at + open;
             blocks.push((head, self.block(pair)));
-            self.source = around;
+            self.source = outer_source;
             self.offset = offset;
+
             if !text[..end].ends_with('}') {
                 // The enclosing blocks miss the same `}` and report it.
                 let inner = self.found.split_off(known).into_iter().filter(|found| found.code != code::K0102);

@@ -49,6 +49,8 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
     if ITEMS.contains(&word) || starts_outer_item(text) {
         return explain(Rule::item, text, span);
     }
+
+    // The text does not begin with the keyword of an item.
     let line = text.lines().next().unwrap_or_default().trim_end();
     if let Some(foreign) = recognize(text, 0) {
         return foreign.diagnostic(span);
@@ -57,10 +59,13 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         return Problem::expected("an item such as `stage`", found(text, 0))
             .at(span.range(0..token(text, 0)));
     }
+
+    // Find the keyword that was probably meant.
     let problem = Problem::UnknownItem(word).at(span.range(0..word.len()));
     if let Some(item) = separated(word) {
         let is_certain = item == "on failure" && line[word.len()..].trim_start().starts_with('{');
-        return problem.did_you_mean(&item).replace(is_certain.then_some(item.as_str()));
+        let replacement = if is_certain { Some(item.as_str()) } else { None };
+        return problem.did_you_mean(&item).replace(replacement);
     }
     match (nearest(word, ITEMS), synonyms::ITEMS.translate(word)) {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
@@ -172,6 +177,8 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
         },
     };
     let at = at.min(text.len());
+
+    // A known mistake has a better message than the list of expected rules.
     if expected.contains(&Rule::a_open)
         && let Some(problem) = not_a_claim(text, at, span)
     {
@@ -180,16 +187,17 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     if let Some(foreign) = recognize(text, at) {
         return foreign.diagnostic(span);
     }
+
     // At the end of a line, report the position after the last token.
     let blank = is_line_end(text, at);
     let start = if blank { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
     let end = if blank { start } else { token(text, at) };
     let problem = Problem::expected(describe_rules(&expected), found(text, at));
     let problem = problem.at(span.range(start..end));
-    match follows_inner_quote(text, at) {
-        true => problem.hint("inside a string, write `\\\"` for a quote"),
-        false => problem,
+    if follows_inner_quote(text, at) {
+        return problem.hint("inside a string, write `\\\"` for a quote");
     }
+    problem
 }
 
 /// Returns whether a word is probably in a string that a quote has ended too early: `"say "word" again"`.
