@@ -10,13 +10,20 @@ pub fn apply_fixes<'d>(
     text: &str,
     found: &'d [Diagnostic],
 ) -> Option<(String, Vec<&'d Diagnostic>)> {
-    let patches = found.iter().filter_map(|d| Some((d.patch.as_ref()?, d)));
-    let mut patches: Vec<_> = patches.filter(|(patch, _)| patch.span.file == file).collect();
+    let mut patches = Vec::new();
+    for diagnostic in found {
+        if let Some(patch) = &diagnostic.patch
+            && patch.span.file == file
+        {
+            patches.push((patch, diagnostic));
+        }
+    }
     patches.sort_by_key(|(patch, _)| (patch.span.start, patch.span.end));
+
     let mut out = String::with_capacity(text.len() + 64);
     let mut done = Vec::new();
     let mut at = 0;
-    for (patch, d) in patches {
+    for (patch, diagnostic) in patches {
         let (start, end) = (patch.span.start as usize, patch.span.end as usize);
         // Two fixes at the same position can be alternatives for the same error. The next pass applies the
         // second one if it is still needed.
@@ -26,8 +33,12 @@ pub fn apply_fixes<'d>(
         out.push_str(&text[at..start]);
         out.push_str(&patch.with);
         at = end;
-        done.push(d);
+        done.push(diagnostic);
     }
     out.push_str(&text[at..]);
-    (!done.is_empty() && out != text).then_some((out, done))
+
+    if done.is_empty() || out == text {
+        return None;
+    }
+    Some((out, done))
 }

@@ -181,15 +181,19 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
         (Func::Nodes, _) => named_nodes(args, env),
         (Func::Contains, [whole, part]) => {
             let (whole, part) = (eval_ref(whole, env)?, eval_ref(part, env)?);
-            Ok(Value::Bool(
-                whole.as_text().zip(part.as_text()).is_some_and(|(whole, part)| whole.contains(part)),
-            ))
+            let texts = whole.as_text().zip(part.as_text());
+            Ok(Value::Bool(texts.is_some_and(|(whole, part)| whole.contains(part))))
         }
         (Func::ForNode, [line, node]) => {
-            let (text, node) = (eval_ref(line, env)?.to_string(), eval_ref(node, env)?.to_string());
-            let wrong = |why: String| Problem::OutOfRange(&format!("this command {why}")).at(line.span);
-            let filled = for_node(&text, &node, env.facts);
-            filled.map(Value::Text).map_err(|why| wrong(why).label("the command"))
+            let text = eval_ref(line, env)?.to_string();
+            let node = eval_ref(node, env)?.to_string();
+            match for_node(&text, &node, env.facts) {
+                Ok(filled) => Ok(Value::Text(filled)),
+                Err(why) => {
+                    let why = format!("this command {why}");
+                    Err(Problem::OutOfRange(&why).at(line.span).label("the command"))
+                }
+            }
         }
         (Func::Groups | Func::Contains | Func::ForNode, _) | (_, [] | [_, _, ..]) => {
             let problem = Problem::WrongArguments { func: func.entry().name, takes: func.entry().takes };
@@ -294,11 +298,13 @@ fn groups(nodes: Vec<String>, of: impl Fn(&str) -> Result<Value, Diagnostic>) ->
 }
 
 fn binary(op: Op, left: &Expr, right: &Expr, expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
+    // These two evaluate their right side only if they need it.
     match op {
         Op::And => return Ok(Value::Bool(truth(left, env)? && truth(right, env)?)),
         Op::Or => return Ok(Value::Bool(truth(left, env)? || truth(right, env)?)),
         Op::Eq | Op::Ne | Op::Lt | Op::Le | Op::Gt | Op::Ge | Op::In | Op::Add | Op::Sub => {}
     }
+
     let l = eval_ref(left, env)?;
     let r = eval_ref(right, env)?;
     let order = |wanted: fn(Ordering) -> bool| Value::Bool(compare(&l, &r).is_some_and(wanted));

@@ -16,11 +16,6 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
     let trimmed = text.trim();
     let wrong_type = || expected(text, ty, &plain(ty));
     let items = |list: &str| items(list).map_err(|why| format!("`{text}` {why}"));
-    let is_nested = |item: &Type| match item {
-        Type::Record(_) => true,
-        Type::List(_) => trimmed.starts_with("[["),
-        _ => false,
-    };
     let invalid =
         |why: &str| format!("`{text}` {why}; expected {}, for example `{}`", ty.describe(), plain(ty));
     let literal = || match quantity(trimmed) {
@@ -29,6 +24,7 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         Ok(_) => Err(wrong_type()),
         Err(why) => Err(invalid(&why)),
     };
+
     match ty {
         Type::Bool => trimmed.parse().map(Value::Bool).map_err(|_| wrong_type()),
         // Values files can contain negative numbers.
@@ -66,13 +62,22 @@ pub fn parse_value(text: &str, ty: &Type) -> Result<Value, String> {
         }
         // A file can have each node on its own line.
         Type::Nodes => items(&trimmed.replace('\n', ",")).map(Value::Nodes),
-        Type::List(of) if !is_nested(of) => {
+        Type::List(of) if !is_nested(of, trimmed) => {
             items(trimmed)?.iter().map(|t| parse_value(t, of)).collect::<Result<_, _>>().map(Value::List)
         }
         Type::Optional(_) if matches!(trimmed, "" | "none") => Ok(Value::None),
         Type::Optional(of) => parse_value(text, of),
         Type::List(_) | Type::Record(_) => parse_nested(text, ty),
         Type::Secret => Secret::parse(trimmed).map(Value::Secret),
+    }
+}
+
+/// Returns whether the items of a written list have parts of their own, so that commas do not separate them.
+fn is_nested(item: &Type, list: &str) -> bool {
+    match item {
+        Type::Record(_) => true,
+        Type::List(_) => list.starts_with("[["),
+        _ => false,
     }
 }
 
@@ -111,8 +116,10 @@ fn items(text: &str) -> Result<Vec<String>, &'static str> {
         Some(inner) => inner.strip_suffix(']').ok_or("has a `[` without its `]`")?,
         None => text,
     };
+
     let mut items = Vec::new();
     loop {
+        // An item ends with its closing quote, or else at the next comma.
         rest = rest.trim_start();
         let quote = rest.chars().next().filter(|c| matches!(c, '"' | '\''));
         let end = match quote {
@@ -121,11 +128,13 @@ fn items(text: &str) -> Result<Vec<String>, &'static str> {
         };
         let (item, tail) = rest.split_at(end);
         let tail = tail.trim_start();
+
         match quote {
             Some(_) => items.push(unquoted(item).ok_or("has quotes that cannot be read")?),
             None if item.trim().is_empty() => {}
             None => items.push(item.trim().to_string()),
         }
+
         match tail.strip_prefix(',') {
             Some(tail) => rest = tail,
             None if tail.is_empty() => return Ok(items),
@@ -194,16 +203,22 @@ fn fields<'g, T>(
             return Err(format!("duplicate field `{name}`"));
         }
     }
-    let field = |(name, ty): &(String, Type)| match (values.swap_remove(name), ty) {
-        (Some(value), _) => Ok((name.clone(), value)),
-        (None, Type::Optional(_)) => Ok((name.clone(), Value::None)),
-        (None, ty) => {
-            let example = ty.example();
-            let ty = ty.describe();
-            Err(format!("the field `{name}` is missing, {ty}; for example `{name}: {example}`"))
-        }
-    };
-    wanted.iter().map(field).collect::<Result<_, _>>().map(Value::Record)
+
+    // The record has its fields in the order of the type.
+    let mut record = IndexMap::new();
+    for (name, ty) in wanted {
+        let value = match (values.swap_remove(name), ty) {
+            (Some(value), _) => value,
+            (None, Type::Optional(_)) => Value::None,
+            (None, ty) => {
+                let example = ty.example();
+                let ty = ty.describe();
+                return Err(format!("the field `{name}` is missing, {ty}; for example `{name}: {example}`"));
+            }
+        };
+        record.insert(name.clone(), value);
+    }
+    Ok(Value::Record(record))
 }
 
 /// The rejected text could be the secret itself, so the message does not repeat it.

@@ -56,12 +56,14 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
     let mut found: Vec<Token<'_>> = Vec::with_capacity(part.len() / 5);
     let bytes = text.as_bytes();
     let mut at = part.start;
-    let mut breaks = 0u8;
-    let mut space = true;
-    let mut flush = true;
     if text[part.clone()].starts_with('\u{feff}') {
         at += '\u{feff}'.len_utf8();
     }
+
+    // These describe the white space before the next token.
+    let mut breaks = 0u8;
+    let mut space = true;
+    let mut flush = true;
     while at < part.end {
         match bytes[at] {
             b'\n' => {
@@ -83,6 +85,7 @@ pub(crate) fn tokens(text: &str, part: Range<usize>) -> Vec<Token<'_>> {
                     _ => written,
                 };
                 found.push(Token { kind, text, start: at, breaks, space, flush });
+
                 breaks = 0;
                 space = false;
                 flush = false;

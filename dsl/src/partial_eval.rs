@@ -13,6 +13,7 @@ pub fn simplify(expr: &Expr, env: &Env<'_>) -> Result<Expr, Diagnostic> {
         let kind = ExprKind::Literal(eval(expr, env)?);
         return Ok(Expr { kind, ty: expr.ty.clone(), span: expr.span });
     }
+
     let part = |expr: &Expr| simplify(expr, env).map(Box::new);
     let parts = |exprs: &[Expr]| exprs.iter().map(|expr| simplify(expr, env)).collect::<Result<Vec<_>, _>>();
     let kind = match &expr.kind {

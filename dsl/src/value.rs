@@ -435,6 +435,7 @@ impl FromStr for Version {
         let body = text.strip_prefix('v').unwrap_or(text);
         let cut = body.find(['-', '+']).unwrap_or(body.len());
         let (core, suffix) = body.split_at(cut);
+
         let mut parts = core.split('.').map(number);
         let (Some(Some(major)), Some(Some(minor)), Some(Some(patch)), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
@@ -445,6 +446,8 @@ impl FromStr for Version {
         if !suffix.chars().all(allowed) || suffix.len() == 1 || suffix.len() > 64 {
             return Err(fail());
         }
+
+        // The suffix belongs to a vendor, except for a leading pre-release such as `-rc.1`.
         let mut version = Version { major, minor, patch, pre: String::new(), vendor: suffix.to_string() };
         if let Some(rest) = suffix.strip_prefix('-') {
             let end = rest.find(['-', '+']).unwrap_or(rest.len());

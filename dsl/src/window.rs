@@ -58,6 +58,8 @@ impl Window {
             let start = (part.as_ptr() as usize).saturating_sub(text.as_ptr() as usize);
             WindowError { at: start..start + part.len(), why, hint: hint.to_string(), replacement: None }
         };
+
+        // The days end at the first digit, and the zone is the last word.
         let (days, rest) = text.split_at(text.find(|c: char| c.is_ascii_digit()).unwrap_or_default());
         let days = days.trim().trim_end_matches([',', ':']);
         let rest = rest.trim_end();
@@ -71,12 +73,14 @@ impl Window {
             }
             _ => return Err(wrong(text, "this is not a maintenance window".to_string(), FORM)),
         };
+
         let days = read_days(days).map_err(|part| {
             let hint = "days are `Mon` to `Sun`, `Sat,Sun`, `Mon-Fri` or `daily`";
             let near = certain(part, DAYS.into_iter().chain(["daily"]));
             let replacement = near.map(str::to_string);
             WindowError { replacement, ..wrong(part, format!("`{part}` is not a day"), hint) }
         })?;
+
         let (from, to) = read_hours(hours).ok_or_else(|| {
             let hint = "write hours and minutes of the 24-hour clock, for example `22:00-05:00`";
             wrong(hours, format!("`{hours}` is not a range of hours"), hint)
@@ -85,6 +89,7 @@ impl Window {
             let hint = "a whole day is `00:00-24:00`";
             return Err(wrong(hours, format!("`{hours}` is empty"), hint));
         }
+
         let zone = zone_of(zone).ok_or_else(|| {
             let near = similar_zone(zone);
             let hint = match near {

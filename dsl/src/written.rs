@@ -88,11 +88,13 @@ pub(crate) fn duration(text: &str) -> Result<u64, &'static str> {
             "M" => return Err("can mean minutes or months; write `m` for minutes"),
             name => unit(name).ok_or(UNKNOWN_UNIT)?,
         };
+
         if unit >= last_unit {
             return Err("must start with the largest unit");
         }
         last_unit = unit;
         total = total.checked_add(times(number, unit)?).filter(|sum| *sum <= LONGEST).ok_or("is too long")?;
+
         rest = tail.trim_start();
         if rest.is_empty() {
             return Ok(total);
