@@ -23,7 +23,10 @@ pub(crate) const IF_IT_EXISTS: &str = "?";
 /// Reads the options. There is either one reason for all findings or one for each.
 pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
     let reasons: Vec<&str> = why.iter().map(|why| why.trim()).collect();
-    reasons.iter().try_for_each(|why| check_reason(why))?;
+    for why in &reasons {
+        check_reason(why)?;
+    }
+
     let one_each = reasons.len() == accept.len();
     if !accept.is_empty() && !one_each && reasons.len() != 1 {
         let message = match reasons.len() {
@@ -33,6 +36,7 @@ pub fn read(accept: &[String], why: &[String]) -> Result<Vec<Accepted>> {
         let hint = "add `--why \"...\"`: once for all, or once for each `--accept`";
         return Err(Error::usage(message).hint(hint));
     }
+
     let kinds = crate::library::finding_kinds();
     let by = whoami();
     let mut all: Vec<Accepted> = Vec::new();
@@ -63,7 +67,11 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
         let names = names(kinds, wanted)?;
         return Ok(names.into_iter().map(|name| name + IF_IT_EXISTS).collect());
     }
-    let (kind, places) = wanted.split_once('@').map_or((wanted, None), |(kind, places)| (kind, Some(places)));
+
+    let (kind, places): (&str, Vec<&str>) = match wanted.split_once('@') {
+        Some((kind, places)) => (kind, places.split(',').collect()),
+        None => (wanted, Vec::new()),
+    };
     let Some(known) = kinds.iter().find(|known| known.name == kind) else {
         let error = Error::usage(format!("no check has a finding `{kind}`"));
         let near = near(kind, kinds.iter().map(|kind| kind.name.as_str()));
@@ -75,7 +83,8 @@ fn names(kinds: &[Kind], wanted: &str) -> Result<Vec<String>> {
     if !known.never.is_empty() {
         return Err(Error::usage(format!("`{kind}` cannot be accepted: {}", known.never)));
     }
-    let places: Vec<&str> = places.into_iter().flat_map(|places| places.split(',')).collect();
+
+    // The kind of the finding decides whether it needs a place.
     match (known.place, places.as_slice()) {
         (Place::Cluster | Place::Applications, []) => Ok(vec![kind.to_string()]),
         (Place::Cluster, _) => {

@@ -12,34 +12,41 @@ use super::own_commands::{Answer, OwnCommands};
 /// Returns a warning for each line of the playbook that runs such a command on nodes that are not drained. The certain ones come
 /// first.
 pub(crate) fn warnings(plan: &Plan, playbook_dir: &Path) -> Vec<String> {
-    let warning = |step: &Step| {
-        let lane = plan.lane_of(step.scope)?;
-        let each = plan.lanes(plan.each_of(lane)?)?;
-        let all = each.lanes.len();
-        let most = each.batches.iter().copied().max()?.min(all);
-        let node = step.node.as_deref().or(plan.node_of(lane)).unwrap_or_default();
-        if most < 2 || plan.ensures(&format!("drained({node})")) {
-            return None;
-        }
-        let answer = OwnCommands::of(step, playbook_dir).interrupt_a_service();
-        let danger = match answer {
-            Answer::No => return None,
-            Answer::Unknown => {
-                ", and kup does not know whether it interrupts a service. If it does, and they have its replicas"
-            }
-            Answer::Yes => ". If they have the replicas of one service",
-        };
-        let text = format!(
-            "`{}` runs on {most} of {all} nodes at the same time{danger}, it can be down: use `batch=1`, and `wait until` it \
-             works again",
-            step.text
-        );
-        Some((answer, text))
-    };
     let mut lines = HashSet::new();
-    let commands = plan.steps.iter().filter(|step| step.kind == Kind::Command && step.changes());
-    let mut found: Vec<(Answer, String)> =
-        commands.filter(|step| lines.insert(step.span)).filter_map(warning).collect();
+    let mut found: Vec<(Answer, String)> = Vec::new();
+    for step in &plan.steps {
+        if step.kind == Kind::Command && step.changes() && lines.insert(step.span) {
+            found.extend(warning(plan, step, playbook_dir));
+        }
+    }
+
     found.sort_by_key(|(answer, _)| *answer != Answer::Yes);
     found.into_iter().map(|(_, text)| text).collect()
+}
+
+/// Returns whether the command of a step interrupts a service, and the warning, if the step needs one.
+fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, String)> {
+    let lane = plan.lane_of(step.scope)?;
+    let each = plan.lanes(plan.each_of(lane)?)?;
+    let all = each.lanes.len();
+    let most = each.batches.iter().copied().max()?.min(all);
+    let node = step.node.as_deref().or(plan.node_of(lane)).unwrap_or_default();
+    if most < 2 || plan.ensures(&format!("drained({node})")) {
+        return None;
+    }
+
+    let answer = OwnCommands::of(step, playbook_dir).interrupt_a_service();
+    let danger = match answer {
+        Answer::No => return None,
+        Answer::Unknown => {
+            ", and kup does not know whether it interrupts a service. If it does, and they have its replicas"
+        }
+        Answer::Yes => ". If they have the replicas of one service",
+    };
+    let text = format!(
+        "`{}` runs on {most} of {all} nodes at the same time{danger}, it can be down: use `batch=1`, and `wait until` it \
+         works again",
+        step.text
+    );
+    Some((answer, text))
 }

@@ -51,12 +51,17 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
         {
             given.written = RawValue::Secret(Secret::File(file.clone()));
         }
-        // The name of an environment variable cannot contain a dash.
-        let variable = format!("{VARIABLE}{}", param.name.replace('-', "_"));
-        let is_stronger = |g: &GivenValue| matches!(g.origin, Origin::Set | Origin::SetFile(_));
-        if given.get(&param.name).is_some_and(is_stronger) {
+
+        // `--set` and `--set-file` override the environment.
+        if given
+            .get(&param.name)
+            .is_some_and(|value| matches!(value.origin, Origin::Set | Origin::SetFile(_)))
+        {
             continue;
         }
+
+        // The name of an environment variable cannot contain a dash.
+        let variable = format!("{VARIABLE}{}", param.name.replace('-', "_"));
         let text = match std::env::var(&variable) {
             Ok(text) => text,
             Err(std::env::VarError::NotPresent) => continue,
@@ -64,9 +69,11 @@ pub(crate) fn add_environment(program: &Program, given: &mut Given) -> Result<()
                 return Err(Error::usage(format!("${variable} is not text")).hint("it must be UTF-8"));
             }
         };
-        let written = match param.ty.is_secret() {
-            true => RawValue::Secret(Secret::Env(variable.clone())),
-            false => RawValue::Text(text),
+
+        let written = if param.ty.is_secret() {
+            RawValue::Secret(Secret::Env(variable.clone()))
+        } else {
+            RawValue::Text(text)
         };
         let origin = Origin::Environment(variable);
         given.insert(param.name.clone(), GivenValue { written, origin, folder: absolute(Path::new("."))? });

@@ -106,30 +106,39 @@ impl Timetable {
     pub(super) fn new(planned: &Planned, estimate: &Estimate, other_paces: &[Estimate]) -> Timetable {
         let plan = &planned.plan;
         let is_complete = estimate.has_upper_limit(plan);
-        let ends = || other_paces.iter().chain([estimate]).map(|one| one.end);
-        // A step that only looks at the cluster ends at once, unless it waits for pods, and the forecast has that wait.
-        let counts =
-            |step: &&Step| step.can_change() || step.kind == Kind::Query || planned.drains.cluster.is_none();
-        let unknown_steps = || estimate.unknown.iter().map(|id| plan.step(*id)).filter(counts);
-        let unknown: IndexSet<&str> = unknown_steps().map(|step| step.action.as_str()).collect();
-        let open: HashSet<ScopeId> = unknown_steps().filter_map(|step| plan.stage_of(step.scope)).collect();
-        let stages = nodes_of_stages(plan).into_iter().map(|(stage, nodes)| {
+        let ends = other_paces.iter().chain([estimate]).map(|one| one.end);
+        let range = if is_complete { ends.clone().min().zip(ends.max()) } else { None };
+
+        // Find the verbs whose duration is unknown, and their stages.
+        let mut unknown: IndexSet<&str> = IndexSet::new();
+        let mut uncertain_stages: HashSet<ScopeId> = HashSet::new();
+        for id in &estimate.unknown {
+            let step = plan.step(*id);
+            // A step that only looks at the cluster ends at once, unless it waits for pods, and the forecast has that wait.
+            if step.can_change() || step.kind == Kind::Query || planned.drains.cluster.is_none() {
+                unknown.insert(step.action.as_str());
+                uncertain_stages.extend(plan.stage_of(step.scope));
+            }
+        }
+
+        let mut stages = Vec::new();
+        for (stage, nodes) in nodes_of_stages(plan) {
             let (from, to) = estimate.scopes.get(&stage).copied().unwrap_or_default();
-            StageTime {
+            let time = to - from;
+            let is_known = !uncertain_stages.contains(&stage) || (is_complete && time >= 60_000);
+            stages.push(StageTime {
                 name: names::stage(plan, stage).unwrap_or_default().to_string(),
                 nodes: plan::names(&nodes.into_iter().collect::<Vec<&str>>()),
-                takes: Estimated {
-                    time: to - from,
-                    is_complete: !open.contains(&stage) || (is_complete && to - from >= 60_000),
-                },
-            }
-        });
+                takes: Estimated { time, is_complete: is_known },
+            });
+        }
+
         Timetable {
-            stages: stages.collect(),
+            stages,
             whole: Estimated { time: estimate.end, is_complete },
             unknown: unknown.into_iter().map(str::to_string).collect(),
             no_return: estimate.no_return,
-            range: ends().min().zip(ends().max()).filter(|_| is_complete),
+            range,
             work: estimate.work + estimate.for_pods,
             for_pods: estimate.for_pods,
             in_windows: InWindows::new(planned, estimate),

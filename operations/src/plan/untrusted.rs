@@ -29,6 +29,8 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
             return Some((why, param.span));
         }
     }
+
+    // Collect each value that can be a secret. On the way, look for `unless` in the steps.
     let mut values: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
     values.extend(
         program.attachments.iter().flat_map(|attachment| &attachment.settings).map(|(_, value)| value),
@@ -47,13 +49,11 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
         match stmt {
             Stmt::Step(step) => {
                 let params = &program.tasks[step.task.0 as usize].params;
-                // `unless="false"` only says that the step can run again.
-                let is_given = |arg: &Expr| match &arg.kind {
-                    ExprKind::Literal(Value::Text(line)) => line != "false",
-                    ExprKind::Literal(value) => *value != Value::None,
-                    _ => true,
-                };
-                if params.iter().zip(&step.args).any(|(param, arg)| param.name == "unless" && is_given(arg)) {
+                if params
+                    .iter()
+                    .zip(&step.args)
+                    .any(|(param, arg)| param.name == "unless" && can_be_command(arg))
+                {
                     return Some(("the plan would run the command in `unless`".to_string(), step.span));
                 }
                 values.extend(&step.args);
@@ -62,9 +62,20 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
             Stmt::If(_) | Stmt::When(_) | Stmt::Parallel(_) | Stmt::Sequence(_) => {}
         }
     }
-    let is_command = |part: &Expr| matches!(part.kind, ExprKind::Call(Func::Command, _));
-    let secret = values.into_iter().find(|value| value.any(&mut |part| is_command(part)))?;
+
+    let secret = values
+        .into_iter()
+        .find(|value| value.any(&mut |part| matches!(part.kind, ExprKind::Call(Func::Command, _))))?;
     Some(("the plan can run the command of this secret".to_string(), secret.span))
+}
+
+/// Returns whether the value of `unless` can be a command. `unless="false"` only says that the step can run again.
+fn can_be_command(unless: &Expr) -> bool {
+    match &unless.kind {
+        ExprKind::Literal(Value::Text(line)) => line != "false",
+        ExprKind::Literal(value) => *value != Value::None,
+        _ => true,
+    }
 }
 
 #[cfg(test)]

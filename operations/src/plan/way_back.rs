@@ -84,30 +84,33 @@ impl Afterwards<'_> {
         let no_return = times.as_ref().and_then(|times| times.no_return);
         let whole = times.as_ref().map_or("unknown".to_string(), |times| times.whole.text());
         let has_windows = times.as_ref().is_some_and(|times| times.in_windows.is_some());
+
         // A window of some workers comes after the point of no return.
         let mut before_end = plan.ids().take_while(|id| ends.first().is_none_or(|(end, _)| id <= end));
         let waits = has_windows && before_end.any(|id| plan.window_at(plan::Gate::Step(id)).is_some());
         let start = if waits { "after the window opens" } else { "after the start" };
         let at = no_return.map_or(String::new(), |at| format!(" ({} {start})", about(at)));
+
+        // `kup rollback` works until the point of no return.
+        let when = if ends.is_empty() {
+            "at any time".to_string()
+        } else {
+            format!("until {}{at}", until(plan, &ends))
+        };
+        let without_undo = plan.steps.iter().filter(|step| step.changes() && step.allows(Law::UndoOrSaySo));
+        let loses = match without_undo.count() {
+            0 => String::new(),
+            steps => format!("it does not undo {} with `allow no-undo`", count(steps, "step")),
+        };
         let mut phases = vec![Phase {
-            when: if ends.is_empty() {
-                "at any time".to_string()
-            } else {
-                format!("until {}{at}", until(plan, &ends))
-            },
+            when,
             command: Some(self.global.complete("kup rollback")),
             is_new_run: false,
             takes: "about as long as the changes that it undoes".to_string(),
-            loses: match plan
-                .steps
-                .iter()
-                .filter(|step| step.changes() && step.allows(Law::UndoOrSaySo))
-                .count()
-            {
-                0 => String::new(),
-                steps => format!("it does not undo {} with `allow no-undo`", count(steps, "step")),
-            },
+            loses,
         }];
+
+        // After that point, only a new run can go back.
         let later = self.later_runs().ways_back(&whole);
         let has_later = !later.is_empty();
         phases.extend(later);

@@ -39,13 +39,7 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
     let plan = &*planned.plan;
     let now = seconds(planned.session.ports.clock.wall());
     let windows = plan.needed_windows();
-    let changes = || plan.ids().filter(|id| plan.step(*id).changes());
-    let is_free = |id: &StepId| plan.window_at(Gate::Step(*id)).is_none();
-    let stages = |label: &str, steps: Vec<StepId>| {
-        let names: IndexSet<&str> =
-            steps.iter().filter_map(|id| stage(plan, plan.stage_of(plan.step(*id).scope)?)).collect();
-        (!names.is_empty()).then(|| format!("; {label}: {}", Vec::from_iter(names).join(", ")))
-    };
+
     let mut notes = Vec::new();
     for text in windows.values().collect::<BTreeSet<&String>>() {
         let Ok(window) = Window::parse(text) else { continue };
@@ -53,19 +47,35 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
         if standing.until == i64::MAX {
             continue; // the window is always open
         }
-        let early: Vec<StepId> = changes().take_while(is_free).collect();
-        let saves_early =
-            early.iter().any(|id| plan.step(*id).ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
-        let late = stages("does not wait either", changes().skip_while(is_free).filter(is_free).collect());
-        let free = stages("starts now", early).unwrap_or_default() + &late.unwrap_or_default();
+
+        // The changes outside of all windows come before the first window, or after it.
+        let changes = plan.ids().filter(|id| plan.step(*id).changes());
+        let mut early = Vec::new();
+        let mut late = Vec::new();
+        let mut has_window_begun = false;
+        for id in changes {
+            if plan.window_at(Gate::Step(id)).is_some() {
+                has_window_begun = true;
+            } else if has_window_begun {
+                late.push(id);
+            } else {
+                early.push(id);
+            }
+        }
+        let free = stage_list(plan, "starts now", &early) + &stage_list(plan, "does not wait either", &late);
+
         let some = if free.is_empty() { "steps with changes" } else { "the steps in it" };
-        let (word, what) = match standing.open {
-            true => ("closes", "steps that have not started by then wait until it opens again".to_string()),
-            false => ("opens", format!("{some} wait until then")),
+        let (word, what) = if standing.open {
+            ("closes", "steps that have not started by then wait until it opens again".to_string())
+        } else {
+            ("opens", format!("{some} wait until then"))
         };
         let until = window.local_time(standing.until);
         let simulated = if is_real { "" } else { ", in simulated time" };
         notes.push(format!("the window {text} {word} {until}{simulated}: {what}{free}"));
+
+        let saves_early =
+            early.iter().any(|id| plan.step(*id).ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
         if saves_early && !standing.open {
             let age = about((standing.until - now).unsigned_abs() * 1000);
             notes.push(format!(
@@ -76,15 +86,28 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
     notes
 }
 
+/// Returns the part of a note that names the stages of some steps, or an empty text if there are none.
+fn stage_list(plan: &Plan, label: &str, steps: &[StepId]) -> String {
+    let names: IndexSet<&str> =
+        steps.iter().filter_map(|id| stage(plan, plan.stage_of(plan.step(*id).scope)?)).collect();
+    if names.is_empty() {
+        return String::new();
+    }
+    format!("; {label}: {}", Vec::from_iter(names).join(", "))
+}
+
 /// Returns why the changes of a run that starts now do not fit into a window, or `None` if they fit.
 pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
     let plan = &planned.plan;
     if plan.windows.is_empty() {
         return None;
     }
+
     let now = planned.session.ports.clock.wall();
     let (text, closes) = planned.closes_early(plan, now)?;
     let window = Window::parse(&text).ok()?;
+
+    // Propose the smallest change with which the run fits.
     let next = Duration::from_secs(window.at(closes).until.unsigned_abs());
     let help = if window.at(seconds(now)).open && planned.closes_early(plan, next).is_none() {
         "it fits if you start the run after that time".to_string()
@@ -93,6 +116,7 @@ pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
     } else {
         "it needs a longer window".to_string()
     };
+
     Some(Overrun {
         is_parameter: plan.params.values().any(|value| matches!(value, Value::Text(given) if *given == text)),
         text: format!(
@@ -108,6 +132,8 @@ impl Estimate {
     /// Returns the first window that closes before its changes are done, and when. `start` is the time since the Unix epoch.
     pub(super) fn closes_early(&self, plan: &Plan, start: Duration) -> Option<(String, i64)> {
         let clock = |at: u64| seconds(start + Duration::from_millis(at));
+
+        // List each change and each wait in a window: its start, its end, and the window.
         let changes = self
             .changes
             .iter()
@@ -115,12 +141,13 @@ impl Estimate {
         let waits = self.waits.iter().filter_map(|(at, gate)| Some((*at, *at, plan.window_at(*gate)?)));
         let mut work: Vec<(u64, u64, &String)> = changes.chain(waits).collect();
         work.sort_unstable();
+
         // For each window in use: when it closes, and when its last change has ended.
         let mut used: BTreeMap<&String, (i64, u64)> = BTreeMap::new();
         for (from, to, text) in work {
-            let closes = match used.get(text).filter(|(_, last)| from < last + LONG_SOAK) {
-                Some((closes, _)) => *closes,
-                None => match Window::parse(text).ok()?.at(clock(from)) {
+            let closes = match used.get(text) {
+                Some((closes, last)) if from < last + LONG_SOAK => *closes,
+                _ => match Window::parse(text).ok()?.at(clock(from)) {
                     standing if standing.open => standing.until,
                     _ => continue,
                 },

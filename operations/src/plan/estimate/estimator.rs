@@ -147,6 +147,7 @@ impl Estimator<'_> {
         let plan = self.scheduler.plan().clone();
         self.prepare(&plan, time_of_day.is_some());
         let mut windows = Windows::of(&plan);
+
         let mut course = Course { now: self.now, ..Course::default() };
         course.inputs.push_back(Input::StartRun { by: String::new(), why: String::new() });
         while course.now - self.now < MAX_DURATION {
@@ -154,19 +155,26 @@ impl Estimator<'_> {
             if let Some(clock) = clock {
                 windows.tell(&mut self.scheduler, course.now, clock);
             }
+
             if let Some(outcome) = self.handle_inputs(&plan, &mut course) {
                 let seen = self.timeline.map(Timeline::finish);
-                return (outcome == Outcome::Done).then_some(Estimate {
-                    end: course.now,
-                    seen,
-                    ..course.estimate
-                });
+                if outcome != Outcome::Done {
+                    return None;
+                }
+                return Some(Estimate { end: course.now, seen, ..course.estimate });
             }
+
+            // Skip the time until the next answer, change of pods, timer or window.
             let answer = course.answers.first_key_value().map(|((at, _), _)| *at);
-            let clock = clock.filter(|_| self.scheduler.awaits_a_window());
-            let window = clock.map(|clock| course.now + 1 + windows.rest(clock).as_millis() as u64);
+            let window = match clock {
+                Some(clock) if self.scheduler.awaits_a_window() => {
+                    Some(course.now + 1 + windows.rest(clock).as_millis() as u64)
+                }
+                _ => None,
+            };
             let next = [answer, self.next_change_of_pods(&course), self.scheduler.poll_timeout(), window];
             course.pass_until(next.into_iter().flatten().min()?.max(course.now));
+
             self.release_held_steps(&mut course);
             let answer = course.answers.first_entry().filter(|entry| entry.key().0 <= course.now);
             course.inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
@@ -236,6 +244,8 @@ impl Estimator<'_> {
             course.answers.insert((course.now, id), answer);
             return;
         }
+
+        // The timeline predicts the wait for applications. Without one, the saved delays are used.
         let is_held = self.timeline.as_mut().is_some_and(|timeline| timeline.begin(id, step));
         let delay = match &self.timeline {
             Some(timeline) => Some(timeline.wait_of(step)).filter(|time| *time > 0),
@@ -249,11 +259,14 @@ impl Estimator<'_> {
                 Reason::default().awaiting(Awaited::Applications),
             ));
         }
+
         if is_held {
             course.held.insert(id, (course.now, answer));
             return;
         }
-        course.estimate.delays.extend(delay.map(|delay| (id, delay)));
+        if let Some(delay) = delay {
+            course.estimate.delays.push((id, delay));
+        }
         self.finish_step(id, delay, answer, course);
     }
 

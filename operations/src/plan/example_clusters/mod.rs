@@ -6,7 +6,7 @@ mod selection;
 use std::collections::{HashMap, HashSet};
 
 use dsl::diagnostic::{Diagnostic, Severity};
-use dsl::program::{Effect, Kind, Param, ParamRole, Program, Task, TaskBody};
+use dsl::program::{Effect, Kind, Param, ParamRole, Program, TaskBody};
 use dsl::span::Span;
 use dsl::value::{Minor, Type, Value, Version};
 use engine::claim::Name;
@@ -80,6 +80,8 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
     if !law::applies_to(program) {
         return Vec::new();
     }
+
+    // A first plan for the cluster of medium size shows which versions the playbook needs.
     let shapes = shapes(program);
     let middle = shapes.len() / 2;
     let first = Versions::first();
@@ -90,30 +92,41 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
         Err(_) => first.clone(),
     };
     // A playbook without a target version often keeps the first versions. Then this plan is used again.
-    let mut known = Some(plan).filter(|_| versions == first);
+    let mut middle_plan = if versions == first { Some(plan) } else { None };
+
+    // If the playbook names nodes, the cluster of medium size is judged again with them.
     let selection = Selection::of(program);
+    let mut clusters: Vec<_> = shapes.iter().map(|shape| (shape, false)).collect();
+    if !selection.nodes.is_empty() {
+        clusters.push((&shapes[middle], true));
+    }
+
     let mut found: Vec<Diagnostic> = Vec::new();
     let mut steps: usize = 0;
     // The lines that also fit hosts outside of Kubernetes.
     let mut on_hosts = HashSet::new();
-    let named = (!selection.nodes.is_empty()).then_some((&shapes[middle], true));
-    for (i, (shape, has_named)) in shapes.iter().map(|shape| (shape, false)).chain(named).enumerate() {
+    for (i, (shape, has_named)) in clusters.into_iter().enumerate() {
         if steps > MAX_STEPS {
             break;
         }
+
         let mut inventory = shape.inventory(&versions);
         if has_named {
             selection.add_nodes(&mut inventory);
         }
-        let plan = known.take_if(|_| i == middle);
-        let plan = plan.unwrap_or_else(|| plan_without_probes(program, &inventory, &versions.target));
+        let reused = if i == middle { middle_plan.take() } else { None };
+        let plan = reused.unwrap_or_else(|| plan_without_probes(program, &inventory, &versions.target));
         let Ok(plan) = plan else { continue };
         steps += plan.steps.len();
+
         if selection.has_conditions {
             // Only the real cluster shows whether a condition leaves some workers. So other nodes take the pods here.
-            inventory.nodes.values_mut().for_each(|node| node.taints.clear());
+            for node in inventory.nodes.values_mut() {
+                node.taints.clear();
+            }
         }
         on_hosts.extend(lines_for_hosts(&plan, &inventory, &selection));
+
         for violation in law::violations(&plan, &inventory) {
             // A playbook that names nodes can name all of them. The other nodes of the example then keep their versions.
             if has_named && !OUTAGE_LAWS.contains(&violation.law) {
@@ -130,6 +143,7 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
             }
         }
     }
+
     soften_for_hosts(&mut found, &on_hosts);
     found
 }
@@ -269,6 +283,29 @@ fn example(ty: &Type, nodes: &mut dyn Iterator<Item = &str>, target: &Version) -
     }
 }
 
+/// Returns whether a plan returns to an older version.
+fn goes_back(program: &Program, plan: &Plan) -> bool {
+    if has_word(plan, "down", "allow") || has_word(plan, "down", "only") {
+        return true;
+    }
+
+    let mut rollback_verbs: Vec<&str> = Vec::new();
+    for task in &program.tasks {
+        // kube-proxy and the ClusterConfiguration can also get a newer version.
+        if task.module == ROLLBACK && matches!(task.body, TaskBody::Native) && !task.name.starts_with("set ")
+        {
+            rollback_verbs.push(task.name.as_str());
+        }
+    }
+    plan.steps.iter().any(|step| rollback_verbs.contains(&step.action.as_str()))
+}
+
+/// Returns whether a step of a plan has a word as its argument `arg`.
+fn has_word(plan: &Plan, arg: &str, word: &str) -> bool {
+    let word = Value::Word(word.to_string());
+    plan.steps.iter().any(|step| step.args.get(arg) == Some(&word))
+}
+
 /// The versions of an example cluster, and the version to which the playbook brings it.
 #[derive(Clone, PartialEq, Eq)]
 struct Versions {
@@ -288,30 +325,21 @@ impl Versions {
     /// playbook names. If it upgrades no API server, its control plane has that version already. The workers can stay on an
     /// older version than the control plane.
     fn new(program: &Program, plan: &Plan) -> Versions {
-        let undone =
-            || plan.steps.iter().flat_map(|step| step.undo.steps()).flat_map(|undo| undo.args.values());
-        let target = first_version(plan.steps.iter()).or_else(|| lowest(undone())).unwrap_or(TARGET);
-        let has_word =
-            |step: &Step, arg: &str, word: &str| step.args.get(arg) == Some(&Value::Word(word.to_string()));
-        let is_native = |task: &&Task| matches!(task.body, TaskBody::Native);
-        let rollback = program.tasks.iter().filter(|task| task.module == ROLLBACK).filter(is_native);
-        let rollback = rollback.map(|task| task.name.as_str());
-        // kube-proxy and the ClusterConfiguration can also get a newer version.
-        let rollback: Vec<&str> = rollback.filter(|name| !name.starts_with("set ")).collect();
-        let goes_back = |step: &Step| {
-            has_word(step, "down", "allow")
-                || has_word(step, "down", "only")
-                || rollback.contains(&step.action.as_str())
-        };
-        if plan.steps.iter().any(goes_back) {
+        let undos = plan.steps.iter().flat_map(|step| step.undo.steps());
+        let undo_args = undos.flat_map(|undo| undo.args.values());
+        let target = first_version(plan.steps.iter()).or_else(|| lowest(undo_args)).unwrap_or(TARGET);
+
+        if goes_back(program, plan) {
             let newer = other_minor(&target, 1);
             return Versions { control_plane: newer.clone(), workers: newer, target };
         }
+
         // Such a playbook refuses an upgrade to another minor version, or cannot get its packages.
-        if plan.steps.iter().any(|step| has_word(step, "within", "patch")) || keeps_repository(plan) {
+        if has_word(plan, "within", "patch") || keeps_repository(plan) {
             let older = Version { patch: target.patch.saturating_sub(1), ..target.clone() };
             return Versions { control_plane: older.clone(), workers: older, target };
         }
+
         let older = other_minor(&target, -1);
         let mut upgrades = plan.steps.iter().filter(|step| upgrades_api_server(step)).peekable();
         let control_plane = match upgrades.peek() {
@@ -407,6 +435,7 @@ impl Shape {
         });
         let etcd =
             names("e", self.etcd).map(|name| Node { etcd: true, outside_cluster: true, ..node(name, None) });
+
         // The nodes of a managed cluster belong to a node group.
         let groups = if self.control_plane == 0 { GROUPS.as_slice() } else { &[] };
         let labels: IndexMap<String, String> =
@@ -415,6 +444,7 @@ impl Shape {
             .map(|name| Node { labels: labels.clone(), ..node(name, Some(&versions.workers)) });
         let gpu_workers =
             names("gpu", self.gpu_workers).map(|name| Node { gpu: 8, ..node(name, Some(&versions.workers)) });
+
         let nodes = control_plane.chain(etcd).chain(workers).chain(gpu_workers);
         let next = (0..=10).map(|by| other_minor(&versions.control_plane, by).release());
         Inventory {

@@ -69,6 +69,8 @@ impl Selection {
     /// Adds nodes that match `set where condition`.
     fn add(&mut self, program: &Program, set: &Expr, condition: &Expr) {
         self.has_conditions = true;
+
+        // Collect the texts with which the condition compares the name or a label.
         let mut values: IndexMap<String, Vec<String>> = IndexMap::new();
         condition.any(&mut |part| {
             if let ExprKind::Binary(Op::Eq | Op::In, a, b) = &part.kind
@@ -80,6 +82,8 @@ impl Selection {
         });
         values.retain(|_, texts| !texts.is_empty());
         self.has_roles |= values.is_empty() || values.keys().any(|key| key != NAME);
+
+        // Each text must occur in at least one node.
         let has_set = |wanted: Set| set.any(&mut |part| part.kind == ExprKind::Set(wanted));
         for i in 0..values.values().map(Vec::len).max().unwrap_or(0) {
             let own = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
@@ -119,6 +123,8 @@ fn is_server(name: &str) -> bool {
 fn expressions(program: &Program) -> Vec<&Expr> {
     let mut found: Vec<&Expr> = program.params.iter().filter_map(|param| param.default.as_ref()).collect();
     found.extend(program.attachments.iter().filter_map(|attachment| attachment.filter.as_ref()));
+
+    // Follow the calls of tasks, and read the body of each task once.
     let mut blocks: Vec<&Block> = program.bodies().collect();
     let mut seen = HashSet::new();
     while let Some(block) = blocks.pop() {
