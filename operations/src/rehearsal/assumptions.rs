@@ -128,15 +128,20 @@ impl Assumptions {
     /// Changes the plan of a rehearsal, and returns the actions for it.
     pub(super) fn apply(&self, plan: &mut Plan, cluster: &Cluster) -> Actions {
         plan.hooks.retain(|hook| !self.hooks.contains(&hook.text));
-        for scope in plan.scopes.iter_mut().filter(|_| self.ignores_order) {
-            if let ScopeKind::Each(lanes) = &mut scope.kind {
-                lanes.questions.clear();
+        if self.ignores_order {
+            for scope in &mut plan.scopes {
+                if let ScopeKind::Each(lanes) = &mut scope.kind {
+                    lanes.questions.clear();
+                }
             }
         }
+
+        // Mark the steps and undos that need a remedy, and remember their verbs.
         let mut helped: HashSet<String> = HashSet::new();
         for step in &mut plan.steps {
             let lifted = self.laws.iter().filter(|(_, line)| line.is_none_or(|line| line == step.span));
             step.allow.extend(lifted.map(|(law, _)| (law.name().to_string(), String::new())));
+
             let line = line(step);
             if let Some(remedy) = self.remedies.get(&line) {
                 let result = step.gives.as_ref().map_or(Value::None, example);
@@ -147,6 +152,7 @@ impl Assumptions {
                     plan.scripts.insert(step.action.clone(), String::new());
                 }
             }
+
             if self.undos.contains(&line) {
                 let Undo::Steps(undos) = &mut step.undo else {
                     step.undo = Undo::Nothing;
@@ -158,12 +164,19 @@ impl Assumptions {
                 }
             }
         }
+
+        // These verbs get a wrapper that reads the marks.
         let all = crate::library::actions();
-        let names = all.names().filter(|name| helped.contains(*name));
-        let verbs = names.filter_map(|name| Some((name, all.get(name)?.clone())));
-        verbs.fold(all.clone(), |actions, (name, inner)| {
-            actions.with((name, Arc::new(WithRemedy { inner, cluster: cluster.clone() })))
-        })
+        let mut actions = all.clone();
+        for name in all.names() {
+            if helped.contains(name)
+                && let Some(inner) = all.get(name)
+            {
+                actions = actions
+                    .with((name, Arc::new(WithRemedy { inner: inner.clone(), cluster: cluster.clone() })));
+            }
+        }
+        actions
     }
 }
 

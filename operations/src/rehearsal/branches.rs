@@ -68,17 +68,33 @@ pub(super) fn choices(plan: &Plan) -> Choices {
     if branches.is_empty() {
         return Choices { all: Vec::new(), missed: Vec::new() };
     }
+
+    // A way says for each entry whether its branches run. Many combinations of values give the same way.
     let (combinations, is_complete) = subjects.combinations();
-    let way = |values: &Vec<&Sample>| branches.keys().map(|test| test.holds(values)).collect();
-    let ways: IndexSet<Vec<bool>> = combinations.iter().map(way).collect();
-    let ways = if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering_pairs(&ways) };
-    let choice = |way: &&Vec<bool>| {
-        let sides = branches.values().zip(*way);
-        sides.flat_map(|(scopes, runs)| scopes.iter().map(|scope| (*scope, *runs))).collect()
-    };
-    let is_missed = |(index, _): &(usize, _)| !is_complete && !ways.iter().any(|way| way[*index]);
-    let missed = branches.values().enumerate().filter(is_missed).flat_map(|(_, scopes)| scopes);
-    Choices { all: ways.iter().map(choice).collect(), missed: missed.copied().collect() }
+    let mut ways: IndexSet<Vec<bool>> = IndexSet::new();
+    for values in &combinations {
+        ways.insert(branches.keys().map(|test| test.holds(values)).collect());
+    }
+    let ways: Vec<&Vec<bool>> =
+        if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering_pairs(&ways) };
+
+    let mut all = Vec::new();
+    for way in &ways {
+        let mut choice = Choice::new();
+        for (scopes, runs) in branches.values().zip(way.iter()) {
+            choice.extend(scopes.iter().map(|scope| (*scope, *runs)));
+        }
+        all.push(choice);
+    }
+
+    // If all combinations were tried, a branch that no way takes can never run.
+    let mut missed = Vec::new();
+    for (index, scopes) in branches.values().enumerate() {
+        if !is_complete && !ways.iter().any(|way| way[index]) {
+            missed.extend_from_slice(scopes);
+        }
+    }
+    Choices { all, missed }
 }
 
 /// Returns a few ways that together have each pair of sides that any way has.

@@ -59,12 +59,15 @@ impl Claims {
         if has_gap && step.node.as_ref().is_some_and(|node| !is_drained(world, node)) {
             self.unknown_on_full_nodes.push(id);
         }
+
+        // If the simulation has not seen the work, it believes the claims, and changes the cluster to fit them.
         let ensures = step.ensures.iter().map(|claim| (claim, true));
         for (claim, holds) in ensures.chain(step.ends.iter().map(|claim| (claim, false))) {
             let node = claim.subject();
             let is_of_unknown_task =
                 claiming_task(plan, step, claim).is_some_and(|task| self.unknown_scopes.contains(&task));
-            match (claim.name, holds, is_assumed || is_of_unknown_task) {
+            let is_believed = is_assumed || is_of_unknown_task;
+            match (claim.name, holds, is_believed) {
                 (Name::Drained, true, true) => world.drain(node),
                 (Name::Drained | Name::Cordoned, _, true) => world.cordon(node, holds),
                 (Name::Snapshot, true, true) => world.has_own_snapshot = true,

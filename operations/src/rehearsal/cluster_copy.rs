@@ -35,6 +35,7 @@ pub fn copy_cluster(cx: &Context, sim: Option<&str>) -> Result<Result<(String, C
                 }
             },
         };
+
         let Some(kube) = read_only(ports).kube else {
             return Err(Error::usage("these hosts have no cluster")
                 .hint("a simulation of hosts needs only their names: `--sim hosts:db1,db2`"));

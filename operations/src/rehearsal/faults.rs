@@ -15,10 +15,12 @@ pub fn choose(shape: &Shape, seed: u64, count: Option<u64>) -> Vec<Fault> {
         (_, Some(count)) => count,
         (_, None) => 2 - seed % 2,
     };
+
     let others = [shape.worker_names(), shape.etcd_hosts(), shape.hosts.clone()].concat();
     // Most kinds of faults need a control plane node, also in a cluster with thousands of workers.
     let groups = [shape.control_plane_names(), others].into_iter().filter(|group| !group.is_empty());
     let groups: Vec<Vec<String>> = groups.collect();
+
     let mut random = Random::named(seed, "faults");
     let mut faults = Vec::new();
     while !groups.is_empty() && faults.len() < count as usize {
@@ -30,8 +32,10 @@ pub fn choose(shape: &Shape, seed: u64, count: Option<u64>) -> Vec<Fault> {
             faults.push(fault);
         }
     }
-    if let Some(first) =
-        faults.first_mut().filter(|_| seed % SEEDS_PER_STALE_REPORT == SEEDS_PER_STALE_REPORT - 1)
+
+    // Some seeds replace their first fault with one that leaves a stale report.
+    if seed % SEEDS_PER_STALE_REPORT == SEEDS_PER_STALE_REPORT - 1
+        && let Some(first) = faults.first_mut()
         && let Some(fault) = stale_report(shape, seed / SEEDS_PER_STALE_REPORT, &mut random)
     {
         *first = fault;

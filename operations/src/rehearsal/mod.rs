@@ -243,8 +243,10 @@ impl Rehearsals<'_> {
         let Start { seed, faults, cluster, availability, runtime } = start;
         runtime.block_on(async move {
             let mut broken = Vec::new();
-            let planned =
-                planned.map_err(of_refusal).and_then(|planned| obstacle(&planned).map_or(Ok(planned), Err));
+            let planned = match planned {
+                Ok(planned) => obstacle(&planned).map_or(Ok(planned), Err),
+                Err(refusal) => Err(of_refusal(refusal)),
+            };
             let (end, reason, time) = match planned {
                 Err(reason) => (End::Blocked, reason, 0),
                 Ok(Planned { plan, session, .. }) => {
@@ -258,6 +260,7 @@ impl Rehearsals<'_> {
                     ended
                 }
             };
+
             let worst = availability.worst();
             Rehearsal {
                 seed,
@@ -285,6 +288,8 @@ impl Build {
         watch: &mut (dyn FnMut(&Event) + Send),
     ) -> Ended {
         let plan = witness.plan.clone();
+
+        // Follow the events, to know when and why the run has stopped.
         let mut time = 0;
         let mut reason = Reason::default();
         let mut is_stopping = false;
@@ -303,9 +308,11 @@ impl Build {
                 _ => {}
             }
         };
+
         let driven = self.drive(witness, &session, seed, approvals, &mut read);
         let ended = tokio::time::timeout(STUCK_AFTER, driven).await;
         witness.settle().await;
+
         let end = match ended {
             Ok(Ok(Outcome::Done)) => return (End::Finished, Reason::default(), time),
             Ok(Ok(Outcome::Paused)) => End::Paused,
@@ -335,10 +342,13 @@ impl Build {
             let crash = crash.clone();
             cluster.on_crash(move || crash.notify_one());
         }
+
         let mut records = given_in_advance(approvals);
         let mut journal = Journal::forgotten(Keys::new(&plan));
         let may_continue = can_crash || self.rolls_back;
         let mut is_rollback = false;
+
+        // Each round is one process of kup: the first one, one after a crash, or the rollback.
         loop {
             let inputs = only_input(is_rollback);
             let run = Run {
@@ -354,6 +364,7 @@ impl Build {
                 witness.event(event);
                 read(at, event);
             };
+
             if !may_continue {
                 return driver::drive(run, inputs, &mut sink).await;
             }
@@ -365,6 +376,8 @@ impl Build {
                 },
                 () = crash.notified() => {}
             }
+
+            // The next process knows only what the journal has kept.
             records = (self.journal)(&plan, records);
             tokio::time::sleep(CRASH_NOTICED_AFTER).await;
         }
@@ -434,6 +447,7 @@ pub fn side_by_side(
             seed = take();
         }
     };
+
     thread::scope(|scope| {
         // The first cluster may exist already, and its memory belongs to this thread.
         let first = take();
@@ -442,6 +456,7 @@ pub fn side_by_side(
         }
         work(first);
     });
+
     let mut results = results.into_inner().unwrap_or_else(PoisonError::into_inner);
     results.sort_by_key(|result: &Rehearsal| result.seed);
     results

@@ -123,6 +123,8 @@ impl<'p> Model<'p> {
     /// Returns the model for a plan, or why there is none. A `given` shape adds its answers, releases and new nodes.
     pub(super) fn of(plan: &'p Plan, real: &'p Session, given: Option<&Shape>) -> Result<Model<'p>, String> {
         let inventory = choose(plan, &real.inventory);
+
+        // Copy the nodes of Kubernetes. Of the other hosts, only the number counts.
         let mut inside = inventory.clone();
         inside.nodes.retain(|_, node| node.has_kubernetes());
         let etcd_hosts = inventory.nodes.len() - inside.nodes.len();
@@ -136,11 +138,14 @@ impl<'p> Model<'p> {
             copy(&inside)
         });
         let mut shape = copied.map_err(|failure| failure.message)?;
+
         // Each worker gets a pod, so that a drain has an effect. The forecast of drains judges the real pods.
         let pools = shape.pools.iter().map(|pool| pool.name.clone()).collect();
         let pods =
             Workload { name: "app".to_string(), replicas: shape.workers(), pools, ..Workload::default() };
         shape.workloads = Some(vec![pods]);
+
+        // Of the given shape, keep what fits the nodes of the model.
         let Shape { mut answers, mut joins, releases, .. } = given.cloned().unwrap_or_default();
         answers
             .retain(|answer| answer.node.as_ref().is_none_or(|node| node == "local" || shape.has_node(node)));
@@ -193,6 +198,7 @@ impl<'p> Model<'p> {
         let mut plan = self.build(program)?;
         let cluster = Cluster::start(self.shape.clone(), 0, Vec::new());
         self.prepare(&cluster, &plan);
+
         // The hosts of an external etcd keep their real names in the plan.
         let names =
             self.inventory.nodes.values().filter(|node| !node.has_kubernetes()).map(|node| &node.name);
@@ -201,6 +207,7 @@ impl<'p> Model<'p> {
         for (host, name) in hosts.iter_mut().filter(|host| external.contains(&host.ssh)).zip(names) {
             host.name.clone_from(name);
         }
+
         let ports = cluster.ports();
         let read = stdlib::inventory::read_with_lost(&ports, Some(&hosts), &[]).await;
         let mut inventory = read.map_err(|e| e.to_string())?.0;
@@ -214,6 +221,7 @@ impl<'p> Model<'p> {
             secrets: Arc::new(Secrets::new(Arc::new(Placeholders))),
             ..self.real.clone()
         };
+
         // The checks have asked the real cluster already.
         let is_skipped = |step: &mut Step| std::mem::take(&mut step.preflight) || !self.has(step);
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();

@@ -87,11 +87,14 @@ impl Pass {
             let mut approvals: Vec<Gate> = plan.approvals.keys().copied().collect();
             let assumed = assumptions.ignored_steps(&plan);
             let actions = assumptions.apply(&mut plan, &cluster);
-            way.choice.iter().for_each(|choice| choose(&mut plan, choice));
+            if let Some(choice) = way.choice {
+                choose(&mut plan, choice);
+            }
             if way.rolls_back {
                 pause_at_end_of_way_back(&mut plan, &mut approvals);
             }
             let plan = Arc::new(plan);
+
             let mut witness = Witness::start(&cluster, &plan, &[]);
             witness.unknown_laws.extend(model.unknown_laws());
             witness.claims.assumed = assumed;
@@ -101,6 +104,8 @@ impl Pass {
             let mut watch = |event: &Event| trace.read(event, &plan, &inventory, &cluster);
             let build = Build { actions, rolls_back: way.rolls_back, ..Build::default() };
             let (end, reason, _) = build.run(&mut witness, session, 0, approvals, &mut watch).await;
+
+            // A pause because of a law also counts as a violation.
             let mut violations = witness.violations();
             if let Some(Stop::Law(law, step, why)) = &trace.stop
                 && violations.is_empty()
@@ -109,20 +114,23 @@ impl Pass {
             {
                 violations.push(witness.held(*law, *step, why));
             }
+
             let mut hidden_shutdowns = std::mem::take(&mut witness.claims.unknown_on_full_nodes);
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
                 !step.allows(Law::DrainFirst) && OwnCommands::of(step, &playbook_dir).stop_their_node()
             });
+
             let is_finished = end == End::Finished;
+            let leftovers = if is_finished {
+                [stopped_nodes(&cluster), witness.leftovers()].concat()
+            } else {
+                Vec::new()
+            };
             Ok(Pass {
                 unreached: trace.unreached(&plan, way),
                 unknown_programs: unknown_programs(&cluster),
-                leftovers: if is_finished {
-                    [stopped_nodes(&cluster), witness.leftovers()].concat()
-                } else {
-                    Vec::new()
-                },
+                leftovers,
                 cut_short: witness.claims.cut_short,
                 stop: trace.stop,
                 decided: trace.decided,
@@ -170,6 +178,8 @@ impl Trace {
             }
             _ => {}
         }
+
+        // Only the first stop counts.
         self.stop = self.stop.take().or(stop);
     }
 

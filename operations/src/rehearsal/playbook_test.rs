@@ -67,6 +67,7 @@ pub fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
         joining: test.joins.iter().map(|join| join.node.clone()).collect(),
         ..TestRun::default()
     };
+
     let hosts = simulation.hosts();
     sim::runtime_without_io().block_on(async {
         let given = test.set.iter().map(|(name, text)| (name.clone(), GivenValue::set(text))).collect();
@@ -92,6 +93,11 @@ pub fn run_test(file: &Path, test: &Test) -> Result<TestRun> {
         }
     });
     Ok(result)
+}
+
+/// Returns whether the plan is enough to judge a condition.
+fn is_about_plan(condition: &Condition) -> bool {
+    matches!(condition, Condition::Plan(..) | Condition::Planned(_) | Condition::NoStep(_, None))
 }
 
 /// Returns the shape of the cluster of a test. The path of a shape file is relative to the file with the test.
@@ -168,6 +174,7 @@ impl TestRun {
     /// Executes the plan, if an expectation needs that, no preflight check fails and no law is broken.
     async fn execute(&mut self, test: &Test, planned: Planned, cluster: &Cluster) {
         let Planned { mut plan, blockers, risks, mut violations, session, .. } = planned;
+
         // All values come from the test, so an expected plan does not contain their origin. A setting with its default
         // keeps it, so that the plan does not show it.
         let is_setting =
@@ -175,30 +182,29 @@ impl TestRun {
         let default = Origin::Default.to_string();
         Arc::make_mut(&mut plan).origins.retain(|name, origin| *origin == default && is_setting(name));
         self.plan = Some((plan.clone(), session.inventory.clone()));
+
+        // Find the reasons to refuse the plan: failed checks, and broken laws.
         let is_check = |(id, failure): &(_, Failure)| plan.step(*id).preflight && !failure.is_busy();
         let is_finding = |(_, failure): &(_, Failure)| test.is_playbook && !failure.findings.is_empty();
         let mut failed: Vec<_> =
             blockers.into_iter().filter(|one| is_check(one) || is_finding(one)).collect();
         failed.extend(risks.into_iter().filter(is_check));
         failed.sort_by_key(|(id, _)| *id);
-        let needs_run = |expected: &Expectation| {
-            !matches!(
-                expected.condition,
-                Condition::Plan(..) | Condition::Planned(_) | Condition::NoStep(_, None)
-            )
-        };
         // Single steps need not be safe on a cluster: a test of `install` does not drain the node.
         violations.retain(|violation| test.is_playbook && laws::forbids_run(violation.law));
+
+        let needs_run = test.expected.iter().any(|expected| !is_about_plan(&expected.condition));
         if !violations.is_empty() || !failed.is_empty() {
             self.outcome = Some(RunOutcome::Refused);
             self.codes = violations.iter().map(|violation| violation.law.code()).collect();
             self.messages = violations.into_iter().map(|violation| violation.text).collect();
             self.messages.extend(failed.iter().map(|(id, failure)| describe(&plan, *id, failure)));
-        } else if test.expected.iter().any(needs_run) {
+        } else if needs_run {
             self.run(test, &plan, session, cluster).await;
         }
     }
 
+    /// Runs the plan with the approvals of the test, and records its events, its messages and its outcome.
     async fn run(&mut self, test: &Test, plan: &Arc<Plan>, session: Session, cluster: &Cluster) {
         let asked: Vec<&str> = plan.approvals.values().map(String::as_str).collect();
         let is_unasked = |question: &&String| !asked.iter().any(|asked| asked.contains(question.as_str()));
@@ -211,6 +217,7 @@ impl TestRun {
             let others = if asked.is_empty() { "nothing".to_string() } else { asked.join("; ") };
             return self.messages.push(format!("no step asks `{question}`; the plan asks: {others}"));
         }
+
         let approvals = plan.approvals.iter().filter(|(_, asked)| is_approved(asked, &test.approved));
         let approvals = approvals.map(|(gate, _)| *gate).collect();
         let mut witness = Witness::start(cluster, plan, &[]);
@@ -220,6 +227,8 @@ impl TestRun {
         if test.is_playbook {
             self.broken = witness.verdict(!matches!(ended, Ok(Outcome::Paused))).await;
         }
+
+        // Collect the texts that an expectation can look for.
         for event in &self.events {
             match event {
                 Event::AttemptFailed { step, failure, .. }
@@ -234,6 +243,7 @@ impl TestRun {
             }
         }
         self.messages.extend(self.failures.iter().cloned());
+
         self.outcome = Some(match ended {
             Ok(Outcome::Done) => RunOutcome::Done,
             Ok(Outcome::Paused) => RunOutcome::Paused,
@@ -253,8 +263,11 @@ impl TestRun {
 
     /// Returns the actual result if it differs from the expectation, and `None` if the expectation is met.
     pub fn mismatch(&self, expected: &Expectation) -> Option<String> {
+        if !self.broken.is_empty() {
+            return Some(format!("a broken law: {}", self.broken.join("; ")));
+        }
+
         match &expected.condition {
-            _ if !self.broken.is_empty() => Some(format!("a broken law: {}", self.broken.join("; "))),
             Condition::Plan(text, _) => match self.plan_text() {
                 Some(shown) if shown.trim_end() == text.trim_end() => None,
                 Some(shown) => Some(format!("another plan:\n{}", diff(text.trim_end(), shown.trim_end()))),
@@ -283,21 +296,7 @@ impl TestRun {
                 (self.outcome != Some(*end) || !is_said).then(|| self.summary())
             }
             Condition::Planned(steps) => self.require(steps).err(),
-            Condition::NoStep(steps, outcome) => {
-                // If there is unexpectedly no run, this would always be true.
-                let has_run = !matches!(self.outcome, None | Some(RunOutcome::Refused));
-                let is_known = has_run || self.expects_refusal;
-                let Some((plan, _)) = &self.plan else { return (!is_known).then(|| self.summary()) };
-                let mut found = self.matching(steps);
-                if found.is_empty() {
-                    return self.mistake(steps);
-                }
-                if outcome.is_some() && !is_known {
-                    return Some(self.summary());
-                }
-                found.retain(|id| outcome.is_none_or(|outcome| self.has_outcome(*id, outcome)));
-                (!found.is_empty()).then(|| list(plan, &found))
-            }
+            Condition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
             Condition::StepOutcome(steps, outcome) => match self.require(steps) {
                 Err(none) => Some(none),
                 Ok((plan, found)) => {
@@ -309,6 +308,28 @@ impl TestRun {
             },
             Condition::Before(first, second) => self.order_violation(first, second),
         }
+    }
+
+    /// Returns the actual result if the plan has such steps, or if one of them has had this outcome.
+    fn unwanted_steps(&self, steps: &StepSelector, outcome: Option<StepOutcome>) -> Option<String> {
+        // If there is unexpectedly no run, the expectation would always be met.
+        let has_run = !matches!(self.outcome, None | Some(RunOutcome::Refused));
+        let is_known = has_run || self.expects_refusal;
+        let Some((plan, _)) = &self.plan else {
+            return if is_known { None } else { Some(self.summary()) };
+        };
+
+        let mut found = self.matching(steps);
+        if found.is_empty() {
+            return self.mistake(steps);
+        }
+        if let Some(outcome) = outcome {
+            if !is_known {
+                return Some(self.summary());
+            }
+            found.retain(|id| self.has_outcome(*id, outcome));
+        }
+        if found.is_empty() { None } else { Some(list(plan, &found)) }
     }
 
     /// Describes the outcome of the run.

@@ -30,6 +30,32 @@ impl Names {
 /// Replaces the names of nodes, pools, zones, taints, namespaces, workloads and budgets. Removes the labels of the nodes.
 pub fn hide_names(shape: &mut Shape) {
     let mut names = Names::default();
+    let nodes = hide_nodes(shape, &mut names);
+
+    for workload in shape.workloads.iter_mut().flatten() {
+        workload.local_volumes =
+            workload.local_volumes.iter().filter_map(|node| nodes.get(node).cloned()).collect();
+        names.replace("namespace#", &mut workload.namespace);
+        names.replace("app#", &mut workload.name);
+        for pool in &mut workload.pools {
+            names.replace("pool#-", pool);
+        }
+    }
+
+    for budget in &mut shape.budgets {
+        if budget.workloads.is_empty() {
+            budget.workloads.push(budget.name.clone());
+        }
+        names.replace("namespace#", &mut budget.namespace);
+        names.replace("budget#", &mut budget.name);
+        for workload in &mut budget.workloads {
+            names.replace("app#", workload);
+        }
+    }
+}
+
+/// Replaces the names of nodes, pools, zones and taints. Returns the new name of each node by its old one.
+fn hide_nodes(shape: &mut Shape, names: &mut Names) -> HashMap<String, String> {
     let planes = shape.control_plane_names();
     for node in &mut shape.unlabelled {
         let place = planes.iter().position(|plane| plane == node).unwrap_or_default();
@@ -37,12 +63,15 @@ pub fn hide_names(shape: &mut Shape) {
     }
     let old_nodes = [planes, shape.worker_names()].concat();
     shape.control_plane_nodes.clear();
+
     for pool in &mut shape.pools {
         // The nodes get the name of their pool with a number.
         names.replace("pool#-", &mut pool.name);
         pool.nodes = Default::default();
         pool.labels.clear();
-        pool.zones.iter_mut().for_each(|zone| names.replace("zone#", zone));
+        for zone in &mut pool.zones {
+            names.replace("zone#", zone);
+        }
         for taint in &mut pool.taints {
             if let Some((key, effect)) = taint.rsplit_once(':') {
                 let mut key = key.to_string();
@@ -52,21 +81,7 @@ pub fn hide_names(shape: &mut Shape) {
             }
         }
     }
+
     let new_nodes = [shape.control_plane_names(), shape.worker_names()].concat();
-    let nodes: HashMap<String, String> = old_nodes.into_iter().zip(new_nodes).collect();
-    for workload in shape.workloads.iter_mut().flatten() {
-        workload.local_volumes =
-            workload.local_volumes.iter().filter_map(|node| nodes.get(node).cloned()).collect();
-        names.replace("namespace#", &mut workload.namespace);
-        names.replace("app#", &mut workload.name);
-        workload.pools.iter_mut().for_each(|pool| names.replace("pool#-", pool));
-    }
-    for budget in &mut shape.budgets {
-        if budget.workloads.is_empty() {
-            budget.workloads.push(budget.name.clone());
-        }
-        names.replace("namespace#", &mut budget.namespace);
-        names.replace("budget#", &mut budget.name);
-        budget.workloads.iter_mut().for_each(|workload| names.replace("app#", workload));
-    }
+    old_nodes.into_iter().zip(new_nodes).collect()
 }

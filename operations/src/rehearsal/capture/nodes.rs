@@ -65,7 +65,45 @@ pub(crate) fn shape(
     nodes.sort_by_key(|node| (node.name.len(), &node.name));
     let (planes, workers): (Vec<&Node>, Vec<&Node>) = nodes.iter().partition(|node| node.control_plane);
     let managed = if planes.is_empty() { Some(provider(version, &workers)?) } else { None };
-    for node in &nodes {
+    note_differences(&nodes, managed.is_some(), differences);
+
+    // Find out how the cluster was installed.
+    let is_upstream = managed.is_none() && version.vendor.is_empty();
+    let is_self_built = is_upstream && planes.iter().all(|node| node.apiserver.is_none());
+    let components = if is_self_built && planes.iter().any(|node| node.outside_cluster) {
+        Components::HardWay
+    } else if is_self_built {
+        Components::Systemd
+    } else if nodes.iter().any(|node| node.installer.is_some()) {
+        Components::Kubespray
+    } else {
+        Components::Kubeadm
+    };
+
+    // The first Linux node gives the system of the copy.
+    let first = nodes.iter().find(|node| !node.windows && !node.os.is_empty());
+    let unlabelled =
+        planes.iter().filter(|node| is_upstream && !node.outside_cluster && !node.labels.contains_key(ROLE));
+    Ok(Shape {
+        version: text(version),
+        downloaded: if is_upstream { downloaded(version, &nodes, objects) } else { None },
+        containerd: if is_upstream { first.and_then(|node| containerd(node)) } else { None },
+        managed,
+        control_plane: planes.len(),
+        control_plane_nodes: names(&planes, "cp"),
+        unlabelled: unlabelled.map(|node| node.name.clone()).collect(),
+        etcd: etcd(&planes, etcd_servers),
+        components,
+        os: first.map_or_else(|| Shape::default().os, |node| node.os.clone()),
+        packages: first.and_then(|node| package_manager(&node.os)).unwrap_or_default(),
+        pools: pools(&text(version), &workers, objects, differences),
+        ..Shape::default()
+    })
+}
+
+/// Notes the properties of nodes that the copy does not have.
+fn note_differences(nodes: &[&Node], is_managed: bool, differences: &mut Differences) {
+    for node in nodes {
         if node.unschedulable {
             differences.add("these nodes are cordoned, and schedulable in the copy", &node.name);
         }
@@ -79,36 +117,10 @@ pub(crate) fn shape(
         if !node.ready {
             differences.add("these nodes are not ready, and healthy in the copy", &node.name);
         }
-        if managed.is_none() && !node.windows && package_manager(&node.os).is_none() {
+        if !is_managed && !node.windows && package_manager(&node.os).is_none() {
             differences.add("these nodes have an unknown package manager, and apt in the copy", &node.name);
         }
     }
-    let is_upstream = managed.is_none() && version.vendor.is_empty();
-    let is_self_built = is_upstream && planes.iter().all(|node| node.apiserver.is_none());
-    let components = match is_self_built {
-        true if planes.iter().any(|node| node.outside_cluster) => Components::HardWay,
-        true => Components::Systemd,
-        false if nodes.iter().any(|node| node.installer.is_some()) => Components::Kubespray,
-        false => Components::Kubeadm,
-    };
-    let first = nodes.iter().find(|node| !node.windows && !node.os.is_empty());
-    let unlabelled =
-        planes.iter().filter(|node| is_upstream && !node.outside_cluster && !node.labels.contains_key(ROLE));
-    Ok(Shape {
-        version: text(version),
-        downloaded: downloaded(version, &nodes, objects).filter(|_| is_upstream),
-        containerd: first.and_then(|node| containerd(node)).filter(|_| is_upstream),
-        managed,
-        control_plane: planes.len(),
-        control_plane_nodes: names(&planes, "cp"),
-        unlabelled: unlabelled.map(|node| node.name.clone()).collect(),
-        etcd: etcd(&planes, etcd_servers),
-        components,
-        os: first.map_or_else(|| Shape::default().os, |node| node.os.clone()),
-        packages: first.and_then(|node| package_manager(&node.os)).unwrap_or_default(),
-        pools: pools(&text(version), &workers, objects, differences),
-        ..Shape::default()
-    })
 }
 
 /// Returns the release of a node's containerd, unless a simulated node has it anyway.
@@ -194,6 +206,8 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
             differences.add("the nodes of these pools are not alike, so the copy has more pools", &kind.name);
         }
         let name = if same == 0 { kind.name } else { format!("{}-{}-", kind.name, same + 1) };
+
+        // A pool names only the resources that differ from the usual ones.
         let memory =
             nodes.iter().map(|node| allocatable(objects, node, "memory") / MIB).min().unwrap_or_default();
         let (cpu, usual_memory, pods) = USUAL_RESOURCES;
@@ -213,6 +227,7 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
             name,
             ..Pool::default()
         };
+
         for key in nodes.iter().flat_map(|node| node.labels.keys()) {
             if !is_automatic(key) && !pool.labels.contains_key(key) {
                 differences.add("these labels differ within a pool, so the copy does not have them", key);

@@ -132,12 +132,14 @@ impl Pods {
         let pool_nodes: Vec<_> = shape.pools.iter().map(|pool| (pool.name.as_str(), pool.names())).collect();
         let usual_pools = usual_pools(shape);
         let system = shape.system_workloads();
+
         let mut workloads: BTreeMap<&Key, Workload> = BTreeMap::new();
         for (key, group) in &self.workloads {
             let (namespace, mut name, kind) = key.clone();
             if system.contains(&(namespace.clone(), name.clone())) {
                 continue;
             }
+
             let mut pools = pools(&pool_nodes, nodes, kind, group);
             if pools.is_empty() && !shape.pools.is_empty() {
                 differences
@@ -148,6 +150,7 @@ impl Pods {
             if pools == usual_pools {
                 pools.clear();
             }
+
             // A Deployment and a StatefulSet can have the same name, and follow each other here.
             if workloads.last_key_value().is_some_and(|(last, _)| last.0 == namespace && last.1 == name) {
                 name = format!("{name}-{kind:?}").to_lowercase();

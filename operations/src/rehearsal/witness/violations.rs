@@ -35,17 +35,22 @@ impl Witness {
         self.violations().into_iter().map(sentence).collect()
     }
 
+    /// Returns a breach as the violation of a step, or `None` if the playbook allows it.
     fn violation(&self, breach: &Breach) -> Option<Violation> {
         let law = breach.law;
         let step = |change: &Change| self.plan.step(change.step);
+
+        // The cause is the last change on the node before the breach, or else the last change anywhere.
         let before = &self.changes[..self.changes.partition_point(|change| change.at <= breach.at)];
         let is_here = |change: &Change| step(change).node.as_ref() == Some(&breach.node);
         let last = before.iter().rposition(is_here).or(before.len().checked_sub(1))?;
         let cause = before[last];
-        let is_command = match cause.is_undo {
-            true => step(&cause).undo.steps().iter().any(|undo| is_own(&self.actions, &undo.action)),
-            false => is_own(&self.actions, &step(&cause).action),
+        let is_command = if cause.is_undo {
+            step(&cause).undo.steps().iter().any(|undo| is_own(&self.actions, &undo.action))
+        } else {
+            is_own(&self.actions, &step(&cause).action)
         };
+
         // A node that goes down with its pods also breaks their disruption budgets.
         let also = match law {
             Law::NoSkew => Law::ControlPlaneFirst,
@@ -58,6 +63,7 @@ impl Witness {
         if before.iter().filter(is_related).any(allows) || (law == Law::Budget && !is_command) {
             return None;
         }
+
         let schedule = self.schedule(before[..=last].iter().filter(is_related));
         let text =
             format!("in a simulated {}, {}", if cause.is_undo { "rollback" } else { "run" }, breach.reason);
