@@ -190,6 +190,7 @@ pub(crate) fn listen(saved: &RunRecord, inputs: Sender<Input>, is_paused: bool) 
         let _ = std::fs::remove_file(&path);
         return Err(e.to_string());
     }
+
     let plan = saved.scheduler().plan().clone();
     let accepting = tokio::spawn(async move {
         let mut connections = FuturesUnordered::new();
@@ -214,6 +215,7 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
     if reader.read_line(&mut line).await.is_err() {
         return;
     }
+
     let request = serde_json::from_str::<Request>(&line).map_err(|e| e.to_string());
     // The process may have just received a decision that continues the run. The pause replaces it.
     let stays_paused = is_paused && matches!(request, Ok(Request::Pause { .. }));
@@ -227,8 +229,9 @@ async fn answer(connection: Connection, plan: &Plan, inputs: &Sender<Input>, is_
         Err(why) => error = Some(why),
     }
     if stays_paused {
-        error = error.or(Some(PAUSED.to_string()));
+        error.get_or_insert_with(|| PAUSED.to_string());
     }
+
     let reply = serde_json::to_string(&Reply { error, was_paused: is_paused }).unwrap_or_default();
     let _ = writer.write_all(format!("{reply}\n").as_bytes()).await;
 }
@@ -265,6 +268,7 @@ fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
         Error::new(Exit::Locked, message)
             .hint("press Ctrl-C where it runs to pause it, then repeat the command")
     };
+
     let start = Instant::now();
     let reply = loop {
         let reply = ask(&path, request);
@@ -276,12 +280,18 @@ fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
         }
         std::thread::sleep(Duration::from_millis(100));
     };
+
     if let Some(error) = reply.error {
         return Err(Error::usage(error).see_status(name));
     }
     if reply.was_paused {
         return Ok(());
     }
+    await_confirmation(saved, request)
+}
+
+/// Waits until the journal of an active run shows the effect of a request.
+fn await_confirmation(saved: &RunRecord, request: &Request) -> Result<()> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
         // Check this before reading the journal. A run that ends because of the request confirms it in its last
@@ -291,7 +301,7 @@ fn send_one(saved: &RunRecord, request: &Request) -> Result<()> {
             return Ok(());
         }
         if is_late {
-            return Err(without_effect(name));
+            return Err(without_effect(saved.id()));
         }
         std::thread::sleep(Duration::from_millis(50));
     }

@@ -131,18 +131,20 @@ impl Owner {
             let secrets = writer.secrets();
             let mut is_reported = false;
             let accepts_inputs = || !inputs.is_closed() && !has_stopped.load(Ordering::Relaxed);
-            let read = |answer: &str| inputs_of(answer, &plan, is_paused, &cx);
+
             // After another process has taken over the run, the answers are for that one.
             while accepts_inputs() && writer.lost().await.is_none() {
                 match secrets.take_answer().await {
                     Ok(None) => {}
                     Ok(Some(answer)) => {
-                        if !accepts_inputs() || !send_all(&inputs, read(&answer)).await {
+                        if !accepts_inputs()
+                            || !send_all(&inputs, inputs_of(&answer, &plan, is_paused, &cx)).await
+                        {
                             // The run has just ended or paused. Its next process takes the answer.
-                            let left = secrets.leave_answer(&answer).await;
-                            return left.unwrap_or_else(|error| {
-                                cx.report(Notice::RequestIgnored { why: &error.to_string() })
-                            });
+                            if let Err(error) = secrets.leave_answer(&answer).await {
+                                cx.report(Notice::RequestIgnored { why: &error.to_string() });
+                            }
+                            return;
                         }
                     }
                     Err(_) if is_reported => {}
@@ -222,18 +224,28 @@ impl Elsewhere {
     /// journal confirms them, because a run that ends or pauses at this moment loses them.
     pub(crate) fn leave(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let refused = |why: String| Error::usage(why).see_status(saved.id());
+
+        // Try the requests on a copy of the scheduler first.
         let mut scheduler = saved.scheduler().clone();
         let now = saved.now(false);
         for request in requests {
             let inputs = request.clone().inputs(saved.plan(), saved.is_stopped()).map_err(refused)?;
-            inputs.into_iter().for_each(|input| scheduler.handle(now, input));
+            for input in inputs {
+                scheduler.handle(now, input);
+            }
         }
         if saved.is_stopped() && scheduler.poll_event().is_none() {
             return Err(refused("it is too late for this: the run would not change".to_string()));
         }
+
         let answer = serde_json::to_string(requests).map_err(|e| Error::new(Exit::Bug, e.to_string()))?;
         let secrets = self.secrets.clone();
         self.store.wait(async move { secrets.leave_answer(&answer).await })?;
+        self.await_effect(saved, requests)
+    }
+
+    /// Waits for the effect of requests that were left. Reports if they are kept for the next process of the run.
+    fn await_effect(&self, saved: &RunRecord, requests: &[Request]) -> Result<()> {
         let start = Instant::now();
         let mut is_alive = self.is_alive;
         while is_alive && start.elapsed() < ANSWER_TIMEOUT {
@@ -245,6 +257,7 @@ impl Elsewhere {
             if saved.is_stopped() {
                 return Ok(());
             }
+
             let secrets = self.secrets.clone();
             let Some(copy) = self.store.wait(async move { secrets.read().await })? else { break };
             let recorded = copy.restore(&Store::new(&self.copy))?.read(&saved.stored)?;
@@ -253,6 +266,7 @@ impl Elsewhere {
             }
             is_alive = copy.is_alive();
         }
+
         // A process that has taken the requests too late leaves them again for the next one.
         if self.is_alive && !self.has_answer()? {
             return Err(without_effect(saved.id()));

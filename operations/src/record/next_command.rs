@@ -61,19 +61,25 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     if state.stops.rollback.is_some() {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
         let is_possible = saved.scheduler().point_of_no_return().is_none();
-        return vec![match is_possible {
-            true => Proposal::new(Kind::Rollback, saved.id()).to("start the rollback"),
-            false => Proposal::new(Kind::Resume, saved.id()).to("finish the running steps"),
-        }];
+        if is_possible {
+            return vec![Proposal::new(Kind::Rollback, saved.id()).to("start the rollback")];
+        }
+        return vec![Proposal::new(Kind::Resume, saved.id()).to("finish the running steps")];
     }
     if let Some(node) = saved.scheduler().node_in_rollback() {
         return vec![node_rollback(saved, node)];
     }
-    let can_add_nodes = !state.rollback_started && !state.aborted;
-    let joined = can_add_nodes.then(|| only_for(cx, saved, saved.summary().joined.clone())).flatten();
+
+    // The commands for new nodes and for open decisions come first.
+    let mut commands: Vec<Proposal> = Vec::new();
+    if !state.rollback_started && !state.aborted {
+        commands.extend(only_for(cx, saved, saved.summary().joined.clone()));
+    }
     let decisions = decisions(saved);
     let needs_decision = !decisions.is_empty();
-    let mut commands: Vec<Proposal> = joined.into_iter().chain(decisions).collect();
+    commands.extend(decisions);
+
+    // The mode of the run decides which ways forward and back it has.
     let resume = resume(saved);
     let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
     let purpose = if state.rollback_started { "try the rollback again" } else { "undo the whole run" };
@@ -83,18 +89,24 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
         Mode::Finished(Outcome::Compensated) => {}
         Mode::RollingBack => commands.push(resume),
         Mode::Finished(Outcome::Failed) if state.can_go_forward() => {
-            commands.extend([resume].into_iter().chain(node_rollbacks(saved)).chain(rollback))
+            commands.push(resume);
+            commands.extend(node_rollbacks(saved));
+            commands.extend(rollback);
         }
         Mode::Finished(Outcome::Failed) => {
-            commands.extend(saved.is_aborted().then(|| new_run(saved)).flatten());
+            if saved.is_aborted() {
+                commands.extend(new_run(saved));
+            }
             commands.extend(node_rollbacks(saved));
             // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
             commands.extend(rollback);
-            commands.extend(
-                with_other_settings(saved)
-                    .filter(|command| state.rollback_started && command.kind == Some(Kind::Resume)),
-            );
-            commands.extend(skip_of_failed_undo(saved).filter(|_| !needs_decision));
+            if state.rollback_started {
+                commands
+                    .extend(with_other_settings(saved).filter(|command| command.kind == Some(Kind::Resume)));
+            }
+            if !needs_decision {
+                commands.extend(skip_of_failed_undo(saved));
+            }
             if saved.is_aborted()
                 && let Some(command) = release::proposal(saved)
             {
@@ -102,9 +114,12 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             }
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
-            commands.extend(ways_forward(saved).into_iter().chain(node_rollbacks(saved)).chain(rollback));
+            commands.extend(ways_forward(saved));
+            commands.extend(node_rollbacks(saved));
+            commands.extend(rollback);
         }
     }
+
     commands.extend(culprits::replacement(saved));
     commands
 }

@@ -76,9 +76,15 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
     let steps = steps_of_nodes(saved);
     let rolled_back = saved.scheduler().rolled_back_nodes();
     let problems = Problems::of(saved);
-    let progress = |node: &Node| {
+
+    let mut nodes = Vec::new();
+    for node in inventory.nodes.values() {
         let name = node.name.as_str();
-        let steps = steps.get(name).filter(|_| inventory.is_chosen(name))?;
+        let Some(steps) = steps.get(name) else { continue };
+        if !inventory.is_chosen(name) {
+            continue;
+        }
+
         let state = match exceptions.of(name) {
             Some(Exception::LeftOut) => NodeState::LeftOut,
             Some(Exception::Lost) => NodeState::Lost,
@@ -94,25 +100,30 @@ pub fn of_run(saved: &RunRecord) -> Vec<NodeProgress> {
             None => "",
         };
         let (version, installed) = versions(saved, node, steps);
-        Some(NodeProgress {
+        nodes.push(NodeProgress {
             node: node.name.clone(),
             pool: pool(node),
             state,
             version: version.as_ref().map(Version::to_string),
             installed: installed.as_ref().map(Version::to_string),
             problem: problem.to_string(),
-        })
-    };
-    let unread = inventory.excluded.iter().filter(|node| exceptions.of(node).is_some());
-    let unread = unread.map(|node| NodeProgress {
-        node: node.clone(),
-        pool: UNKNOWN_POOL.to_string(),
-        state: NodeState::LeftOut,
-        version: None,
-        installed: None,
-        problem: String::new(),
-    });
-    inventory.nodes.values().filter_map(progress).chain(unread).collect()
+        });
+    }
+
+    // kup has not read the nodes that were left out before the start.
+    for node in &inventory.excluded {
+        if exceptions.of(node).is_some() {
+            nodes.push(NodeProgress {
+                node: node.clone(),
+                pool: UNKNOWN_POOL.to_string(),
+                state: NodeState::LeftOut,
+                version: None,
+                installed: None,
+                problem: String::new(),
+            });
+        }
+    }
+    nodes
 }
 
 fn pool(node: &Node) -> String {
@@ -150,18 +161,30 @@ fn state_of(saved: &RunRecord, steps: &[StepId]) -> NodeState {
         let was_undone = steps.iter().any(|id| run.step(*id).state == StepState::Undone);
         return if was_undone { NodeState::RolledBack } else { NodeState::ToDo };
     }
+
     // Only the stages that change the node count. Otherwise each node would be in progress from its download to its last check.
-    let stage = |id: &StepId| plan.stage_of(plan.step(*id).scope);
-    let is_change = |id: &&StepId| plan.step(**id).touches_cluster() && !plan.step(**id).only_downloads();
-    let stages: HashSet<_> = steps.iter().filter(is_change).map(stage).collect();
-    let counted = || steps.iter().filter(|id| stages.is_empty() || stages.contains(&stage(id)));
-    let has_begun = |id: &StepId| {
-        !plan.step(*id).only_downloads()
-            && !matches!(run.step(*id).state, StepState::Waiting | StepState::Skipped)
-    };
-    if counted().all(|id| matches!(run.step(*id).state, StepState::Done | StepState::Skipped)) {
+    let mut changing_stages = HashSet::new();
+    for id in steps {
+        let step = plan.step(*id);
+        if step.touches_cluster() && !step.only_downloads() {
+            changing_stages.insert(plan.stage_of(step.scope));
+        }
+    }
+
+    let mut has_ended = true;
+    let mut has_begun = false;
+    for id in steps {
+        let step = plan.step(*id);
+        if changing_stages.is_empty() || changing_stages.contains(&plan.stage_of(step.scope)) {
+            let record = run.step(*id);
+            has_ended &= matches!(record.state, StepState::Done | StepState::Skipped);
+            has_begun |=
+                !step.only_downloads() && !matches!(record.state, StepState::Waiting | StepState::Skipped);
+        }
+    }
+    if has_ended {
         NodeState::Done
-    } else if counted().any(has_begun) {
+    } else if has_begun {
         NodeState::InProgress
     } else {
         NodeState::ToDo
@@ -182,6 +205,8 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
         if record.state != StepState::Done || !record.changed {
             continue;
         }
+
+        // Prefer the version that the step has returned to that in its arguments.
         let given = step.args.values().find_map(|value| match value {
             Value::Version(version) => Some(version.clone()),
             _ => None,
@@ -195,6 +220,7 @@ fn versions(saved: &RunRecord, node: &Node, steps: &[StepId]) -> (Option<Version
             running = installed.take().or(running);
         }
     }
+
     let other = installed.filter(|installed| Some(installed) != running.as_ref());
     (running, other)
 }

@@ -36,21 +36,8 @@ impl RunRecord {
     /// the last real run has not ended. With `--journal`, opens the run with this key or ID of any machine.
     pub fn open(cx: &Context, run: Option<&str>) -> Result<RunRecord> {
         let store = cx.store()?;
-        let Some(name) = run else {
-            let last = RunRecord::open_last(cx, &store)?;
-            let Some(real) = last.real_run_before(cx, &store)? else { return Ok(last) };
-            let last_id = one_line(last.id());
-            let real_id = one_line(real.id());
-            if real.has_ended() {
-                cx.report(Notice::LastRunIsSimulated {
-                    real_run: &real_id,
-                    cluster: &real.cluster().to_string(),
-                });
-                return Ok(last);
-            }
-            cx.report(Notice::SimulatedRunIgnored { run: &last_id });
-            return Ok(real);
-        };
+        let Some(name) = run else { return RunRecord::open_default(cx, &store) };
+
         if let Some(folder) = store.get(name) {
             let saved = RunRecord::load(cx, folder)?;
             // Another machine may have continued the run since.
@@ -62,11 +49,29 @@ impl RunRecord {
             }
             return Ok(saved);
         }
+
         match (key::open(cx, name)?, &cx.global.journal) {
             (Some(saved), _) => Ok(saved),
             (None, Some(namespace)) => in_secrets::open_id(cx, namespace, name),
             (None, None) => RunRecord::load(cx, store.open(run)?),
         }
+    }
+
+    /// Opens the latest run. If it is a simulation, opens the last real run instead, unless that one has ended.
+    fn open_default(cx: &Context, store: &Store) -> Result<RunRecord> {
+        let last = RunRecord::open_last(cx, store)?;
+        let Some(real) = last.real_run_before(cx, store)? else { return Ok(last) };
+
+        if real.has_ended() {
+            let real_id = one_line(real.id());
+            cx.report(Notice::LastRunIsSimulated {
+                real_run: &real_id,
+                cluster: &real.cluster().to_string(),
+            });
+            return Ok(last);
+        }
+        cx.report(Notice::SimulatedRunIgnored { run: &one_line(last.id()) });
+        Ok(real)
     }
 
     /// Opens the last run. A newer one with an empty or damaged journal is named, because the user may mean that one.
@@ -146,9 +151,12 @@ impl RunRecord {
             options.map(|(option, value)| format!(" {option} {}", shell_word(value))).collect();
         let command = |run: &str| format!("kup {words} {run}{options}");
         let last = RunRecord::open_to_change(cx, run, command)?;
+
         if run.is_some() || !last.has_ended() {
             return Ok(last);
         }
+
+        // The last run has ended. Name an earlier one that has not.
         let name = last.id();
         for run in cx.store()?.begun()?.iter().rev().filter(|run| *run != name) {
             // An unreadable run is an error and is not skipped, because it may be the run that the user means.
@@ -159,6 +167,7 @@ impl RunRecord {
                     .hint(format!("for an earlier one, give its ID: `{command}`")));
             }
         }
+
         // The command reports why it refuses this run.
         if last.is_aborted() {
             return Ok(last);

@@ -37,28 +37,34 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     let mut finished = saved.exceptions().nodes(Exception::LeftOut);
     let open = not_included_later(cx, saved, finished.clone());
     finished.retain(|node| !open.contains(node));
+
     let mut lines = Vec::new();
     if !finished.is_empty() {
         lines.push(format!("left out: {}; a later run has finished the job", finished.join(", ")));
     }
     if !open.is_empty() {
         // A run from another machine does not have its command.
-        let how = match is_done && load_run_options(&saved.folder).is_some() {
-            true => "the next command finishes the job".to_string(),
-            false => format!("run the same playbook with `--only {}`", shell_word(&open.join(","))),
+        let how = if is_done && load_run_options(&saved.folder).is_some() {
+            "the next command finishes the job".to_string()
+        } else {
+            format!("run the same playbook with `--only {}`", shell_word(&open.join(",")))
         };
         lines.push(format!("left out: {}; after the repair, {how}", open.join(", ")));
     }
+
     // This is not a next command, because it fails while the node is not in the cluster.
     let lost = exceptions(saved, Exception::Lost);
     if is_done && let Some(command) = only_for(cx, saved, lost.clone()) {
         let joins = if lost.len() == 1 { "the lost node joins" } else { "the lost nodes join" };
         lines.push(format!("if {joins} again: {}", saved.options.complete(&command.line)));
     }
-    for node in deleted_nodes(saved).iter().filter(|_| saved.is_aborted()) {
-        lines.push(format!(
-            "deleted by this run: {node}; join its machine with `kubeadm join`, as `kubeadm token create --print-join-command` shows it"
-        ));
+
+    if saved.is_aborted() {
+        for node in deleted_nodes(saved) {
+            lines.push(format!(
+                "deleted by this run: {node}; join its machine with `kubeadm join`, as `kubeadm token create --print-join-command` shows it"
+            ));
+        }
     }
     lines.iter().map(|line| one_line(line)).collect()
 }
@@ -94,15 +100,15 @@ fn not_included_later(cx: &Context, saved: &RunRecord, mut nodes: Vec<String>) -
         return nodes;
     }
     let Some(args) = load_run_options(&saved.folder) else { return nodes };
+
     let runs = cx.store().ok().and_then(|store| store.begun().ok()).unwrap_or_default();
     for run in runs.iter().rev().take_while(|run| run.as_str() != saved.id()) {
         // Reading a journal takes much longer than this comparison.
-        let folder = cx.store().ok().and_then(|store| store.get(run));
-        if !folder.is_some_and(|later| {
-            first_run(&later) == first_run(&saved.folder) && has_playbook_of(&later, &args)
-        }) {
+        let Some(folder) = cx.store().ok().and_then(|store| store.get(run)) else { continue };
+        if first_run(&folder) != first_run(&saved.folder) || !has_playbook_of(&folder, &args) {
             continue;
         }
+
         let Ok(later) = RunRecord::open(cx, Some(run)) else { continue };
         let inventory = &later.stored.inventory;
         // The nodes of another cluster can have the same names.

@@ -80,19 +80,22 @@ impl RunRecord {
             }
             Place::Here | Place::Owned(_) => {}
         }
+
         // A simulated run can be lost when the power fails, so its journal is not synced to the disk.
         let (mut journal, recorded) = self.folder.resume(&self.stored, !self.is_simulated())?;
         if let Place::Owned(owner) = &self.place {
             owner.keep(&mut journal);
         }
-        match recorded.clock().filter(|_| self.is_simulated()) {
+
+        match recorded.clock() {
             // A simulated run has its own clock, but its pauses take as long as they really do.
-            Some(clock) => {
+            Some(clock) if self.is_simulated() => {
                 let clock = clock.saturating_add(self.journal_age());
                 journal.set_time_source(move |at| clock.saturating_add(at));
             }
-            None => journal.set_time_source(|_| system_time()),
+            _ => journal.set_time_source(|_| system_time()),
         }
+
         self.replace_events(recorded);
         Ok(journal)
     }

@@ -238,6 +238,7 @@ impl RunSummary {
         self.decisions.extend(Decision::of(plan, at, event));
         self.note_cordon(plan, event);
         self.harm.add(at, event);
+
         match event {
             Event::NodesJoined { nodes } => self.joined.clone_from(nodes),
             Event::NodeCordoned { node, why } => {
@@ -292,9 +293,10 @@ impl RunSummary {
                 }
                 // With a warning, the step may have done less than its check has announced.
                 let has_warnings = warnings.as_ref().is_some_and(|warnings| !warnings.is_empty());
-                step.outcome = match *changed && !step.change.is_empty() && !has_warnings {
-                    true => step.change.as_str().into(),
-                    false => Note::of_step(value, warnings.as_deref()).map(one_line),
+                step.outcome = if *changed && !step.change.is_empty() && !has_warnings {
+                    step.change.as_str().into()
+                } else {
+                    Note::of_step(value, warnings.as_deref()).map(one_line)
                 };
             }
             Event::StepFailed { step, attempt, failure } => {
