@@ -72,6 +72,7 @@ impl Notify {
         let text = loader::read(path, "notify file").map_err(|error| error.hint(HOW_TO_SWITCH_OFF))?;
         let wrong = |why: &str| Error::usage(format!("`{}`: {why}", path.display())).hint(SEE_EXAMPLE);
         let file: File = loader::toml(path, &text).map_err(|error| error.hint(SEE_EXAMPLE))?;
+
         // As in a hosts file, relative paths start at the folder of the file.
         let folder = folder_of(path)?;
         let reveal = async |name: &str, value: toml::Value| {
@@ -88,6 +89,7 @@ impl Notify {
             let failed = |why: &str| Error::environment(format!("`{name}`: {why}")).hint(HOW_TO_SWITCH_OFF);
             secrets.reveal(&secret).await.map_err(|failure| failed(&failure.message))
         };
+
         let mut notify = Notify::default();
         if let Some(Entry { url, label, authorization }) = file.alertmanager {
             let label = label.unwrap_or_else(|| "node".to_string());
@@ -104,6 +106,7 @@ impl Notify {
             let url = url.trim_end_matches('/').to_string();
             notify.alertmanager = Some(Alertmanager { url, label, authorization });
         }
+
         for (name, value) in file.owners {
             // A simulated run does not read secrets.
             let is_known = secrets.is_some() || value.is_str();

@@ -98,9 +98,11 @@ impl Announcer for Owners {
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
         let Some(http) = &ports.http else { return };
         let Some(node) = drained_node(plan, step) else { return };
+
+        // Find the namespaces whose owners get their first message now.
         let settled = self.namespaces().settled.clone();
-        let moved = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
-        let mut moved = match moved.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
+        let answer = timeout(TIMEOUT, moved_namespaces(ports, &node, &settled)).await;
+        let mut moved = match answer.unwrap_or_else(|_| Err(Failure::transient("the API is too slow"))) {
             Ok(moved) => moved,
             Err(failure) => {
                 return self.cx.report(Notice::OwnersNotFound { node: &node, why: &failure.message });
@@ -112,6 +114,7 @@ impl Announcer for Owners {
         if wanted.is_empty() {
             return;
         }
+
         let time = timeout(TIMEOUT, drain_time(ports, plan, step)).await.ok().flatten();
         let time = time.map_or(String::new(), |ms| format!(" This takes {}.", about(ms)));
         let sent = wanted.into_iter().map(|(MovedNamespace { name, pods, .. }, address)| {
@@ -124,6 +127,7 @@ impl Announcer for Owners {
             );
             self.clone().send(http.clone(), address.clone(), name.clone(), text)
         });
+
         // The requests continue if a server is too slow.
         let _ = timeout(TIMEOUT, tokio::spawn(join_all(sent))).await;
     }

@@ -85,9 +85,11 @@ async fn keep(
     let mut failed: BTreeSet<String> = BTreeSet::new();
     loop {
         let nodes = wanted.borrow_and_update().clone();
+
+        // Remove the silences of the nodes that have returned. If this fails, they end by themselves.
         let returned: Vec<&String> = silenced.difference(&nodes).collect();
-        // If this fails, these silences end by themselves.
         join_all(returned.iter().map(|node| server.remove(node))).await;
+
         failed.retain(|node| nodes.contains(node));
         let renewed = join_all(nodes.iter().map(|node| server.renew(node))).await;
         for (node, renewed) in nodes.iter().zip(renewed) {
@@ -98,6 +100,7 @@ async fn keep(
             }
         }
         silenced = nodes;
+
         tokio::select! {
             changed = wanted.changed() => if changed.is_err() { return },
             () = server.clock.sleep(RENEW_INTERVAL), if !silenced.is_empty() => {}

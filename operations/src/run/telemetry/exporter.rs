@@ -180,6 +180,7 @@ impl Worker {
             thread::sleep(self.not_before.get().saturating_duration_since(Instant::now()).max(*pause));
             let answer =
                 self.runtime.block_on(self.http.send("POST", &endpoint.url, &endpoint.headers, &body));
+
             let why = &mut lock(&self.sent).why;
             match answer.status {
                 200..=299 => {
@@ -192,6 +193,7 @@ impl Worker {
                     }
                     return Some(refused);
                 }
+                // The server has not answered.
                 0 => *why = answer.error,
                 status => {
                     *why = format!("the status is {status}");

@@ -81,6 +81,7 @@ impl Metrics {
         self.last = Some((at, Instant::now()));
         self.out_of_service.add(plan, at, event);
         self.harm.add(at, event);
+
         match event {
             Event::AttemptStarted { step, .. } => drop(self.started.entry(*step).or_insert(at)),
             Event::AttemptFailed { .. } => self.retried += 1,
@@ -184,6 +185,8 @@ impl Metrics {
         let at = last + waited;
         // The server would refuse other times. That of the run is virtual in a simulation, and stops while a computer sleeps.
         let now = jiff::Timestamp::now().as_millisecond().unsigned_abs().max(self.begin);
+
+        // Each point has the same times. Its value is a whole number, or seconds.
         let point = |attributes: &[Json]| {
             let simulated = self.is_simulated.then(|| attribute("kup.simulated", true));
             let attributes: Vec<&Json> = attributes.iter().chain(&simulated).collect();
@@ -199,24 +202,30 @@ impl Metrics {
             point["asDouble"] = (ms as f64 / 1000.0).into();
             point
         };
+
+        // These metrics have a point for each verb, node, address or workload.
         let durations = self
             .durations
             .iter()
             .map(|(verb, histogram)| histogram.fill(point(&[attribute("kup.verb", verb.as_str())])));
         let out = self.out_of_service.times(at);
         let out = out.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
-        let addresses =
-            || self.harm.outages().map(|(name, outages)| ([attribute("kup.address", name)], outages));
-        // An address that was not measured has no value, because 0 would say that it has not failed.
-        let failed = addresses()
-            .filter(|(_, outages)| outages.measured > 0)
-            .map(|(of, outages)| seconds(outages.failed, &of));
-        let not_measured = addresses().map(|(of, outages)| seconds(outages.not_measured, &of));
+        let mut failed = Vec::new();
+        let mut not_measured = Vec::new();
+        for (name, outages) in self.harm.outages() {
+            let address = [attribute("kup.address", name)];
+            // An address that was not measured has no value, because 0 would say that it has not failed.
+            if outages.measured > 0 {
+                failed.push(seconds(outages.failed, &address));
+            }
+            not_measured.push(seconds(outages.not_measured, &address));
+        }
         let lowest = self.harm.lowest().into_iter().map(|(name, lowest)| {
             let mut point = point(&[attribute("kup.workload", name)]);
             point["asInt"] = lowest.ready.to_string().into();
             point
         });
+
         let nodes_done = self.nodes.values().filter(|left| **left == 0).count() as u64;
         let waits = self.is_stopped || !self.approvals.is_empty();
         json!([
@@ -228,8 +237,8 @@ impl Metrics {
             gauge(&catalog::RUN_DURATION, vec![seconds(at, &[])]),
             gauge(&catalog::RUN_WAITS_FOR_PERSON, vec![number(u64::from(waits))]),
             gauge(&catalog::NODE_OUT_OF_SERVICE, out),
-            gauge(&catalog::ADDRESS_FAILED, failed.collect()),
-            gauge(&catalog::ADDRESS_NOT_MEASURED, not_measured.collect()),
+            gauge(&catalog::ADDRESS_FAILED, failed),
+            gauge(&catalog::ADDRESS_NOT_MEASURED, not_measured),
             gauge(&catalog::WORKLOAD_LOWEST_READY, lowest.collect()),
             histogram(&catalog::STEP_DURATION, durations.collect()),
         ])

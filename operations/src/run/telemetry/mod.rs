@@ -53,11 +53,15 @@ impl Telemetry {
         let cluster = run.stored.inventory.cluster.as_str();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let begin = u64::try_from(now.as_millis()).unwrap_or_default().saturating_sub(start);
+
+        // A run with a parent belongs to its trace, and is sampled only if the parent is.
         let parent = parent(folder, earlier.is_empty());
         let trace = parent.as_ref().map_or_else(|| own_trace(cluster, folder.run()), |p| p.trace.clone());
         if parent.as_ref().is_some_and(|parent| !parent.is_sampled) {
             settings.traces = None;
         }
+
+        // The attributes that the user has set stay.
         for (key, value) in [
             ("service.version", env!("CARGO_PKG_VERSION")),
             ("service.instance.id", folder.run()),
@@ -68,11 +72,15 @@ impl Telemetry {
                 settings.resource.entry(key.to_string()).or_insert_with(|| value.to_string());
             }
         }
+
         // Each process has its own spans, so their IDs differ.
         let seed = format!("{trace} {}", now.as_nanos());
-        let new_spans =
-            || Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (start, earlier));
-        let spans = settings.traces.is_some().then(new_spans);
+        let spans = if settings.traces.is_some() {
+            Some(Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (start, earlier)))
+        } else {
+            None
+        };
+
         let started = started(folder.run()).unwrap_or(begin);
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
         let source = Source { trace, begin, metrics: metrics.clone() };

@@ -64,10 +64,15 @@ fn endpoint(
     if get(&format!("OTEL_{signal}_EXPORTER")).is_some_and(|exporter| exporter.trim() == "none") {
         return Ok(None);
     }
-    let own = get(&format!("OTEL_EXPORTER_OTLP_{signal}_ENDPOINT"));
-    let common =
-        || Some(format!("{}/{path}", get("OTEL_EXPORTER_OTLP_ENDPOINT")?.trim().trim_end_matches('/')));
-    let Some(url) = own.map(|url| url.trim().to_string()).or_else(common) else { return Ok(None) };
+
+    let url = if let Some(own) = get(&format!("OTEL_EXPORTER_OTLP_{signal}_ENDPOINT")) {
+        own.trim().to_string()
+    } else if let Some(common) = get("OTEL_EXPORTER_OTLP_ENDPOINT") {
+        format!("{}/{path}", common.trim().trim_end_matches('/'))
+    } else {
+        return Ok(None);
+    };
+
     if option("PROTOCOL").is_some_and(|protocol| protocol.trim() == "grpc") {
         let why = "kup sends JSON over HTTP and not gRPC; set OTEL_EXPORTER_OTLP_PROTOCOL=http/json, and the \
                    endpoint for HTTP, which usually has the port 4318";
@@ -80,6 +85,7 @@ fn endpoint(
             signal.to_lowercase()
         ));
     }
+
     let mut headers = pairs(&option("HEADERS").unwrap_or_default());
     headers.push(("content-type".to_string(), "application/json".to_string()));
     Ok(Some(Endpoint { url, headers }))

@@ -168,7 +168,9 @@ impl Spans {
                 if let Some(result) = result {
                     self.run.attributes.push(attribute("cicd.pipeline.result", result));
                 }
-                if let Some(failure) = self.failure.take().filter(|_| result == Some("failure")) {
+                if let Some(failure) = self.failure.take()
+                    && result == Some("failure")
+                {
                     self.run = self.run.clone().failed(&failure);
                 }
             }
