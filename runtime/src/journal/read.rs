@@ -70,6 +70,7 @@ impl Records {
                 }
                 Err(_) => break,
             };
+
             // The hash is right, so the line was written to its end, and a crash cannot be the reason for an error.
             let record: Record<'_> = keys
                 .in_journal(|| serde_json::from_str(&body))
@@ -78,15 +79,20 @@ impl Records {
             if record.seq != expected {
                 return Err(damaged(offset, format!("found record {} instead of {expected}", record.seq)));
             }
+
             clock = clock.map(|before| record.clock.unwrap_or(before));
-            times.extend(clock.map(|clock| clock.saturating_add(record.at)));
+            if let Some(clock) = clock {
+                times.push(clock.saturating_add(record.at));
+            }
             events.push((record.at, record.event.into_owned()));
             chain = hash;
             offset += length.map_or(rest.len(), |n| n + 1);
         }
+
+        // The remaining bytes are the write that a crash has interrupted.
         let end = offset as u64;
         let bytes = (bytes.len() - offset) as u64;
-        let incomplete = (bytes > 0).then_some(IncompleteRecord { offset: end, bytes });
+        let incomplete = if bytes > 0 { Some(IncompleteRecord { offset: end, bytes }) } else { None };
         Ok(Records { header, events, times, incomplete, chain, end })
     }
 }

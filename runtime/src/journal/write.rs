@@ -172,6 +172,7 @@ impl Journal {
             self.at = *last;
             return Ok(());
         };
+
         // This becomes true again only if everything succeeds. After a failed fsync, a later one may succeed
         // although the data is lost.
         self.open = false;
@@ -191,11 +192,10 @@ impl Journal {
             }
         }
         storage.append(&self.lines).map_err(JournalError::write(&self.path))?;
+
         if self.sync {
-            let synced = match events.iter().all(|(_, event)| only_informs(event)) {
-                true => storage.sync_later(),
-                false => storage.sync(),
-            };
+            let can_wait = events.iter().all(|(_, event)| only_informs(event));
+            let synced = if can_wait { storage.sync_later() } else { storage.sync() };
             synced.map_err(JournalError::write(&self.path))?;
         }
         self.open = true;

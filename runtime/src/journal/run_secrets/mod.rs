@@ -266,11 +266,14 @@ impl RunSecrets {
         for part in self.pack(files)?.chunks(MAX_PART) {
             names.push(self.add_part(part, &mut retries, true).await?);
         }
+
+        // The head comes last, because it names the parts.
         let run = run.to_string();
         let writer = me.to_string();
         let head =
             Head { v: VERSION, run, writer, writes: 1, at: seconds(), files: names, journal: Vec::new() };
         let secret = self.head(&head, journal, None)?;
+
         let version = loop {
             let refusal = match ask(self.api.create(&PostParams::default(), &secret)).await {
                 Ok(stored) => break stored.metadata.resource_version.unwrap_or_default(),

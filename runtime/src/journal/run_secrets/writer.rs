@@ -83,6 +83,8 @@ impl Writer {
         }
         let secrets = &self.secrets;
         let found = &mut state.found;
+
+        // The head holds only the end of the journal. Move the rest into parts.
         let pending = std::mem::take(&mut *self.pending.lock().unwrap_or_else(PoisonError::into_inner));
         found.end.extend(pending);
         while found.end.len() > MAX_END {
@@ -92,6 +94,7 @@ impl Writer {
             found.end.drain(..piece);
             found.head.journal.push(name);
         }
+
         found.head.writes += 1;
         found.head.at = seconds();
         let name = secrets.name_of("");
@@ -105,6 +108,7 @@ impl Writer {
                 }
                 Err(refusal) => refusal,
             };
+
             // The answer may be lost although the request has arrived, so only the head shows what has happened.
             match secrets.read_head().await {
                 Ok(Some(now)) if now.version == found.version => {}
