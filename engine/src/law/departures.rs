@@ -122,9 +122,16 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
     if departures.is_empty() || all < 2 {
         return;
     }
-    let is_wanted = |id: &StepId| plan.step(*id).work.is_wanted();
-    let joins = plan.ids().filter(is_wanted).filter_map(|id| Some((rejoined(plan.step(id))?, id)));
-    let joins: Vec<(&str, StepId)> = joins.filter(|(node, _)| servers.contains(node)).collect();
+
+    let mut joins: Vec<(&str, StepId)> = Vec::new();
+    for id in plan.ids().filter(|id| plan.step(*id).work.is_wanted()) {
+        if let Some(node) = rejoined(plan.step(id))
+            && servers.contains(node)
+        {
+            joins.push((node, id));
+        }
+    }
+
     for fact in judge.facts.ensured.iter().filter(|fact| servers.contains(fact.of) && !fact.is_done) {
         let id = fact.step;
         let leaves = fact.name.is_departure();
@@ -132,6 +139,7 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
         if !(leaves || is_outage) || !judge.is_new(id, LAW) {
             continue;
         }
+
         let gone = gone_at(judge, fact, &departures, &joins);
         let left = all - gone.len() - 1;
         let is_broken = match (leaves, gone.len()) {
@@ -164,16 +172,22 @@ fn gone_at(
     let is_earlier = |a: StepId| {
         order.is_before(a, id) || (!order.is_before(id, a) && judge.side_by_side(a, id).is_none())
     };
-    let is_gone = |other: &Fact<'_>| {
-        let is_back = |(node, join): &(&str, StepId)| {
-            *node == other.of && order.is_before(other.step, *join) && is_earlier(*join)
-        };
-        other.of != fact.of
-            && !order.is_before(id, other.step)
-            && order.decisions([id, other.step]).is_some()
-            && !joins.iter().any(is_back)
-    };
+
     let mut nodes = HashSet::new();
-    let gone = departures.iter().filter(|other| is_gone(other) && nodes.insert(other.of));
-    gone.map(|other| other.step).collect()
+    let mut gone = Vec::new();
+    for other in departures {
+        if other.of == fact.of
+            || order.is_before(id, other.step)
+            || order.decisions([id, other.step]).is_none()
+        {
+            continue;
+        }
+        let is_back = joins
+            .iter()
+            .any(|(node, join)| *node == other.of && order.is_before(other.step, *join) && is_earlier(*join));
+        if !is_back && nodes.insert(other.of) {
+            gone.push(other.step);
+        }
+    }
+    gone
 }

@@ -332,17 +332,19 @@ fn forward_skew(step: &Step, (current, desired): (&str, &str), cluster: &LiveClu
 /// Returns the conflict with an API server that has another version than planned, if a step changes the minor version of its
 /// components `from` one `to` another.
 fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
-    components(&step.ensures).find_map(|(kind, of)| {
+    for (kind, of) in components(&step.ensures) {
         let is_server = cluster.control_plane.iter().any(|server| server.node == of);
         // A server of k3s or RKE2 gets its kubelet and its API server at the same time.
         let is_combined = step.ensures.iter().any(|claim| claim.is(Name::ApiServer, of));
-        cluster.control_plane.iter().find_map(|server| {
+
+        for server in &cluster.control_plane {
+            let Some(version) = server.version.as_ref().map(|version| version.minor) else { continue };
             let is_own = server.node == of;
-            let version = server.version.as_ref()?.minor;
             // On a control plane node, a kubelet uses the API server of that node.
             if kind == Kind::Kubelet && is_server && (!is_own || is_combined) {
-                return None;
+                continue;
             }
+
             let law = match kind {
                 Kind::ApiServer if is_own => Law::OneMinorAtATime,
                 Kind::Kubelet if to > version && !is_server => Law::ControlPlaneFirst,
@@ -350,22 +352,25 @@ fn skew(step: &Step, from: Option<u32>, to: u32, cluster: &LiveCluster) -> Optio
             };
             // A step may reduce a skew that exists before it.
             let accepted = from.map_or(0, |from| kind.skew(from, version));
-            if kind.skew(to, version) <= accepted || step.allows(law) {
-                return None;
+            if kind.skew(to, version) > accepted && !step.allows(law) {
+                return Some(skew_conflict(law, &kind.describe(of), to, server, version));
             }
-            let component = kind.describe(of);
-            let node = &server.node;
-            // Without a connection to its kubelet, the API can show an old version.
-            let problem =
-                server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));
-            let reason = format!(
-                "{component} would get v1.{to}, but the API server of {node} runs v1.{version}{problem}"
-            );
-            let reason = Reason::from(reason).blaming(Culprit::node(node));
-            let fix = format!("find out what has changed {node}, and repair it, then: kup resume");
-            Some(Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) })
-        })
-    })
+        }
+    }
+    None
+}
+
+/// Describes the conflict of a component that would get the minor version `to` with a server that runs `version`.
+fn skew_conflict(law: Law, component: &str, to: u32, server: &LiveServer, version: u32) -> Conflict {
+    let node = &server.node;
+    // Without a connection to its kubelet, the API can show an old version.
+    let problem =
+        server.problem.as_ref().map_or(String::new(), |problem| format!(", and {}", problem.reason));
+    let reason =
+        format!("{component} would get v1.{to}, but the API server of {node} runs v1.{version}{problem}");
+    let reason = Reason::from(reason).blaming(Culprit::node(node));
+    let fix = format!("find out what has changed {node}, and repair it, then: kup resume");
+    Conflict { server: Some(node.clone()), ..Conflict::new(law, reason, fix) }
 }
 
 /// Returns the later steps that cannot start if a step is skipped, because an API server then keeps its version.

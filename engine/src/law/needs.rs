@@ -32,9 +32,10 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
     if claims.is_empty() {
         return;
     }
+
     // If kup knows no etcd member, it cannot save one. `check etcd` reports this.
     let has_etcd = inventory.nodes.values().any(|node| node.etcd);
-    let mut tasks = HashSet::new();
+    let mut reported_tasks = HashSet::new();
     for need in &facts.needed {
         let id = need.step;
         let Some(law) = law_of(need.name) else { continue };
@@ -42,20 +43,27 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
         if !judge.is_new(id, law) || (law == Law::SnapshotFirst && !has_etcd) {
             continue;
         }
+
         let Some(ended) = breach(judge, id, claim) else { continue };
         if law == Law::DrainFirst && is_in_place(plan.step(id), id, need.of, versions) {
             continue;
         }
+
+        // The law `budget` has already reported two `each` blocks that work on the same node.
         let beside = ended.first().and_then(|end| judge.side_by_side(id, *end));
         if beside.is_some() && law == Law::DrainFirst && judge.has_overlap {
             continue;
         }
+
         // A command needs nothing itself, so its task does. One report for the task is enough.
-        let task = task_around(plan, id).filter(|_| need.is_command);
+        let task = if need.is_command { task_around(plan, id) } else { None };
         let fact = need.claim.split('(').next();
-        if task.is_some_and(|task| !tasks.insert((task, fact))) {
+        if let Some(task) = task
+            && !reported_tasks.insert((task, fact))
+        {
             continue;
         }
+
         let before = task.map_or("this step".to_string(), |task| format!("`{task}`"));
         let (when, fix) = describe(judge, need, ended.is_empty(), &before);
         let fix = unusual_fix(judge, need, claim, &ended).unwrap_or(fix);
@@ -176,12 +184,17 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
     if reboots.is_empty() || judge.has_overlap {
         return;
     }
+
     for (id, step) in plan.ids().zip(&plan.steps) {
         // A drain and an uncordon only use the API.
         let is_on_host = matches!(step.effect, Effect::ChangesNode | Effect::DisruptsNode)
             && step.work.is_wanted()
             && kept_out(step).or(returned(step)).is_none();
-        let own = step.node.as_deref().filter(|_| is_on_host).and_then(|node| reboots.get(node));
+        if !is_on_host {
+            continue;
+        }
+
+        let own = step.node.as_deref().and_then(|node| reboots.get(node));
         for reboot in own.into_iter().flatten().copied() {
             if judge.side_by_side(id, reboot).is_some() && judge.is_new(reboot, Law::DrainFirst) {
                 judge.has_overlap = true;
@@ -203,31 +216,41 @@ pub(super) fn judge_restores(judge: &mut Judge<'_>) {
             && plan.step(fact.step).kind == Kind::Restore
             && inventory.nodes.get(fact.of).is_some_and(|node| node.etcd)
     };
+
     for id in facts.ensured.iter().filter(is_restore).map(|fact| fact.step) {
         let is_earlier = |fact: &&Fact<'_>| fact.is_done || judge.order.is_before(fact.step, id);
         let earlier: Vec<&Fact<'_>> = facts.ensured.iter().filter(is_earlier).collect();
-        let runs = |node: &str, pod: &str| {
-            let names_pod = |step: &Step| matches!(step.args.get("pods"), Some(Value::List(pods)) if pods.iter().any(|one| one.to_string() == pod));
-            // A command of the user can also stop it.
-            let last = earlier.iter().filter(|fact| fact.of == node).map(|fact| plan.step(fact.step));
-            let last = last.rev().find(|step| {
-                is_command(step) || (names_pod(step) && stopped(step).or(started(step)).is_some())
-            });
-            last.is_none_or(|step| started(step).is_some() && step.work.is_wanted())
-        };
+
         // Without an API, the user may have stopped the cluster before the run.
         let members = inventory.nodes.values().filter(|node| node.etcd && node.ready);
         let mut pods = members.flat_map(|node| {
             let server = node.apiserver.as_ref().map(|_| "kube-apiserver");
             ["etcd"].into_iter().chain(server).map(move |pod| (node.name.as_str(), pod))
         });
-        if let Some((node, pod)) = pods.find(|(node, pod)| runs(node, pod))
+        if let Some((node, pod)) = pods.find(|(node, pod)| still_runs(plan, &earlier, node, pod))
             && judge.is_new(id, Law::NeedsFirst)
         {
             let text = format!("{} while {pod} still runs on {node}", judge.can_run(id));
             judge.report(Law::NeedsFirst, id, &[id], text, RESTORE_FIX);
         }
     }
+}
+
+/// Returns whether a static pod of a node still runs after the steps with the `earlier` facts.
+fn still_runs(plan: &Plan, earlier: &[&Fact<'_>], node: &str, pod: &str) -> bool {
+    for fact in earlier.iter().rev().filter(|fact| fact.of == node) {
+        let step = plan.step(fact.step);
+        // A command of the user can also stop it.
+        if is_command(step) || (names_pod(step, pod) && stopped(step).or(started(step)).is_some()) {
+            return started(step).is_some() && step.work.is_wanted();
+        }
+    }
+    true
+}
+
+fn names_pod(step: &Step, pod: &str) -> bool {
+    let Some(Value::List(pods)) = step.args.get("pods") else { return false };
+    pods.iter().any(|one| one.to_string() == pod)
 }
 
 /// Returns the law that protects a need.
@@ -251,22 +274,26 @@ fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
     if claims.is_empty() {
         return claims;
     }
+
     for claim in &plan.holds {
-        claims.entry(claim).and_modify(|claim| claim.holds = true);
+        claims.entry(claim).and_modify(|history| history.holds = true);
     }
+
     // Almost every step ensures something, but most plans only need drains and snapshots.
     let has_others = facts.needed.iter().any(|need| law_of(need.name) == Some(Law::NeedsFirst));
     let is_read =
         |fact: &&Fact<'_>| law_of(fact.name).is_some_and(|law| has_others || law != Law::NeedsFirst);
     for fact in facts.ensured.iter().filter(is_read) {
-        claims.entry(fact.claim).and_modify(|claim| match fact.is_done {
+        let Some(history) = claims.get_mut(fact.claim) else { continue };
+        if fact.is_done {
             // The work of such a step was done before the run, so its claims are true from the start.
-            true => claim.holds = true,
-            false => claim.ensured.push(fact.step),
-        });
+            history.holds = true;
+        } else {
+            history.ensured.push(fact.step);
+        }
     }
     for fact in facts.ended.iter().filter(is_read) {
-        claims.entry(fact.claim).and_modify(|claim| claim.ended.push(fact.step));
+        claims.entry(fact.claim).and_modify(|history| history.ended.push(fact.step));
     }
     claims
 }

@@ -8,7 +8,7 @@ use std::cell::OnceCell;
 use std::ops::Range;
 
 use super::conditions::{Conditions, Decision};
-use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
+use crate::plan::{Plan, ScopeId, ScopeKind, StepId};
 
 /// The maximum number of open decisions that [`Order::always`] tries with both values.
 const MOST_DECISIONS: usize = 8;
@@ -42,11 +42,18 @@ impl Places {
         let mut conditions = Conditions::default();
         let mut stages: Vec<ScopeId> = Vec::with_capacity(plan.scopes.len());
         let mut decisions: Vec<Option<Vec<Decision>>> = Vec::with_capacity(plan.scopes.len());
+
         // A parent comes before its children.
         for (id, scope) in plan.scope_ids().zip(&plan.scopes) {
             let parent = scope.parent.map(|parent| parent.0 as usize);
             let is_stage = matches!(scope.kind, ScopeKind::Stage(_));
-            stages.push(parent.filter(|_| !is_stage).map_or(id, |parent| stages[parent]));
+            let stage = match parent {
+                Some(parent) if !is_stage => stages[parent],
+                _ => id,
+            };
+            stages.push(stage);
+
+            // A scope runs with the decisions of its parent, and a branch also with its own.
             let mut made: Option<Vec<Decision>> = parent.map_or(Some(Vec::new()), |p| decisions[p].clone());
             if let ScopeKind::When(branch) = &scope.kind {
                 match branch.known() {
@@ -60,11 +67,12 @@ impl Places {
             }
             decisions.push(made);
         }
-        let place = |step: &Step| {
+
+        let mut steps: Vec<Place> = Vec::with_capacity(plan.steps.len());
+        for step in &plan.steps {
             let stage = stages[step.scope.0 as usize];
-            Place { stage, scope: step.scope, reverse: 0, has_work: step.work.is_wanted() }
-        };
-        let mut steps: Vec<Place> = plan.steps.iter().map(place).collect();
+            steps.push(Place { stage, scope: step.scope, reverse: 0, has_work: step.work.is_wanted() });
+        }
         reverse(plan, &mut steps);
         Places { steps, before: vec![OnceCell::new(); plan.scopes.len()], decisions, conditions }
     }

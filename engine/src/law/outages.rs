@@ -55,6 +55,11 @@ struct Counts<'p> {
     most: Vec<usize>,
 }
 
+/// Returns whether the plan restores etcd on a node.
+fn is_restored(plan: &Plan, node: &str) -> bool {
+    plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
+}
+
 impl<'p> Outages<'p> {
     pub(super) fn new(judge: &Judge<'p>) -> Outages<'p> {
         let Judge { plan, inventory, order, facts, .. } = *judge;
@@ -62,9 +67,7 @@ impl<'p> Outages<'p> {
         let mut etcd = Vec::new();
         let mut workers = Vec::new();
         let returns = Outages::returns(&facts.ended);
-        let is_restored = |node: &str| {
-            plan.steps.iter().any(|step| step.kind == Kind::Restore && step.node.as_deref() == Some(node))
-        };
+
         // The last fact with its node. The next one is mostly about the same node.
         let mut last: Option<(&Fact<'p>, Option<&Node>)> = None;
         // A command can also drain another node than the one on which it runs.
@@ -73,12 +76,14 @@ impl<'p> Outages<'p> {
             if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
                 continue;
             }
-            let is_stop = fact.name == Name::Stopped && !is_restored(fact.of);
+            let is_stop = fact.name == Name::Stopped && !is_restored(plan, fact.of);
             let stays = is_stop || matches!(fact.name, Name::Drained | Name::OutOfRotation);
             // The etcd member of a node does not answer while a step changes it.
             if !stays && !matches!(fact.name, Name::EtcdMember | Name::Interrupted) {
                 continue;
             }
+
+            // One outage is enough for all facts of a step about a node.
             let same = last.filter(|(last, _)| last.of == fact.of);
             if same.is_some_and(|(last, _)| last.step == fact.step) {
                 continue;
@@ -86,7 +91,11 @@ impl<'p> Outages<'p> {
             let node = same.map_or_else(|| inventory.nodes.get(fact.of), |(_, node)| node);
             last = Some((fact, node));
             let Some(node) = node else { continue };
-            let absence = fact.name.absence().filter(|_| stays).unwrap_or(Absence::Cordoned);
+
+            let absence = match fact.name.absence() {
+                Some(absence) if stays => absence,
+                _ => Absence::Cordoned,
+            };
             let outage = Outage { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
             // A command can restart a part of the control plane.
@@ -130,19 +139,24 @@ impl<'p> Outages<'p> {
         if is_one_node || self.is_sequence(outages) {
             return;
         }
+
         // The steps of one block on one node have the same order with all other steps, so one of them is enough.
         let mut blocks = HashSet::new();
-        let is_needed = |outage: &&Outage<'p>| {
+        let mut others: Vec<&Outage<'p>> = Vec::new();
+        for outage in outages {
             let step = self.plan.step(outage.step);
-            !step.allows(law) && (outage.stays || blocks.insert((step.scope, outage.node)))
-        };
-        let others: Vec<&Outage<'p>> = outages.iter().filter(is_needed).collect();
+            if !step.allows(law) && (outage.stays || blocks.insert((step.scope, outage.node))) {
+                others.push(outage);
+            }
+        }
+
         for Outage { step, node, .. } in outages {
             if !judge.is_new(*step, law) {
                 continue;
             }
             let mut others = others.iter().filter(|other| other.node != *node);
             let Some(other) = others.find(|other| self.can_last(other, *step)) else { continue };
+
             // The steps can already follow one another, and the other node does not return between them.
             let follows =
                 judge.order.is_before(other.step, *step) || self.own_turn(other.step, *step).is_some();
@@ -232,21 +246,31 @@ impl<'p> Outages<'p> {
         if cordons.is_empty() {
             return;
         }
+
         let room = room(judge.inventory);
         for drain in with_work(Name::Drained).filter(|fact| room.contains(fact.of)) {
-            let lasts = |cordon: &&Outage<'p>| {
-                self.order.is_before(cordon.step, drain.step) && self.can_last(cordon, drain.step)
-            };
-            let lasting_cordon = |node: &&str| Some(cordons.get(node)?.iter().find(lasts)?.step);
             let others = room.iter().filter(|node| **node != drain.of);
-            let steps: Option<Vec<StepId>> = others.map(lasting_cordon).collect();
+            // `None` if one of the other workers can still take pods.
+            let steps: Option<Vec<StepId>> =
+                others.map(|node| self.lasting_cordon(cordons.get(node)?, drain.step)).collect();
             let Some(last) = steps.and_then(|steps| steps.into_iter().max()) else { continue };
+
             if judge.is_new(drain.step, Law::Budget) && !may_be_replaced(judge, drain.of, drain.step) {
                 let text = format!("{} while all other workers are cordoned", judge.can_run(drain.step));
                 let fix = "leave a worker uncordoned, so that the evicted pods have a place";
                 judge.report(Law::Budget, drain.step, &[last, drain.step], text, fix);
             }
         }
+    }
+
+    /// Returns the first of the cordons of a node that comes before a drain, and can last until it.
+    fn lasting_cordon(&self, cordons: &[Outage<'p>], drain: StepId) -> Option<StepId> {
+        for cordon in cordons {
+            if self.order.is_before(cordon.step, drain) && self.can_last(cordon, drain) {
+                return Some(cordon.step);
+            }
+        }
+        None
     }
 
     /// Reports `each` blocks that can take more workers out of service than their batches allow.
@@ -287,11 +311,14 @@ impl<'p> Outages<'p> {
     fn count(&self, outages: Vec<Outage<'p>>) -> Counts<'p> {
         let plan = self.plan;
         let mut counts = Counts { outages, most: vec![0; plan.scopes.len()], ..Counts::default() };
+
         // The workers that the steps directly in a scope take out of service.
         let mut direct: Vec<(ScopeId, &str)> = Vec::with_capacity(counts.outages.len());
         for outage in &counts.outages {
             let scope = plan.step(outage.step).scope;
             direct.push((scope, outage.node));
+
+            // Note the lanes around it that take out another node than their own, or end before the node returns.
             let mut is_left = outage.stays;
             for lane in plan.around(scope) {
                 let ScopeKind::Lane { of, is_node } = &plan.scope(lane).kind else { continue };
@@ -304,13 +331,17 @@ impl<'p> Outages<'p> {
                 }
             }
         }
+
+        // Each worker counts once in a scope.
         direct.sort_unstable();
         direct.dedup();
         let mut own = vec![0_usize; plan.scopes.len()];
         for (scope, _) in direct {
             own[scope.0 as usize] += 1;
         }
-        // The children come after their parent. For each scope, `inner` has the number of its children.
+
+        // Count from the inside out: children come after their parent. `inner` has the workers that the children of each scope
+        // take out of service at the same time.
         let mut inner = vec![0; plan.scopes.len()];
         for (i, scope) in plan.scopes.iter().enumerate().rev() {
             let id = ScopeId(i as u32);
@@ -326,6 +357,7 @@ impl<'p> Outages<'p> {
                 | ScopeKind::When(_) => own.max(inner[i]),
             };
             counts.most[i] = most;
+
             if let Some(parent) = scope.parent {
                 let is_parallel = matches!(plan.scope(parent).kind, ScopeKind::Parallel);
                 let outer = &mut inner[parent.0 as usize];
@@ -346,26 +378,33 @@ impl<'p> Outages<'p> {
         let most = counts.of_each(lanes);
         let allowed = counts.allowed(lanes);
         let stay = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
+
+        // The example has one step for each worker, and one worker more than is allowed.
         let mut nodes = HashSet::new();
-        let inside = counts.outages.iter().filter(|outage| {
-            (outage.stays || !stay)
-                && self.plan.is_in(self.plan.step(outage.step).scope, id)
-                && nodes.insert(outage.node)
-        });
-        let steps: Vec<StepId> = inside.map(|outage| outage.step).take(allowed + 1).collect();
-        let Some(first) = steps.first().copied().filter(|first| judge.is_new(*first, Law::Budget)) else {
+        let mut steps: Vec<StepId> = Vec::new();
+        for outage in &counts.outages {
+            let is_cause = (outage.stays || !stay) && self.plan.is_in(self.plan.step(outage.step).scope, id);
+            if is_cause && nodes.insert(outage.node) {
+                steps.push(outage.step);
+            }
+            if steps.len() > allowed {
+                break;
+            }
+        }
+        let Some(first) = steps.first().copied() else { return };
+        if !judge.is_new(first, Law::Budget) {
             return;
-        };
+        }
+
         let mut schedule = judge.schedule(&steps[..steps.len().min(MOST_LINES)]);
         if steps.len() > MOST_LINES {
             schedule.push(format!("and {} more", steps.len() - MOST_LINES));
         }
-        let fix = match stay {
-            true => {
-                "write `uncordon` after the last step of each worker, in the same `each` that drains it; for a worker that \
-                 leaves the cluster, write `delete node` of `std/replace` there"
-            }
-            false => "use a smaller `batch`: an `each` in another one multiplies it",
+        let fix = if stay {
+            "write `uncordon` after the last step of each worker, in the same `each` that drains it; for a worker that \
+             leaves the cluster, write `delete node` of `std/replace` there"
+        } else {
+            "use a smaller `batch`: an `each` in another one multiplies it"
         };
         let text =
             format!("{most} workers can be out of service at the same time, but `batch` allows {allowed}");
@@ -387,6 +426,8 @@ impl<'p> Outages<'p> {
         if around.all(|each| Some(each) == first) {
             return;
         }
+
+        // For each worker, the blocks that take it out of service, each with its first such step.
         let mut blocks: HashMap<&str, Vec<(ScopeId, StepId)>> = HashMap::new();
         for outage in &counts.outages {
             let Some((each, lanes)) = self.each_around(outage) else { continue };
@@ -394,19 +435,20 @@ impl<'p> Outages<'p> {
             if known.iter().any(|(other, _)| *other == each) {
                 continue;
             }
+
             for (other, step) in known.iter().copied() {
                 let Some(other_lanes) = self.plan.lanes(other) else { continue };
                 let is_ordered =
                     self.order.is_before(step, outage.step) || self.order.is_before(outage.step, step);
-                if is_ordered
-                    || !judge.is_new(outage.step, Law::Budget)
-                    || self.order.decisions([step, outage.step]).is_none()
-                    || self.plan.is_in(each, other)
-                    || self.plan.is_in(other, each)
-                    || !(counts.has_more(lanes) || counts.has_more(other_lanes))
-                {
+                if is_ordered || !judge.is_new(outage.step, Law::Budget) {
                     continue;
                 }
+                let can_both_run = self.order.decisions([step, outage.step]).is_some();
+                let is_nested = self.plan.is_in(each, other) || self.plan.is_in(other, each);
+                if !can_both_run || is_nested || !(counts.has_more(lanes) || counts.has_more(other_lanes)) {
+                    continue;
+                }
+
                 judge.has_overlap = true;
                 let node = outage.node;
                 let text = format!("two `each` blocks can work on {node} and other workers at the same time");

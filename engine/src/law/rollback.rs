@@ -60,6 +60,7 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
     for id in plan.ids().filter(|id| plan.step(*id).changes()) {
         stages.entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0))).or_default().push(id);
     }
+
     // The stages and `when` branches in which the way back has ended.
     let mut closed = HashSet::new();
     let mut undoable = Vec::new();
@@ -71,16 +72,23 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
         if plan.waits_for(stage).any(|earlier| closed.contains(&earlier)) {
             closed.insert(stage);
         }
+
         for id in stages.remove(&stage).unwrap_or_default() {
             let step = plan.step(id);
             if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
                 continue;
             }
-            if matches!(step.undo, Undo::OneWay(_)) {
-                let branch = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
-                closed.extend(branch.map(|(scope, _)| scope).or((!step.maybe).then_some(stage)));
-            } else {
+            if !matches!(step.undo, Undo::OneWay(_)) {
                 undoable.push(id);
+                continue;
+            }
+
+            // A change without an undo ends the way back only where it is certain to run.
+            let undecided = plan.whens(step.scope).find(|(_, branch)| branch.known().is_none());
+            if let Some((branch, _)) = undecided {
+                closed.insert(branch);
+            } else if !step.maybe {
+                closed.insert(stage);
             }
         }
     }
@@ -125,6 +133,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
     let drains = drains(plan);
     let mentions = mentions(plan);
     let has_etcd = inventory.nodes.values().any(|node| node.etcd);
+
     for id in with_undo_block(plan) {
         let step = plan.step(id);
         let block = step.undo_block();
@@ -138,20 +147,18 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                 let name = need.name;
                 let of = need.subject();
                 let Some(law) = law_of(name) else { continue };
-                let kubelet = inventory.nodes.get(of).and_then(|node| node.kubelet.as_ref());
-                let is_patch = || {
-                    own_version(undo).is_none_or(|minor| Some(minor) == kubelet.map(|version| version.minor))
-                        && is_in_place(undo, id, of, versions)
-                };
                 if !judge.is_new(id, law)
                     || (name == Name::Snapshot && !has_etcd)
-                    || (name == Name::Drained && is_patch())
+                    || (name == Name::Drained && is_patch(undo, id, of, inventory, versions))
                 {
                     continue;
                 }
+
                 let mut drains = drains.get(of).into_iter().flatten();
                 let repeats_drain = name == Name::Drained && drains.any(|id| is_repeatable(plan.step(*id)));
                 let need = Need { claim: need, steps: &mentions[need], repeats_drain };
+
+                // An earlier step of the block decides about the need. Without one, the state at the start of the undo does.
                 let is_it = |claim: &Claim| claim == need.claim;
                 let mut earlier = block[..i].iter().rev();
                 let in_block =
@@ -164,6 +171,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                         None => continue,
                     },
                 };
+
                 let (text, fix) = describe(name, need.claim, cause.is_some(), is_step && repeats_drain);
                 let schedule = [line(step)].into_iter().chain(cause).chain([undo_line(undo)]).collect();
                 let text = format!("{} {text}", can_run(undo));
@@ -171,6 +179,14 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
             }
         }
     }
+}
+
+/// Returns whether a step of the `undo` block of `id` keeps the minor version of a node's kubelet. It then needs no drain.
+fn is_patch(undo: &Step, id: StepId, node: &str, inventory: &Inventory, versions: &Versions<'_>) -> bool {
+    let kubelet = inventory.nodes.get(node).and_then(|node| node.kubelet.as_ref());
+    let keeps_minor =
+        own_version(undo).is_none_or(|minor| Some(minor) == kubelet.map(|version| version.minor));
+    keeps_minor && is_in_place(undo, id, node, versions)
 }
 
 /// Returns the changes that have an `undo` block.
@@ -241,47 +257,73 @@ impl Need<'_> {
     /// Returns `None` if the claim holds whenever the undo of a step starts. Otherwise returns the step that has ended it, if
     /// there is one.
     fn breach(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<Option<StepId>> {
-        let Judge { plan, order, .. } = *judge;
-        let own =
-            |id: StepId| effect_on(&plan.step(id).ensures, &plan.step(id).ends, &|claim| claim == self.claim);
-        let with = |holds: bool| {
-            let steps = self.steps.iter().copied();
-            steps.filter(|id| plan.step(*id).work.is_wanted() && own(*id) == Some(holds)).collect()
-        };
-        if self.is_repeated(plan.step(id)) {
+        let step = judge.plan.step(id);
+        if self.is_repeated(step) {
             return None;
         }
+
         // A failed step is undone at once.
-        match own(id) {
+        match self.after_step(step) {
             Some(true) => {}
             Some(false) => return Some(None),
             None => {
-                let is_done =
-                    |id: &StepId| matches!(plan.step(*id).work, Work::Done(_)) && own(*id) == Some(true);
-                let claim = History {
-                    holds: self.steps.iter().any(is_done),
-                    ensured: with(true),
-                    ended: with(false),
-                };
-                if let Some(ended) = breach(judge, id, &claim) {
+                if let Some(ended) = breach(judge, id, &self.history(judge.plan)) {
                     // The forward laws report a need of the step itself.
-                    return (!plan.step(id).needs.contains(self.claim)).then(|| ended.first().copied());
+                    if step.needs.contains(self.claim) {
+                        return None;
+                    }
+                    return Some(ended.first().copied());
                 }
             }
         }
+
+        self.ended_in_rollback(judge, id, undoable).map(Some)
+    }
+
+    /// Returns whether the claim holds after a step, or `None` if the step does not change this.
+    fn after_step(&self, step: &Step) -> Option<bool> {
+        effect_on(&step.ensures, &step.ends, &|claim| claim == self.claim)
+    }
+
+    /// Returns the steps that ensure and end the claim in the run.
+    fn history(&self, plan: &Plan) -> History {
+        let mut history = History::default();
+        for id in self.steps.iter().copied() {
+            let step = plan.step(id);
+            let Some(holds) = self.after_step(step) else { continue };
+            history.holds |= holds && matches!(step.work, Work::Done(_));
+            if step.work.is_wanted() {
+                let steps = if holds { &mut history.ensured } else { &mut history.ended };
+                steps.push(id);
+            }
+        }
+        history
+    }
+
+    /// Returns a step after `id` whose undo leaves the claim ended, while no undo between the two ensures it again.
+    fn ended_in_rollback(&self, judge: &Judge<'_>, id: StepId, undoable: &HashSet<StepId>) -> Option<StepId> {
+        let Judge { plan, order, .. } = *judge;
         let later = || {
             self.steps.iter().copied().filter(|other| undoable.contains(other) && order.is_before(id, *other))
         };
-        let is_missing_after = |end: &StepId| {
-            let Some(made) = order.decisions([id, *end]) else { return false };
-            let restores = |other: StepId| {
-                order.is_before(other, *end)
+
+        for end in later() {
+            let Some(made) = order.decisions([id, end]) else { continue };
+            let step = plan.step(end);
+            if self.after_undo(step).or(self.after_step(step)) != Some(false) {
+                continue;
+            }
+
+            let is_restored = later().any(|other| {
+                order.is_before(other, end)
                     && order.runs(other, &made) == Some(true)
                     && self.after_undo(plan.step(other)) == Some(true)
-            };
-            self.after_undo(plan.step(*end)).or(own(*end)) == Some(false) && !later().any(restores)
-        };
-        later().find(is_missing_after).map(Some)
+            });
+            if !is_restored {
+                return Some(end);
+            }
+        }
+        None
     }
 }
 
@@ -314,11 +356,14 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
     let plan = judge.plan;
     let RunOutages { mut forward, mut changed, mut out } = run_outages(plan, undoable);
     for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
+        // Go back to the outages that the run had before this step.
         let changed = changed.remove(&id).unwrap_or_default();
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
         if step.undo == Undo::Itself && changed.iter().all(|(_, was_out)| *was_out) {
             judge_outage(judge, id, step, &out);
         }
+
+        // Follow the steps of its `undo` block.
         let mut touched: Vec<Outage<'_>> = changed.iter().map(|(outage, _)| *outage).collect();
         let block = step.undo_block();
         let restores = block.iter().any(|undo| undo.kind == program::Kind::Restore);
@@ -337,6 +382,8 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
                 touched.push(begun);
             }
         }
+
+        // Apply the undo to the outages that the step itself has begun or ended.
         for (one, was_out) in changed {
             match after_undo(step, &|claim| outage(claim) == Some(one)) {
                 Some(true) => {
@@ -349,6 +396,8 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
                 forward.remove(&one);
             }
         }
+
+        // An outage is extra if the run did not have it at this point.
         for one in touched {
             out.entry(one).and_modify(|cause| cause.is_extra = !forward.contains(&one));
         }
@@ -395,6 +444,7 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
     else {
         return;
     };
+
     // The step itself has met the outages of the run.
     let is_judged = interrupted(step).or_else(|| cordoned(&step.ends)) == Some(node.name.as_str());
     let others = || {
@@ -402,16 +452,20 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
         others.filter_map(|((name, absence), cause)| Some((inventory.nodes.get(*name)?, *absence, cause)))
     };
     let is_peer = |other: &Node| (node.control_plane && other.control_plane) || (node.etcd && other.etcd);
-    let each = plan.around(step.scope).find_map(|scope| plan.lanes(scope)).map(Lanes::largest_batch);
-    let mut workers = others().filter(|(other, _, cause)| cause.is_extra && other.is_worker());
-    let found = match others().find(|(other, _, cause)| is_peer(other) && (cause.is_extra || !is_judged)) {
-        Some(peer) => Some((Law::OneControlPlaneAtATime, peer)),
-        None if node.is_worker() && taken_out(undo).is_some() => {
-            workers.nth(each.unwrap_or(1) - 1).map(|worker| (Law::Budget, worker))
-        }
-        None => None,
+    let peer = others().find(|(other, _, cause)| is_peer(other) && (cause.is_extra || !is_judged));
+    let (law, (other, absence, cause)) = if let Some(peer) = peer {
+        (Law::OneControlPlaneAtATime, peer)
+    } else if node.is_worker() && taken_out(undo).is_some() {
+        // This worker is one too many if the rollback has already left a whole batch out of service.
+        let batch =
+            plan.around(step.scope).find_map(|scope| plan.lanes(scope)).map_or(1, Lanes::largest_batch);
+        let mut workers = others().filter(|(other, _, cause)| cause.is_extra && other.is_worker());
+        let Some(worker) = workers.nth(batch - 1) else { return };
+        (Law::Budget, worker)
+    } else {
+        return;
     };
-    let Some((law, (other, absence, cause))) = found else { return };
+
     let other = &other.name;
     let fix = match (cause.is_extra, absence) {
         (true, Absence::OutOfRotation) => {
@@ -487,12 +541,15 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
             None => minors.extend(minor.map(|minor| (component, minor))),
         }
     }
-    // Afterwards, `changes` has the versions before each step.
+
+    // Follow the run to its end. Afterwards, `changes` has the versions before each step.
     for id in undoable {
         for (component, minor) in changes.get_mut(id).into_iter().flatten() {
             *minor = set(&mut minors, *component, *minor);
         }
     }
+
+    // Follow the rollback. `before` has the old versions that the undo of the step has not set yet.
     for (id, step) in undoable.iter().rev().map(|id| (*id, plan.step(*id))) {
         let mut before = changes.remove(&id).unwrap_or_default();
         for (undo, claims) in step.undo_block().iter().zip(step.undo_claims()) {
@@ -506,6 +563,8 @@ fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: 
                 }
                 continue;
             };
+
+            // The components of one step change together, so all are set before one is judged.
             let from: Vec<Option<u32>> = components.iter().map(|one| minors.insert(*one, to)).collect();
             for (component, from) in components.into_iter().zip(from) {
                 before.retain(|(other, _)| *other != component);
@@ -531,27 +590,39 @@ fn misfit(
     to: u32,
 ) -> Option<(Law, String)> {
     let is_server = kind == Kind::ApiServer;
-    if let Some(from) = from.filter(|from| is_server && from.abs_diff(to) > 1) {
+    if let Some(from) = from
+        && is_server
+        && from.abs_diff(to) > 1
+    {
         let text = format!("{} can go from v1.{from} to v1.{to}", kind.describe(node));
         return Some((Law::OneMinorAtATime, text));
     }
+
     // The API servers come first in the map.
-    let mut others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);
-    others.find_map(|((other_kind, other), minor)| {
-        // The component that uses an API server, that server, and their skew with a version of the changed one.
-        let (client, server) = if is_server { ((*other_kind, *other), node) } else { ((kind, node), *other) };
-        let skew = |own: u32| if is_server { client.0.skew(*minor, own) } else { client.0.skew(own, *minor) };
-        // On a control plane node, a kubelet uses the API server of that node.
-        let has_own =
-            client.0 == Kind::Kubelet && inventory.nodes.get(client.1).is_some_and(|node| node.control_plane);
-        if (has_own && client.1 != server)
-            || (*other_kind, *other) == (kind, node)
-            || skew(to) <= from.map_or(0, skew)
-        {
-            return None;
+    let others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);
+    for ((other_kind, other), minor) in others {
+        if (*other_kind, *other) == (kind, node) {
+            continue;
         }
-        let this = kind.describe(node);
-        let other = other_kind.describe(other);
-        Some((Law::NoSkew, format!("{this} can be on v1.{to} while {other} is on v1.{minor}")))
-    })
+
+        // One of the two is an API server, and the other one is its client.
+        let ((client_kind, client), server) =
+            if is_server { ((*other_kind, *other), node) } else { ((kind, node), *other) };
+        // On a control plane node, a kubelet uses the API server of that node.
+        let has_own = client_kind == Kind::Kubelet
+            && inventory.nodes.get(client).is_some_and(|node| node.control_plane);
+        if has_own && client != server {
+            continue;
+        }
+
+        // An undo may reduce a skew that exists before it.
+        let skew =
+            |own: u32| if is_server { client_kind.skew(*minor, own) } else { client_kind.skew(own, *minor) };
+        if skew(to) > from.map_or(0, skew) {
+            let this = kind.describe(node);
+            let other = other_kind.describe(other);
+            return Some((Law::NoSkew, format!("{this} can be on v1.{to} while {other} is on v1.{minor}")));
+        }
+    }
+    None
 }

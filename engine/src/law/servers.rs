@@ -93,12 +93,14 @@ pub(super) fn outage(
         // Only commands of the user can repair etcd as a whole.
         Severity::Etcd => commanded(step).is_some(),
     });
+
     let others =
         cluster.servers().filter(|other| other.node != node && !cluster.stopped.contains(&other.node));
     let problems = others.filter_map(|other| Some((&other.node, other.problem.as_ref()?)));
     // A server that has lost at least as much as the others can be repaired.
     let worse = problems.filter(|(other, problem)| Some(problem.severity) > lost && !is_ignored(other));
     let (other, problem) = worse.min_by_key(|(_, problem)| std::cmp::Reverse(problem.severity))?;
+
     let fix = format!("repair {other}, then: kup resume");
     Some(Conflict::new(
         Law::OneControlPlaneAtATime,

@@ -286,14 +286,17 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
     // A run may reduce a skew that exists before it.
     let accepted =
         component.start.zip(server.start).map_or(0, |(own, server)| component.kind.skew(own, server));
+
     for (state, own) in component.states() {
         for (server_state, version) in server.states() {
-            let is_newer = own > version;
-            // The step that goes too far.
-            let step = if is_newer { state.or(server_state) } else { server_state.or(state) };
-            let Some(step) = step.filter(|_| component.kind.skew(own, version) > accepted) else {
+            if component.kind.skew(own, version) <= accepted {
                 continue;
-            };
+            }
+
+            // The step that goes too far.
+            let is_newer = own > version;
+            let step = if is_newer { state.or(server_state) } else { server_state.or(state) };
+            let Some(step) = step else { continue };
             let is_upgrade = is_newer && component.is_worker && state.is_some();
             let law = if is_upgrade { Law::ControlPlaneFirst } else { Law::NoSkew };
             // An API server that skips a minor version is always too new for the others.
@@ -302,6 +305,7 @@ fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Jud
             if skips || !judge.is_new(step, law) || !can_meet(states, judge.order) {
                 continue;
             }
+
             let goes_back = state.is_none() && server.start.is_some_and(|start| version < start);
             let this = component.describe();
             let other = server.describe();
