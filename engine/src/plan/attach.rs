@@ -163,12 +163,14 @@ impl<'p> Draft<'p> {
             if outer.has_no_points || !is_point(&self.outages, &attachment.point) {
                 continue;
             }
+
             let frame = self.frame_of(attachment, node, stage, outer);
             let is_match = self.holds_for_node(attachment, &frame, stage);
             if stage.is_some() {
                 self.plan.attachments[index].points += 1;
                 self.plan.attachments[index].matches += usize::from(is_match);
             }
+
             if is_match && node.is_none() && attachment.uses(Attachment::NODE) {
                 let text = format!("`{}` uses `node`, but matches a step without a node", attachment.text);
                 let hints = ["add `where name in nodes`, so that it matches only the steps with a node"];
@@ -416,6 +418,7 @@ impl<'p> Draft<'p> {
         if block.0.is_empty() {
             return None;
         }
+
         let Attachment { name, place: line, point, .. } = found.attachment;
         let side = if is_after { "after" } else { "before" };
         let is_for_canary = *point == Point::Canary;
@@ -424,6 +427,7 @@ impl<'p> Draft<'p> {
         let inner = place.of_attachment(name);
         let key = self.key_in(&inner, side);
         let scope = self.scope(ScopeKind::Task(title), key, Some(place.scope));
+
         let stage = &self.plan.scope(place.stage).key;
         self.plan.attached.push(AttachedBlock {
             attachment: found.index,

@@ -159,6 +159,8 @@ fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inv
             &[ALLOW],
         );
     }
+
+    // The hints show the values that the nodes have for each fact in the condition.
     let mut facts = IndexSet::new();
     if let Some(filter) = &written.filter {
         filter.any(&mut |part| {

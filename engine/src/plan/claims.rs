@@ -22,19 +22,15 @@ impl Draft<'_> {
         node: Option<&str>,
         here: Option<&str>,
     ) -> UndoClaims {
-        let mut facts = |claims: &[program::Claim]| -> Vec<Claim> {
-            let mut facts = Vec::with_capacity(claims.len());
-            for claim in claims {
-                facts.extend(self.keep(self.fact(claim, args, here)).flatten());
-            }
-            facts
-        };
-        let mut needs = facts(&header.needs);
-        let mut follows = facts(&header.follows);
-        let ends = facts(&header.ends);
-        let mut ensures = facts(&header.ensures);
+        let mut needs = self.claims_for(&header.needs, args, here);
+        let mut follows = self.claims_for(&header.follows, args, here);
+        let ends = self.claims_for(&header.ends, args, here);
+        let mut ensures = self.claims_for(&header.ensures, args, here);
         needs.retain(|need| !is_needless_drain(need, &ensures, self.cluster.inventory));
-        if let Some(node) = node.filter(|_| changes_node(header.effect)) {
+
+        if let Some(node) = node
+            && changes_node(header.effect)
+        {
             let changed = Claim::from(format!("changed({node})"));
             // kup cannot know every file that a service reads.
             if header.kind == program::Kind::Restart {
@@ -42,6 +38,7 @@ impl Draft<'_> {
             }
             add(&mut ensures, changed);
         }
+
         UndoClaims {
             kind: header.kind,
             effect: header.effect,
@@ -53,12 +50,22 @@ impl Draft<'_> {
         }
     }
 
+    /// Returns those of the written claims that apply to these arguments, with their subjects.
+    fn claims_for(&mut self, written: &[program::Claim], args: &[Value], here: Option<&str>) -> Vec<Claim> {
+        let mut claims = Vec::with_capacity(written.len());
+        for claim in written {
+            claims.extend(self.keep(self.fact(claim, args, here)).flatten());
+        }
+        claims
+    }
+
     /// Adds the claims of a task that is written in kup to its steps. `first` is the index of its first step.
     pub(super) fn add_task_claims(&mut self, header: &Header, frame: &Frame, scope: ScopeId, first: usize) {
         let has_claims = !(header.needs.is_empty() && header.ensures.is_empty() && header.ends.is_empty());
         if !has_claims || first == self.plan.steps.len() {
             return;
         }
+
         let claims = self.claims(header, &frame.locals, None, frame.here.as_deref());
         for need in claims.needs {
             // Some steps may have no work, so each step that changes something has the need until one of them ends it.
@@ -71,6 +78,8 @@ impl Draft<'_> {
                 }
             }
         }
+
+        // What the task ensures and ends belongs to its last step that is certain to run.
         let at = self.last_certain_step(scope, first);
         for (facts, is_end) in [(claims.ensures, false), (claims.ends, true)] {
             for fact in facts {

@@ -11,7 +11,7 @@ use indexmap::IndexMap;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use serde::{Deserialize, Serialize};
 
-use super::{Gate, Plan, Question, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
+use super::{Gate, Lanes, Plan, Question, Scope, ScopeKind, Step, Undo, UndoStep, Vertex};
 use crate::hash::Sha256;
 
 /// The files on the local machine that the steps of a plan read, as they were when the plan was made.
@@ -68,14 +68,18 @@ fn describe(plan: &Plan, text: &mut Text) -> fmt::Result {
     describe_arguments(&plan.params, text)?;
     writeln!(text)?;
     describe_inputs(plan, text)?;
+
     for hook in &plan.hooks {
         write!(text, "hook {:?} {:?} {:?}", hook.on, hook.when, hook.scope.map(|scope| scope.0))?;
-        hook.steps.iter().try_for_each(|step| describe_single("does", step, text))?;
+        for step in &hook.steps {
+            describe_single("does", step, text)?;
+        }
         writeln!(text)?;
     }
     for accepted in &plan.accepted {
         writeln!(text, "accepted {:?}", accepted.finding)?;
     }
+
     for scope in &plan.scopes {
         describe_scope(scope, text)?;
     }
@@ -117,23 +121,7 @@ fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
     match &scope.kind {
         ScopeKind::Playbook => write!(text, "playbook")?,
         ScopeKind::Stage(_) => write!(text, "stage")?,
-        ScopeKind::Each(lanes) => {
-            let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
-            write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
-            for pool in &lanes.pools.all {
-                let ids: Vec<u32> = pool.lanes.iter().map(|lane| lane.0).collect();
-                write!(text, " pool {ids:?} {:?}", pool.batches)?;
-            }
-            lanes.pools.barriers.iter().try_for_each(|lane| write!(text, " barrier {}", lane.0))?;
-            for group in &lanes.pools.groups {
-                let ids: Vec<u32> = group.lanes.iter().map(|lane| lane.0).collect();
-                write!(text, " group {ids:?} {:?} {:?}", group.batches, group.canary_of)?;
-            }
-            if lanes.pools.has_own_windows {
-                write!(text, " own windows")?;
-            }
-            lanes.questions.iter().try_for_each(|question| describe_question(question, text))?;
-        }
+        ScopeKind::Each(lanes) => describe_each(lanes, text)?,
         ScopeKind::Lane { of, is_node } => write!(text, "lane {of:?} {is_node}")?,
         ScopeKind::Task(_) => write!(text, "task")?,
         ScopeKind::When(when) => {
@@ -143,6 +131,31 @@ fn describe_scope(scope: &Scope, text: &mut Text) -> fmt::Result {
         ScopeKind::Parallel => write!(text, "parallel")?,
     }
     writeln!(text)
+}
+
+fn describe_each(lanes: &Lanes, text: &mut Text) -> fmt::Result {
+    let ids: Vec<u32> = lanes.lanes.iter().map(|lane| lane.0).collect();
+    write!(text, "each {ids:?} {:?} {} {}", lanes.batches, lanes.canary, lanes.soak)?;
+
+    for pool in &lanes.pools.all {
+        let ids: Vec<u32> = pool.lanes.iter().map(|lane| lane.0).collect();
+        write!(text, " pool {ids:?} {:?}", pool.batches)?;
+    }
+    for lane in &lanes.pools.barriers {
+        write!(text, " barrier {}", lane.0)?;
+    }
+    for group in &lanes.pools.groups {
+        let ids: Vec<u32> = group.lanes.iter().map(|lane| lane.0).collect();
+        write!(text, " group {ids:?} {:?} {:?}", group.batches, group.canary_of)?;
+    }
+    if lanes.pools.has_own_windows {
+        write!(text, " own windows")?;
+    }
+
+    for question in &lanes.questions {
+        describe_question(question, text)?;
+    }
+    Ok(())
 }
 
 fn describe_gates(plan: &Plan, text: &mut Text) -> fmt::Result {

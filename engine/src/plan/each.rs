@@ -45,15 +45,18 @@ impl<'p> Draft<'p> {
             elements.retain(|element| self.is_chosen(element));
         }
         let barriers = self.sort(&mut elements, &each.order);
+
+        // Decide how many lanes run at a time, and add the scope around them.
         let place = place.clone().with(&each.policy).with_attached(matches);
         let one_by_one = self.goes_one_by_one(each, &elements, &place.policies);
         let Some(batch) = self.batch(each, frame, one_by_one) else { return };
         let Some(lanes) = self.lanes(each, &elements, &batch, one_by_one, frame) else { return };
         matches.has_only_canaries = lanes.canary >= elements.len();
         let first = self.plan.steps.len();
-        let canaries = each.canary.as_ref().map(|_| lanes.canary);
+        let canaries = if each.canary.is_some() { Some(lanes.canary) } else { None };
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
+
         let mut ids = Vec::with_capacity(elements.len());
         let mut questions = Vec::new();
         let mut own = OwnPace::default();
@@ -66,6 +69,8 @@ impl<'p> Draft<'p> {
             } else {
                 self.hold(Gate::Scope(lane), &in_lane.policies);
             }
+
+            // An attachment can give this lane its own batch, or make it a canary.
             let mut inner = self.frame_at(&of_lane, frame);
             if let Some(attachment) = each.batch.as_ref().and_then(|batch| of_lane.last_that_sets(batch))
                 && !one_by_one
@@ -76,6 +81,8 @@ impl<'p> Draft<'p> {
             for attachment in of_lane.of_canary() {
                 own.add_canary(lane, attachment);
             }
+
+            // Add the approval, the question and the steps of the lane.
             inner.set_element(each.slot, element);
             match canaries {
                 None => self.ask(&each.policy, &inner, Gate::Scope(lane)),
@@ -89,11 +96,14 @@ impl<'p> Draft<'p> {
             self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
             self.lane_steps(each, of_lane, &in_lane, &mut inner, has_begun);
         }
+
         self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
             lanes.lanes = ids;
             lanes.questions = questions;
         }
+
+        // The order needs limits only if the lanes take nodes out of service.
         let takes_nodes_out = self.plan.steps[first..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {
             self.limit_order(scope, &batch, &barriers, own, &place.policies);
@@ -239,31 +249,36 @@ impl<'p> Draft<'p> {
         frame: &Frame,
     ) -> Option<Lanes> {
         let total = elements.len();
-        let mut value = |expr: &Option<Expr>| match expr {
-            Some(expr) => self.eval(expr, frame),
-            None => Some(Value::None),
-        };
-        let canary = value(&each.canary)?;
-        let soak = value(&each.soak)?;
-        let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
+        let canary = self.eval_or_none(each.canary.as_ref(), frame)?;
+        let soak = self.eval_or_none(each.soak.as_ref(), frame)?;
         let canary = match canary {
             Value::Number(n) => usize::try_from(n).unwrap_or(0),
             Value::Share(share) => BatchSize::Share(share).of(total),
             _ => 0,
         };
         let soak = if let Value::Duration(ms) = soak { ms } else { 0 };
-        let inventory = self.cluster.inventory;
+
+        let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
         if one_by_one && batches.iter().any(|size| *size > 1) && !self.has_only_servers(each, elements) {
             self.note(each.over.span, Note::OneAtATime);
         }
         if one_by_one || batches.is_empty() {
             batches = vec![1];
         }
+
         // Many playbooks use one canary, even with one node.
-        if canary > 1 && canary >= total && total > 0 && inventory.only.is_empty() {
+        if canary > 1 && canary >= total && total > 0 && self.cluster.inventory.only.is_empty() {
             self.note(each.over.span, Note::OnlyCanaries);
         }
         Some(Lanes { batches, canary: canary.min(total), soak, ..Lanes::default() })
+    }
+
+    /// Evaluates an expression that the playbook can leave out. Returns `None` only after an error.
+    fn eval_or_none(&mut self, expr: Option<&Expr>, frame: &Frame) -> Option<Value> {
+        match expr {
+            Some(expr) => self.eval(expr, frame),
+            None => Some(Value::None),
+        }
     }
 
     /// Sorts nodes by facts. Equal nodes stay in the order of the set. Returns the places of the nodes that differ from the one before.

@@ -66,20 +66,25 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
     let root = draft.scope(ScopeKind::Playbook, String::new(), None);
     let playbook = Place::default().with(&program.policy);
     draft.ask(&program.policy, &Frame::default(), Gate::Scope(root));
+
     for (number, stage) in (1..).zip(&program.stages) {
         let key = draft.key_in(&playbook, &stage.name);
         let scope = draft.scope(ScopeKind::Stage(stage.name.clone()), key, Some(root));
         draft.stages.push(scope);
         draft.effects.stage.clone_from(&stage.name);
+
+        // Attachments can change the settings and the policies of the stage.
         let frame = Frame::default().inner(Args::default(), stage.slots);
         let is_point = |_: &Outages, point: &Point| matches!(point, Point::Stage(name) if name.iter().all(|name| *name == stage.name));
         let mut matches = draft.matches(&is_point, None, Some(scope), &frame);
         let mut frame = draft.frame_at(&matches, &frame);
         let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() };
         let place = place.with(&stage.policy).with_attached(&matches);
+
         draft.ask(&stage.policy, &frame, Gate::Scope(scope));
         draft.hold(Gate::Scope(scope), &place.policies);
         draft.attach_gates(&matches, Gate::Scope(scope), &place, root);
+
         let first = draft.plan.steps.len();
         draft.attach_before(&mut matches, &place);
         draft.block(&stage.body, &place, &mut frame);
@@ -87,7 +92,8 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         if number == 1 && program.releases() {
             draft.attach_unfinished(None, &place, &frame);
         }
-        draft.await_recoveries((number < program.stages.len()).then_some(first), &place, &frame, stage.span);
+        let first = if number < program.stages.len() { Some(first) } else { None };
+        draft.await_recoveries(first, &place, &frame, stage.span);
     }
 }
 
@@ -266,6 +272,7 @@ impl<'p> Draft<'p> {
         let TaskBody::Steps { policy, body, gives, slots } = &task.body else {
             return self.step(step, args, &place.with_attached(matches), frame, matches);
         };
+
         if place.depth >= DEEPEST {
             self.find(too_deep(task, step.span));
             return None;
@@ -275,24 +282,32 @@ impl<'p> Draft<'p> {
             let hints = ["put the `undo` block after the step that it undoes"];
             self.find(plan_error(code::K0602, Some(step.span), text, "made of steps", &hints));
         }
+
+        // A task that is made of steps gets its own scope.
         let name = self.name(&step.policy, frame).unwrap_or_else(|| task.name.clone());
         let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
         let gate = Gate::Scope(inner.scope);
         let mut inner_frame = self.frame_of_task(step, args, *slots, frame);
         // A shipped playbook can have its own tasks.
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;
-        let line = place.line.or_else(|| is_of_module.then_some(step.span));
+        let line = if is_of_module { place.line.or(Some(step.span)) } else { place.line };
         let inner = Place { line, depth: place.depth + 1, ..inner }.with(policy).with_attached(matches);
+
+        // Both the call and the task can ask for an approval or a window.
         self.ask(&step.policy, frame, gate);
         self.ask(policy, &inner_frame, gate);
         self.hold_own(gate, &step.policy, &place.policies, place.scope, step.span);
         self.hold_own(gate, policy, &inner.policies, place.scope, step.span);
         self.attach_gates(matches, gate, &inner, place.scope);
+
         let first = self.plan.steps.len();
         self.block(body, &inner, &mut inner_frame);
         self.add_task_claims(&task.header, &inner_frame, inner.scope, first);
-        let gives = gives.as_ref().filter(|_| step.result.is_some() || matches.use_result())?;
-        self.keep(self.simplify(gives, &inner_frame))
+
+        if step.result.is_none() && !matches.use_result() {
+            return None;
+        }
+        self.keep(self.simplify(gives.as_ref()?, &inner_frame))
     }
 
     /// Evaluates the arguments of a call. Reports each one that fails, and notes empty sets of nodes.
@@ -338,6 +353,7 @@ impl<'p> Draft<'p> {
         let id = StepId(self.plan.steps.len() as u32);
         let gate = Gate::Step(id);
         self.ask(&call.policy, frame, gate);
+
         let header = &task.header;
         // A command on the local host changes the node of its lane.
         let subject = node.as_deref().or(frame.here.as_deref());
@@ -346,6 +362,7 @@ impl<'p> Draft<'p> {
         let undo = self.undo(call, &args, frame);
         let undo = self.keep(undo).unwrap_or(Undo::Nothing);
         let (timeout, retry) = place.policies.limits(&header.policy, self.settings(frame));
+
         let key = self.key_in(place, &task.name);
         let vertex = self.plan.graph.add_node(Vertex::Step(id));
         let (args, later) = args.by_name(task);
@@ -378,6 +395,7 @@ impl<'p> Draft<'p> {
             allow: place.allow.to_vec(),
             span: place.line.unwrap_or(call.span),
         });
+
         self.read_policies(self.plan.step(id), &place.policies, &header.policy, frame);
         self.read_node_settings(frame);
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);
@@ -450,33 +468,37 @@ impl<'p> Draft<'p> {
     pub(super) fn text(&self, task: &Task, args: &Args, here: Option<&str>) -> String {
         let mut text = task.name.clone();
         for (slot, (param, value)) in (0..).zip(task.params.iter().zip(&args.known)) {
-            let waits = args.later.iter().find(|(at, _)| *at == slot);
+            let later = args.later.iter().find(|(at, _)| *at == slot);
             let is_here = matches!(value, Value::Node(name) if Some(name.as_str()) == here);
-            let is_default = || match &param.default {
-                None => false,
-                // Outside a lane there is no current node.
-                Some(default) if here.is_none() && default.kind == ExprKind::Here => false,
-                Some(default) => {
-                    let default = self
-                        .declared(default)
-                        .and_then(|default| self.eval_header(default, &args.known, here).ok());
-                    default.is_some_and(|default| *default == *value)
-                }
-            };
-            if waits.is_none() && (*value == Value::None || is_here || is_default()) {
+            if later.is_none()
+                && (*value == Value::None || is_here || self.is_default_of(param, value, args, here))
+            {
                 continue;
             }
+
             text.push(' ');
             if !param.positional {
                 text.push_str(&param.name);
                 text.push('=');
             }
-            match waits {
+            match later {
                 Some((_, expr)) => text.push_str(&shown_argument(expr)),
                 None => text.push_str(&value.argument()),
             }
         }
         text
+    }
+
+    /// Returns whether a value is the default of a parameter, in a call with these arguments.
+    fn is_default_of(&self, param: &TaskParam, value: &Value, args: &Args, here: Option<&str>) -> bool {
+        let Some(default) = &param.default else { return false };
+        // Outside a lane there is no current node.
+        if here.is_none() && default.kind == ExprKind::Here {
+            return false;
+        }
+
+        let Some(default) = self.declared(default) else { return false };
+        self.eval_header(default, &args.known, here).is_ok_and(|default| *default == *value)
     }
 
     /// Returns a default as it is declared. The value that a user gives to a setting is part of the text of a step.

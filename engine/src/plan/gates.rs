@@ -86,23 +86,32 @@ impl Plan {
     /// first change has the same window. Otherwise the first change with this window waits.
     pub fn needed_windows(&self) -> BTreeMap<Gate, String> {
         let mut needed = BTreeMap::new();
+        if self.windows.is_empty() {
+            return needed;
+        }
+
         let mut has_changed = vec![false; self.scopes.len()];
         let mut reached = BTreeSet::new();
-        for id in self.ids().filter(|id| !self.windows.is_empty() && self.step(*id).changes()) {
+        for id in self.ids().filter(|id| self.step(*id).changes()) {
             let nearest = self.nearest_window_gate(Gate::Step(id));
             let window = nearest.and_then(|gate| self.windows.get(&gate));
+
+            // The scopes in which this is the first change wait before they open.
             let mut has_one_window = true;
             for scope in self.around(self.step(id).scope) {
                 let gate = Gate::Scope(scope);
                 // The window of the first lane must not hold a lane with another window.
                 has_one_window &= self.lanes(scope).is_none_or(|each| !each.pools.has_own_windows);
                 let is_first = !std::mem::replace(&mut has_changed[scope.0 as usize], true) && has_one_window;
-                if let Some(window) =
-                    window.filter(|window| is_first && self.windows.get(&gate) == Some(window))
+                if let Some(window) = window
+                    && is_first
+                    && self.windows.get(&gate) == Some(window)
                 {
                     needed.insert(gate, window.clone());
                 }
             }
+
+            // If the scope of its window does not wait, the step does.
             if let Some((gate, window)) = nearest.zip(window)
                 && reached.insert(gate)
                 && !needed.contains_key(&gate)
@@ -118,8 +127,13 @@ impl Plan {
     pub fn deferred_approvals(&self) -> BTreeMap<ScopeId, BTreeSet<Gate>> {
         let approvals = self.needed_approvals();
         let mut deferred: BTreeMap<ScopeId, BTreeSet<Gate>> = BTreeMap::new();
+        if approvals.is_empty() {
+            return deferred;
+        }
+
+        // The approvals that a change outside of any undecided `when` needs.
         let mut certain = BTreeSet::new();
-        for step in self.steps.iter().filter(|step| !approvals.is_empty() && step.changes()) {
+        for step in self.steps.iter().filter(|step| step.changes()) {
             // `when`: the innermost undecided `when`. `inner`: the scope before this one.
             let mut when = None;
             let mut inner = None;
@@ -140,6 +154,7 @@ impl Plan {
                 inner = Some(id);
             }
         }
+
         for gates in deferred.values_mut() {
             gates.retain(|gate| !certain.contains(gate));
         }

@@ -89,6 +89,7 @@ impl Draft<'_> {
             let ty = task.header.gives.clone().unwrap_or(Type::Text);
             return Ok(Expr { kind, ty, span: call.span });
         };
+
         if depth >= DEEPEST {
             return Err(too_deep(task, call.span));
         }
@@ -96,6 +97,7 @@ impl Draft<'_> {
         if depth == 0 && !args.later.is_empty() {
             return Err(needs_result(call, task));
         }
+
         let mut inner = self.frame_of_task(call, args, *slots, frame);
         for stmt in &body.0 {
             let Stmt::Step(step) = stmt else {
@@ -106,8 +108,11 @@ impl Draft<'_> {
                 inner.bind(binding.slot, result);
             }
         }
-        let nothing = Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span };
-        gives.as_ref().map_or(Ok(nothing), |gives| self.simplify(gives, &inner))
+
+        match gives {
+            Some(gives) => self.simplify(gives, &inner),
+            None => Ok(Expr { kind: ExprKind::Literal(Value::None), ty: Type::Text, span: call.span }),
+        }
     }
 }
 

@@ -26,6 +26,8 @@ impl<'p> Draft<'p> {
         let Some(call) = &self.program.recovery else { return };
         let follows_deletion = |task: &Task| task.header.follows.iter().any(|claim| claim.fact == "deleted");
         let may_join_later = || first.is_some() && self.program.called().any(follows_deletion);
+
+        // The nodes that have returned, and for which no step has waited since.
         let mut returned: IndexSet<String> = IndexSet::new();
         for step in &self.plan.steps[first.unwrap_or(0)..] {
             // The pods of a deleted node can need the node that replaces it.
@@ -34,10 +36,13 @@ impl<'p> Draft<'p> {
             }
             returned.extend(service::rejoined(step).map(str::to_string));
             // The run can skip a step in a `when`.
-            if let Some(node) = step.recovered_node().filter(|_| self.is_certain_in(step, place)) {
+            if let Some(node) = step.recovered_node()
+                && self.is_certain_in(step, place)
+            {
                 returned.shift_remove(node);
             }
         }
+
         // The policies of the block are meant for the user's steps.
         let place =
             Place { policies: Policies::default(), line: place.line.or(Some(block)), ..place.clone() };

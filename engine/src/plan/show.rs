@@ -33,8 +33,12 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
         let idle = if *found { "" } else { "; no check reports it now" };
         line(&mut out, 1, &format!("accepted: {finding} by {by}: {why}{idle}"));
     }
-    plan.attachments.iter().for_each(|attachment| line(&mut out, 1, &attached(attachment)));
+    for attachment in &plan.attachments {
+        line(&mut out, 1, &attached(attachment));
+    }
+
     nodes(&mut out, plan, inventory);
+
     let deferred = plan.deferred_approvals().into_values().flatten().collect();
     let stages = Stages {
         plan,
@@ -53,6 +57,7 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
             stages.scope(&mut out, *stage, 1);
         }
     }
+
     hooks(&mut out, plan);
     out
 }
@@ -139,21 +144,7 @@ struct Tally<'p> {
 
 /// Writes the table of nodes. Adjacent nodes with the same values share a row.
 fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
-    let mut tallies = vec![Tally::default(); inventory.nodes.len()];
-    for step in &plan.steps {
-        let index = step.node.as_ref().and_then(|name| inventory.nodes.get_index_of(name));
-        let Some(tally) = index.map(|i| &mut tallies[i]) else { continue };
-        tally.all += 1;
-        if step.changes() {
-            tally.work += usize::from(!step.maybe);
-            tally.maybe += usize::from(step.maybe);
-            let versions = step.args.values().filter_map(|value| match value {
-                Value::Version(version) => Some(version),
-                _ => None,
-            });
-            tally.target = versions.chain(tally.target).max();
-        }
-    }
+    let tallies = tally_steps(plan, inventory);
     let mut rows: Vec<(Vec<&str>, [String; 3])> = Vec::new();
     for (node, Tally { all, work, maybe, target }) in inventory.nodes.values().zip(&tallies) {
         let steps = match (all, maybe) {
@@ -169,6 +160,7 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
             _ => rows.push((vec![&node.name], row)),
         }
     }
+
     if !inventory.excluded.is_empty() {
         out.push('\n');
         line(out, 0, &format!("left out: {}", inventory.excluded.join(", ")));
@@ -177,6 +169,7 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
         out.push('\n');
         line(out, 0, &format!("only for {}", inventory.only.join(", ")));
     }
+
     if rows.is_empty() {
         return;
     }
@@ -186,6 +179,30 @@ fn nodes(out: &mut String, plan: &Plan, inventory: &Inventory) {
         rows.into_iter().map(|(nodes, [role, versions, steps])| [names(&nodes), role, versions, steps]),
     );
     columns(out, 0, &table);
+}
+
+/// Counts the steps of each node, in the order of the inventory.
+fn tally_steps<'p>(plan: &'p Plan, inventory: &Inventory) -> Vec<Tally<'p>> {
+    let mut tallies = vec![Tally::default(); inventory.nodes.len()];
+    for step in &plan.steps {
+        let Some(index) = step.node.as_ref().and_then(|name| inventory.nodes.get_index_of(name)) else {
+            continue;
+        };
+        let tally = &mut tallies[index];
+        tally.all += 1;
+        if !step.changes() {
+            continue;
+        }
+
+        tally.work += usize::from(!step.maybe);
+        tally.maybe += usize::from(step.maybe);
+        let versions = step.args.values().filter_map(|value| match value {
+            Value::Version(version) => Some(version),
+            _ => None,
+        });
+        tally.target = versions.chain(tally.target).max();
+    }
+    tallies
 }
 
 /// Lists up to three names, and abbreviates more, for example `w1 .. w9 (9)`.
@@ -274,17 +291,7 @@ impl Stages<'_> {
         match &self.plan.scope(id).kind {
             ScopeKind::Each(lanes) if lanes.lanes.is_empty() => line(out, depth, "no lanes"),
             ScopeKind::Each(lanes) => {
-                let plural = if lanes.lanes.len() == 1 { "lane" } else { "lanes" };
-                line(out, depth, &format!("{} {plural}, {}", lanes.lanes.len(), order(lanes)));
-                for pool in lanes.pools.all.iter().filter(|pool| pool.limits(lanes)) {
-                    let name = &pool.name;
-                    let count = pool.lanes.len();
-                    let sizes = at_a_time(&pool.batches);
-                    line(out, depth, &format!("pool {name}: {count} lanes, {sizes}"));
-                }
-                for group in lanes.pools.groups.iter().filter(|group| group.canary_of.is_none()) {
-                    line(out, depth, &format!("{}: {}", self.nodes(&group.lanes), at_a_time(&group.batches)));
-                }
+                self.pace(out, lanes, depth);
                 self.windows_of_lanes(out, lanes, depth);
                 if let Some(question) = lanes.questions.first() {
                     let text = format!("asks `{}` before each lane: yes goes last", question.task);
@@ -308,6 +315,22 @@ impl Stages<'_> {
                 self.scope(out, id, depth + 1);
             }
             ScopeKind::Playbook | ScopeKind::Stage(_) | ScopeKind::Lane { .. } => self.scope(out, id, depth),
+        }
+    }
+
+    /// Writes how many lanes an `each` has, and how many of them run at a time.
+    fn pace(&self, out: &mut String, lanes: &Lanes, depth: usize) {
+        let plural = if lanes.lanes.len() == 1 { "lane" } else { "lanes" };
+        line(out, depth, &format!("{} {plural}, {}", lanes.lanes.len(), order(lanes)));
+
+        for pool in lanes.pools.all.iter().filter(|pool| pool.limits(lanes)) {
+            let name = &pool.name;
+            let count = pool.lanes.len();
+            let sizes = at_a_time(&pool.batches);
+            line(out, depth, &format!("pool {name}: {count} lanes, {sizes}"));
+        }
+        for group in lanes.pools.groups.iter().filter(|group| group.canary_of.is_none()) {
+            line(out, depth, &format!("{}: {}", self.nodes(&group.lanes), at_a_time(&group.batches)));
         }
     }
 

@@ -6,14 +6,15 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::code;
 
-use super::build::{Draft, plan_error};
-use super::{ScopeId, StepId};
+use super::build::{Draft, FactsRead, plan_error};
+use super::{Plan, ScopeId, StepId};
 use crate::claim::ANY;
 
 pub(super) fn pass(draft: &mut Draft<'_>) {
     if draft.facts_read.is_empty() {
         return;
     }
+
     let plan = &draft.plan;
     // The steps that change a fact of a node, in the order of the plan.
     let mut changes: HashMap<(&str, &str), Vec<StepId>> = HashMap::new();
@@ -22,21 +23,16 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             changes.entry(claim.parts()).or_default().push(id);
         }
     }
+
     let mut stages: HashMap<ScopeId, HashSet<ScopeId>> = HashMap::new();
     let mut findings = Vec::new();
     for read in &draft.facts_read {
         let before: &HashSet<ScopeId> =
             stages.entry(read.stage).or_insert_with(|| plan.stages_before(read.stage));
-        let is_earlier = |id: &&StepId| {
-            plan.stage_of(plan.step(**id).scope).is_some_and(|stage| match stage == read.stage {
-                true => (id.0 as usize) < read.steps,
-                false => before.contains(&stage),
-            })
-        };
         let changed = read.facts.iter().find_map(|(node, fact)| {
             let steps = [node.as_str(), ANY].into_iter();
             let mut steps = steps.filter_map(|node| changes.get(&(fact.as_str(), node))).flatten();
-            Some((node, fact, *steps.find(is_earlier)?))
+            Some((node, fact, *steps.find(|id| is_earlier(plan, **id, read, before))?))
         });
         if let Some((node, fact, step)) = changed {
             let verb = &plan.step(step).action;
@@ -49,5 +45,14 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
             findings.push(plan_error(code::K0605, Some(read.span), text, "evaluated before the run", &hints));
         }
     }
-    findings.into_iter().for_each(|finding| draft.find(finding));
+
+    for finding in findings {
+        draft.find(finding);
+    }
+}
+
+/// Returns whether a step comes before the place that reads facts. `before` has the stages before the one of this place.
+fn is_earlier(plan: &Plan, id: StepId, read: &FactsRead, before: &HashSet<ScopeId>) -> bool {
+    let Some(stage) = plan.stage_of(plan.step(id).scope) else { return false };
+    if stage == read.stage { (id.0 as usize) < read.steps } else { before.contains(&stage) }
 }

@@ -41,32 +41,33 @@ impl Step {
 
     /// Returns the steps of the `undo` block as steps in the place of this one, so that the laws can judge them.
     pub(crate) fn undo_block(&self) -> Vec<Step> {
-        let step = |undo: &UndoStep| {
-            let UndoClaims { kind, effect, needs, ensures, follows, ends, mut allow } =
-                undo.claims.clone()?;
-            allow.extend(self.allow.iter().cloned());
-            Some(Step {
-                key: self.key.clone(),
-                action: undo.action.clone(),
-                text: undo.text.clone(),
-                node: undo.node.clone(),
-                args: undo.args.clone(),
-                later: undo.later.clone(),
-                gives: None,
-                retry: undo.retry,
-                undo: Undo::Nothing,
-                work: Work::Runs,
-                kind,
-                effect,
-                needs,
-                ensures,
-                follows,
-                ends,
-                allow,
-                ..*self
-            })
-        };
-        self.undo.steps().iter().filter_map(step).collect()
+        self.undo.steps().iter().filter_map(|undo| self.step_of_undo(undo)).collect()
+    }
+
+    /// Returns a step of the `undo` block as a step in the place of this one, if its claims are known.
+    fn step_of_undo(&self, undo: &UndoStep) -> Option<Step> {
+        let UndoClaims { kind, effect, needs, ensures, follows, ends, mut allow } = undo.claims.clone()?;
+        allow.extend(self.allow.iter().cloned());
+        Some(Step {
+            key: self.key.clone(),
+            action: undo.action.clone(),
+            text: undo.text.clone(),
+            node: undo.node.clone(),
+            args: undo.args.clone(),
+            later: undo.later.clone(),
+            gives: None,
+            retry: undo.retry,
+            undo: Undo::Nothing,
+            work: Work::Runs,
+            kind,
+            effect,
+            needs,
+            ensures,
+            follows,
+            ends,
+            allow,
+            ..*self
+        })
     }
 
     /// Returns the laws that the playbook lifts for the step or in its `undo` block, each with its reason.
@@ -149,9 +150,12 @@ impl Draft<'_> {
             let hints = ["call a task without `let` in the `undo`"];
             return Err(plan_error(code::K0606, Some(call.span), text, "known during the run", &hints));
         }
+
+        // Attachments add no steps here, but their settings and policies apply.
         let matches = self.matches_of_call(call, None, frame);
-        let with_settings = (!matches.is_empty()).then(|| self.frame_at(&matches, frame));
+        let with_settings = if matches.is_empty() { None } else { Some(self.frame_at(&matches, frame)) };
         let frame = with_settings.as_ref().unwrap_or(frame);
+
         let task = self.task(call);
         let args = self.args(call, frame)?;
         let mut steps = if let TaskBody::Steps { body, slots, policy, .. } = &task.body {
@@ -168,6 +172,8 @@ impl Draft<'_> {
             let node = node_of(task, &args.known);
             let claims = Some(self.claims(&task.header, &args.known, node.as_deref(), frame.here.as_deref()));
             let step = self.single_step(call, args, frame);
+
+            // The last attachment that sets a limit wins.
             let timeout = matches
                 .policies()
                 .rev()
@@ -176,6 +182,7 @@ impl Draft<'_> {
             let retry = matches.policies().rev().find_map(|policy| policy.retry).unwrap_or(step.retry);
             vec![UndoStep { claims, timeout, retry, ..step }]
         };
+
         lift_laws(&mut steps, &call.policy);
         Ok(steps)
     }

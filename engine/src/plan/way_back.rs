@@ -11,6 +11,7 @@ impl Plan {
         // By scope: the changes that can be the first one there, and whether one of them starts in any case.
         let mut first: Vec<Vec<(StepId, &str)>> = vec![Vec::new(); self.scopes.len()];
         let mut is_certain = vec![false; self.scopes.len()];
+
         // A parent comes before its children. The first scope is the playbook.
         for (i, scope) in self.scopes.iter().enumerate().skip(1).rev() {
             let within = children[i].as_slice();
@@ -18,20 +19,16 @@ impl Plan {
             let (canaries, others) = within.split_at(scope.kind.canaries().len());
             let groups =
                 if scope.kind.keeps_order() { within.chunks(1).collect() } else { vec![canaries, others] };
+
+            // Collect the changes up to the first group in which one is certain to start.
             let mut found = Vec::new();
             let mut is_over = false;
             for group in groups {
-                if is_over {
-                    break;
-                }
                 for vertex in group {
                     match *vertex {
                         Vertex::Step(id) => {
-                            let step = self.step(id);
-                            if let Undo::OneWay(why) = &step.undo
-                                && step.changes()
-                            {
-                                found.push((id, why.as_str()));
+                            if let Some(why) = self.why_one_way(id) {
+                                found.push((id, why));
                                 is_over = true;
                             }
                         }
@@ -41,12 +38,18 @@ impl Plan {
                         }
                     }
                 }
+                if is_over {
+                    break;
+                }
             }
+
             let can_be_skipped =
                 matches!(&scope.kind, ScopeKind::When(branch) if branch.known() != Some(true));
             first[i] = found;
             is_certain[i] = is_over && !can_be_skipped;
         }
+
+        // A stage counts unless the way back has certainly ended in a stage before it.
         let mut ends = Vec::new();
         for stage in self.stages() {
             if self.waits_for(stage).any(|earlier| is_certain[earlier.0 as usize]) {
@@ -57,6 +60,17 @@ impl Plan {
             }
         }
         ends
+    }
+
+    /// Returns why a step has no undo, if it is a change without one.
+    fn why_one_way(&self, id: StepId) -> Option<&str> {
+        let step = self.step(id);
+        if let Undo::OneWay(why) = &step.undo
+            && step.changes()
+        {
+            return Some(why.as_str());
+        }
+        None
     }
 }
 

@@ -26,6 +26,7 @@ pub(super) struct Order {
 impl Order {
     pub(super) fn of(plan: &Plan) -> Order {
         let ranges = plan.step_ranges();
+
         // Sort the stages so that each one comes after those that it waits for.
         let mut waits = vec![0; plan.scopes.len()];
         for stage in plan.stages() {
@@ -45,6 +46,8 @@ impl Order {
         if sorted.is_empty() {
             sorted.push(ScopeId(0));
         }
+
+        // List the steps stage by stage, and note the place of each one in this list.
         let steps: Vec<StepId> =
             sorted.iter().flat_map(|stage| ranges[stage.0 as usize].clone()).map(StepId).collect();
         let mut places = vec![0; plan.steps.len()];

@@ -56,14 +56,17 @@ impl Expectation<'_> {
     /// Visits the preparations that are not `active`, from the last to the first. `decide` gets the index of each, and whether
     /// an active step uses it. It returns whether the preparation becomes active, too.
     fn sweep_uses(&self, active: &mut [bool], mut decide: impl FnMut(usize, bool) -> bool) {
+        // Two numbers after those of the facts stand for any change and for any cordon.
         let any_change = self.facts.of_any.len();
         let any_cordon = any_change + 1;
         let mut needed = self.sweep(true);
         let mut changes = super::Sweep::new(self.plan, self.order, true, any_cordon + 1);
+
         for id in self.order.steps.iter().rev().copied() {
             let i = id.0 as usize;
             let step = self.plan.step(id);
             let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
+
             if step.prepares && !active[i] {
                 let own = step.ensures.iter().zip(ensures).filter(|(claim, _)| claim.name != Name::Changed);
                 // A drain is a change for a snapshot, but not for another drain.
@@ -76,12 +79,16 @@ impl Expectation<'_> {
                     facts.any(|fact| needed.holds(id, fact) || (!step.only_downloads() && is_changed(fact)));
                 active[i] = decide(i, is_used);
             }
+
+            // Note for the earlier steps what this one ends, needs and changes.
             for fact in ends {
                 needed.end(id, *fact);
                 changes.end(id, *fact);
             }
             if active[i] {
-                self.needs_of(id).for_each(|fact| needed.note(id, fact));
+                for fact in self.needs_of(id) {
+                    needed.note(id, fact);
+                }
                 if step.uses_preparations() {
                     changes.note(id, any_change);
                 } else if service::kept_out(step).is_some() {

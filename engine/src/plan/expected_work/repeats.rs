@@ -32,10 +32,14 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
             is_repeated[id.0 as usize] = true;
         }
     }
+
+    // Steps that bring the same thing get the same number.
     let mut numbers = HashMap::new();
-    let steps = plan.steps.iter().zip(is_repeated);
-    let things = steps.map(|(step, is_repeated)| is_repeated.then(|| number(&mut numbers, thing(step))));
-    let things: Vec<Option<usize>> = things.collect();
+    let mut things: Vec<Option<usize>> = Vec::with_capacity(plan.steps.len());
+    for (step, is_repeated) in plan.steps.iter().zip(is_repeated) {
+        things.push(if is_repeated { Some(number(&mut numbers, thing(step))) } else { None });
+    }
+
     let mut previous = vec![None; plan.steps.len()];
     let mut sweep = Sweep::new(plan, order, false, numbers.len());
     let mut last = vec![None; numbers.len()];
@@ -43,8 +47,12 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
         let Some(thing) = things[id.0 as usize] else { continue };
         let is_later = sweep.holds(id, thing);
         sweep.note(id, thing);
-        let differs = |last: &StepId| plan.step(*last).args != plan.step(id).args;
-        previous[id.0 as usize] = last[thing].replace(id).filter(|last| is_later && differs(last));
+        if let Some(earlier) = last[thing].replace(id)
+            && is_later
+            && plan.step(earlier).args != plan.step(id).args
+        {
+            previous[id.0 as usize] = Some(earlier);
+        }
     }
     previous
 }
@@ -84,11 +92,13 @@ pub(super) fn surpassed(
     if next.is_empty() {
         return surpassed;
     }
+
     // The versions to which the playbook goes back on purpose, for example to practise it.
     let words = ["allow", "only"].map(|word| Value::Word(word.to_string()));
     let goes_back = |step: &&Step| step.args.get(DOWN).is_some_and(|down| words.contains(down));
     let intended: HashSet<Minor> =
         plan.steps.iter().filter(goes_back).filter_map(version).map(|version| version.minor()).collect();
+
     // The current version, as the probe of a step or of a later one has found it.
     let mut found: HashMap<StepId, Version> = HashMap::new();
     for id in order.steps.iter().rev().copied() {
@@ -108,6 +118,7 @@ pub(super) fn surpassed(
         }
         found.insert(id, current);
     }
+
     if surpassed.contains(&true) {
         add_followers(plan, order, &mut surpassed);
         add_helpers(plan, probes, &mut surpassed);
