@@ -241,7 +241,10 @@ impl Notes {
                 None
             }
             Event::StepDone { step, .. } => match returned_node(plan, *step) {
-                Some(node) => self.nodes.get_mut(node).map(|note| note.is_back = true).and(Some(node)),
+                Some(node) => {
+                    self.nodes.get_mut(node)?.is_back = true;
+                    Some(node)
+                }
                 None => self.forget(plan.step(*step).recovered_node()?),
             },
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),

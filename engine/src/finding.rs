@@ -132,12 +132,15 @@ impl Failure {
                 rest.push(Finding { places: open, ..finding.clone() });
             }
         }
+
         if notes.is_empty() {
             return Err(self);
         }
         if rest.is_empty() {
             return Ok(Note::from("accepted").with_warnings(notes));
         }
+
+        // The failure now describes only the open findings.
         let Failure { message, findings, hint, .. } = Failure::of(rest);
         let hint = if hint.is_empty() { self.hint } else { hint };
         let is_open = |name: &String| findings.iter().any(|finding| finding.places.contains(name));

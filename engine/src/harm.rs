@@ -193,21 +193,10 @@ impl Harm {
     /// Returns the worst moment of each workload that has lacked pods. Those that still lack some come first, then those without
     /// any pod, and then those that lacked most for longest.
     pub fn lowest(&self) -> Vec<(&str, Lowest)> {
-        let of = |periods: &[Period]| {
-            let mut lowest: Option<Lowest> = None;
-            for period in periods {
-                let Reading::Low { ready, before } = period.state else { continue };
-                let lasted = self.length(period);
-                match &mut lowest {
-                    Some(known) if known.ready == ready => known.lasted += lasted,
-                    Some(known) if known.ready < ready => {}
-                    _ => lowest = Some(Lowest { ready, before, from: period.from, lasted }),
-                }
-            }
-            lowest
-        };
-        let all = self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), of(periods)?)));
+        let all =
+            self.periods.iter().filter_map(|(name, periods)| Some((name.as_str(), self.lowest_in(periods)?)));
         let mut all: Vec<(&str, Lowest)> = all.collect();
+
         all.sort_by_cached_key(|(name, low)| {
             // One pod of three that is missing for an hour matters more than one of two for some seconds.
             let missing =
@@ -216,6 +205,21 @@ impl Harm {
             (self.missing(name).is_none(), low.ready > 0, low.before == 1, size)
         });
         all
+    }
+
+    /// Returns the fewest ready pods in the periods of one application, and how long it had so few in all.
+    fn lowest_in(&self, periods: &[Period]) -> Option<Lowest> {
+        let mut lowest: Option<Lowest> = None;
+        for period in periods {
+            let Reading::Low { ready, before } = period.state else { continue };
+            let lasted = self.length(period);
+            match &mut lowest {
+                Some(known) if known.ready == ready => known.lasted += lasted,
+                Some(known) if known.ready < ready => {}
+                _ => lowest = Some(Lowest { ready, before, from: period.from, lasted }),
+            }
+        }
+        lowest
     }
 }
 

@@ -152,12 +152,14 @@ pub fn resolve(
     let unknown = given.iter().filter(|(name, _)| is_unknown(name));
     let mut errors: Vec<ParamError> =
         unknown.map(|(name, given)| unknown_param(program, name, given)).collect();
+
     let mut values = vec![Value::None; program.params.len() + program.fixed.len()];
     // A default can use earlier parameters. If one of those is invalid, later defaults cannot be evaluated.
     let mut is_known = true;
     for param in program.params_in_order() {
         let is_fixed = program.fixed.iter().any(|fixed| fixed.id == param.id);
-        let value = match (given.get(&param.name).filter(|_| !is_fixed), &param.default) {
+        let own = if is_fixed { None } else { given.get(&param.name) };
+        let value = match (own, &param.default) {
             (Some(given), _) => given_value(param, given, facts),
             (None, Some(_)) if !is_known => Ok(Value::None),
             (None, Some(default)) => default_value(param, default, &values, facts),
@@ -168,12 +170,16 @@ pub fn resolve(
                 Err(ParamError { message, hint: set(param), missing: Some(param.name.clone()) })
             }
         };
+
         let value = value.and_then(|value| misuse(program, param, &value).map_or(Ok(value), Err));
-        values[param.id as usize] = value.unwrap_or_else(|error| {
-            is_known = false;
-            errors.push(error);
-            Value::None
-        });
+        match value {
+            Ok(value) => values[param.id as usize] = value,
+            Err(error) => {
+                is_known = false;
+                errors.push(error);
+                values[param.id as usize] = Value::None;
+            }
+        }
     }
     fit_batch(program, given, facts, &mut values);
 

@@ -34,12 +34,15 @@ impl ShellTemplate {
 
     /// Adds text from the playbook.
     pub(crate) fn push_text(&mut self, text: &str) {
+        // The meaning of a `\` or `$` at the end of the previous text depends on this text, so it is read again.
         let unfinished = if std::mem::take(&mut self.is_unfinished) { self.text.pop() } else { None };
         let mut chars = unfinished.into_iter().chain(text.chars()).peekable();
+
         while let Some(c) = chars.next() {
             let next = chars.peek().copied();
             let inside = self.open.last().copied();
-            let mut skip = 0;
+            // Whether the next character belongs to this one, and has no meaning of its own.
+            let mut takes_next = false;
             match (inside, c) {
                 (Some(Quote::Other(_, end)), c) if end == Some(c) => {
                     self.open.pop();
@@ -54,17 +57,17 @@ impl ShellTemplate {
                 }
                 (Some(Quote::Single), _) => {}
                 (_, '\\' | '$') if next.is_none() => self.is_unfinished = true,
-                (_, '\\') => skip = 1,
+                (_, '\\') => takes_next = true,
                 (_, '`') => self.open.push(Quote::Other("backquotes", Some('`'))),
                 (_, '$') if next == Some('(') => {
                     self.open.push(Quote::Parens);
-                    skip = 1;
+                    takes_next = true;
                 }
                 (_, '$') if next == Some('{') => {
                     self.open.push(Quote::Other("braces of the shell", Some('}')));
                 }
                 // The process ID.
-                (_, '$') if next == Some('$') => skip = 1,
+                (_, '$') if next == Some('$') => takes_next = true,
                 (Some(Quote::Double), _) => {}
                 (_, '\'') => self.open.push(Quote::Single),
                 (_, '"') => self.open.push(Quote::Double),
@@ -73,8 +76,9 @@ impl ShellTemplate {
                 (_, '#') if !self.in_word() => self.open.push(Quote::Other("a comment", Some('\n'))),
                 _ => {}
             }
+
             self.text.push(c);
-            for _ in 0..skip {
+            if takes_next {
                 self.text.extend(chars.next());
             }
         }
@@ -86,6 +90,7 @@ impl ShellTemplate {
             // Without this backslash, a shell would read `$` and the value `(date)` as a command.
             self.text.insert(self.text.len() - 1, '\\');
         }
+
         if value.chars().all(is_plain) {
             self.text.push_str(value);
             return Ok(());
@@ -93,6 +98,8 @@ impl ShellTemplate {
         if value.contains('\0') {
             return Err("it contains a NUL byte".to_string());
         }
+
+        // Escape the value for the quotes that are open at this place.
         match self.open.last() {
             None | Some(Quote::Parens) => {
                 self.text.push('\'');

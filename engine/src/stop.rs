@@ -89,7 +89,9 @@ impl Stops {
             Event::HookEnded { end: HookEnd::Stopped(_), .. } => {
                 let is_automatic = |stop: &mut Stop| stop.cause == StopCause::Failure;
                 let replaced = self.rollback.take_if(is_automatic).or(self.abort.take_if(is_automatic));
-                replaced.into_iter().for_each(|stop| self.add_pause(stop));
+                if let Some(stop) = replaced {
+                    self.add_pause(stop);
+                }
             }
             // No user has asked for this pause, so the rollback was refused: a step without an undo has ended since.
             Event::RunPaused { .. } if self.pause.is_none() => self.pause = self.rollback.take(),

@@ -42,23 +42,27 @@ impl ReleaseTable {
         if last.major != from.major {
             return Err(format!("{apiserver} to {to} is not a supported upgrade"));
         }
-        let mut oldest = kubelet.map_or(from, |kubelet| kubelet.minor().min(from));
+
+        let mut oldest_kubelet = kubelet.map_or(from, |kubelet| kubelet.minor().min(from));
         let mut stops: Vec<UpgradeStop> = Vec::new();
         for minor in from.minor + 1..=last.minor {
             let next = Minor { minor, ..from };
             let before = Minor { minor: minor - 1, ..from };
-            let would_skip = oldest < before && self.kubelet_stops.contains(&before);
-            if would_skip || next.minor - oldest.minor > self.kubelet_skew {
+            let would_skip = oldest_kubelet < before && self.kubelet_stops.contains(&before);
+            if would_skip || next.minor - oldest_kubelet.minor > self.kubelet_skew {
                 // The kubelets cannot wait for this version, so they are upgraded one stop earlier.
                 match stops.last_mut() {
                     Some(stop) => stop.kubelets = true,
                     None => stops.push(UpgradeStop { version: apiserver.release(), kubelets: true }),
                 }
-                oldest = before;
+                oldest_kubelet = before;
             }
+
             let version = if next == last { to.clone() } else { self.release_of(next)? };
             stops.push(UpgradeStop { version, kubelets: false });
         }
+
+        // The last stop brings the kubelets to the target.
         match stops.last_mut() {
             Some(stop) if stop.version == *to => stop.kubelets = true,
             _ => stops.push(UpgradeStop { version: to.clone(), kubelets: true }),
