@@ -33,13 +33,18 @@ fn check_block(subject: &Subject<'_>, block: &Block, found: &mut Found) {
             unused.clear();
             continue;
         }
+
         let header = &verb.header;
         // `delete node` also ends a drain, but needs it.
         if !header.ends.is_empty() && header.needs.is_empty() {
-            for earlier in unused.iter().copied().filter(|earlier| ends((step, verb), *earlier)) {
-                found.push(Problem::DeadDrain { name: &earlier.1.name, end: &verb.name }.at(earlier.0.span));
+            for &(drain, drain_verb) in &unused {
+                if ends((step, verb), (drain, drain_verb)) {
+                    found.push(Problem::DeadDrain { name: &drain_verb.name, end: &verb.name }.at(drain.span));
+                }
             }
         }
+
+        // Each step that does more than prepare can be the reason for the earlier drains.
         if !header.needs.is_empty() || !header.prepares {
             unused.clear();
         }

@@ -32,6 +32,11 @@ pub(super) fn empty_block(subject: &Subject<'_>, found: &mut Found) {
         };
         found.push(Problem::BlockWithoutStep(&what).at(span));
     });
+    empty_command_line(subject, found);
+}
+
+/// Reports the steps whose command line is blank.
+fn empty_command_line(subject: &Subject<'_>, found: &mut Found) {
     steps(subject, &mut |step, task, _| {
         if task.has_command_line()
             && let ExprKind::Literal(Value::Text(text)) = &step.args[0].kind

@@ -20,36 +20,45 @@ pub(super) fn handler_before_stage(subject: &Subject<'_>, found: &mut Found) {
 /// K1018: a hook that never does anything, because its event never occurs or because it has no steps. Also a hook for
 /// failed runs in a playbook that pauses after a failed step, because the hook would not report this failure.
 pub(super) fn dead_hook(subject: &Subject<'_>, found: &mut Found) {
-    let has_loop = || {
-        let stages = subject.program.stages.iter().map(|stage| &stage.body);
-        let tasks = subject.program.tasks.iter().filter_map(|task| match &task.body {
-            TaskBody::Steps { body, .. } => Some(body),
-            TaskBody::Native | TaskBody::Script(_) => None,
-        });
-        stages.chain(tasks).any(|body| body.all().iter().any(|stmt| matches!(stmt, Stmt::Each(_))))
-    };
-    let words_of = |event| subject.text(event).split_whitespace().collect::<Vec<&str>>();
-    // An author who reacts to every failed step in another hook may want this one only for `kup rollback`.
-    let is_handled = || {
-        subject.tree.items.iter().any(|item| {
-            let Item::On { event, .. } = item else { return false };
-            matches!(words_of(*event)[..], ["run", "waiting"] | ["stage" | "step" | "attempt", "failed"])
-        })
-    };
     let pauses = matches!(subject.program.on_failure, OnFailure::Pause(_) | OnFailure::Continue(_));
     for item in &subject.tree.items {
         let Item::On { event, block } = item else { continue };
-        let words = words_of(*event);
+        let words: Vec<&str> = subject.text(*event).split_whitespace().collect();
         let text = words.join(" ");
         let problem = match words.as_slice() {
             ["failure"] => continue,
             _ if block.stmts.is_empty() => Problem::EmptyHook(&text),
-            ["node", ..] if !has_loop() => Problem::NodeHookWithoutLoop(&text),
-            ["run", "failed"] if pauses && !is_handled() => Problem::FailedHookOfPausedRun,
+            ["node", ..] if !has_loop(subject) => Problem::NodeHookWithoutLoop(&text),
+            // An author who reacts to every failed step in another hook may want this one only for `kup rollback`.
+            ["run", "failed"] if pauses && !has_hook_for_failed_steps(subject) => {
+                Problem::FailedHookOfPausedRun
+            }
             _ => continue,
         };
         found.push(problem.at(*event));
     }
+}
+
+/// Returns whether a stage or a task has an `each`.
+fn has_loop(subject: &Subject<'_>) -> bool {
+    let stages = subject.program.stages.iter().map(|stage| &stage.body);
+    let tasks = subject.program.tasks.iter().filter_map(|task| match &task.body {
+        TaskBody::Steps { body, .. } => Some(body),
+        TaskBody::Native | TaskBody::Script(_) => None,
+    });
+    stages.chain(tasks).any(|body| body.all().iter().any(|stmt| matches!(stmt, Stmt::Each(_))))
+}
+
+/// Returns whether the file has a hook that runs after each failed step.
+fn has_hook_for_failed_steps(subject: &Subject<'_>) -> bool {
+    for item in &subject.tree.items {
+        let Item::On { event, .. } = item else { continue };
+        let words: Vec<&str> = subject.text(*event).split_whitespace().collect();
+        if matches!(words[..], ["run", "waiting"] | ["stage" | "step" | "attempt", "failed"]) {
+            return true;
+        }
+    }
+    false
 }
 
 #[cfg(test)]

@@ -19,10 +19,12 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
         }
         let Some(at) = task.slot_of("grace") else { return };
         let ExprKind::Literal(Value::Duration(grace)) = step.args[at].kind else { return };
+
+        // The innermost timeout applies.
         let mut policies = [&step.policy].into_iter().chain(around.policies.iter().rev().copied());
         // The timeout of the header has the lowest priority. In a task it is not used, because a caller can
         // set another timeout.
-        let header = task.header.policy.timeout.filter(|_| !around.in_task);
+        let header = if around.in_task { None } else { task.header.policy.timeout };
         let timeout = match policies.find_map(|policy| policy.timeout).or(header) {
             Some(Timeout::Fixed(timeout)) => timeout,
             Some(Timeout::Param(id)) => {
@@ -33,6 +35,7 @@ pub(super) fn timeout_below_grace(subject: &Subject<'_>, found: &mut Found) {
             }
             None => return,
         };
+
         if timeout < grace {
             let timeout = &duration(timeout);
             let grace = &duration(grace);

@@ -14,13 +14,18 @@ pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
         scope.push(set.name(), "the set");
     }
     let sets = scope.clone();
-    let own = subject.program.params.iter().filter(|param| param.span.file == subject.file);
-    own.for_each(|param| scope.push(&param.name, "the parameter"));
+    for param in &subject.program.params {
+        if param.span.file == subject.file {
+            scope.push(&param.name, "the parameter");
+        }
+    }
+
     for item in &subject.tree.items {
         if let Item::Stage { block, .. } = item {
             within(subject, block, &mut scope, found);
         }
     }
+
     for task in subject.tree.tasks() {
         let outside = scope.len();
         for (param, _) in &task.params {
