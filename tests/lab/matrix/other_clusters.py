@@ -25,6 +25,7 @@ CLUSTERS = {
     "broken-failover": {"LAYOUT": "keepalived", "WORKERS": ""},
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
+    "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"
 

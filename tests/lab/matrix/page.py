@@ -39,6 +39,7 @@ OTHER_CLUSTERS = {
     "broken-failover": ("keepalived whose failover is broken", "kup gives the address back, and pauses. The API was away for {pause[longest_api_gap]} s."),
     "tutorial": ("flannel, the real crictl, a sudo password and no root login, needrestart, unattended-upgrades, a balancer that checks `/healthz`", "The upgrade ends without any `--accept`."),
     "first-try": ("the same, with names that do not resolve; only the README's command is typed, in a terminal of 80 by 24", "The upgrade ends. Commands: {terminal[command_count]}. Rows on the screen: {terminal[rows]}."),
+    "own-steps": ("keepalived, `patches`, a newer CoreDNS and no kube-proxy; `balancer_wait=5s`; kup is killed during a handover", "The node has its address again after {guard[seconds]} s. The resumed upgrade keeps the user's changes. The longest time between two answers of the API was {upgrade[longest_api_gap]} s. Then `members=own` with `turn_off=handover`, and `omitted=remove` work."),
 }
 
 
@@ -190,7 +191,7 @@ def whole_node(passed: list[dict]) -> list[str]:
 def other_clusters(results: list[dict]) -> list[str]:
     """Returns the last run on each other kind of cluster, also if it has failed."""
     runs = {run["row"]: run for run in results if run.get("row") in OTHER_CLUSTERS}
-    lines = ["## Other kinds of clusters", "", "kup had its default settings. The clients of the API did not retry.", ""]
+    lines = ["## Other kinds of clusters", "", "kup had its default settings, unless a row names others. The clients of the API did not retry.", ""]
     lines += ["| cluster | nodes | result | failed API requests | command in `tests/lab` |", "| --- | --- | --- | --- | --- |"]
     for row, (cluster, result) in OTHER_CLUSTERS.items():
         if run := runs.get(row):

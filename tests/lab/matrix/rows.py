@@ -3,9 +3,11 @@
 import datetime
 import json
 import re
+import subprocess
 import sys
 import time
 from pathlib import Path
+from typing import Protocol
 
 from applications import applications
 from cluster import HERE, Cluster
@@ -14,6 +16,7 @@ from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service,
 from faults import Fault
 from first_try import first_try
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
+from own_steps import own_steps
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
 from worker_back import worker_back
 
@@ -23,13 +26,20 @@ def causes(status: dict) -> str:
     return "; ".join(filter(None, (text for cause in status["causes"] for text in (cause["text"], causes(cause)))))
 
 
+class Watcher(Protocol):
+    """Sees each event of a run."""
+
+    def see(self, event: dict, kup: subprocess.Popen, /) -> None: ...
+
+
 class Trial:
     """Runs playbooks as a person would: after a pause, this person waits for the end of the fault and resumes."""
 
     def __init__(self, cluster: Cluster, old: str, new: str, fault: Fault | None, settings: dict[str, str]) -> None:
         self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
-        # The further settings of each upgrade, and what sees the events of each run.
-        self.settings, self.watcher = settings, fault
+        # The further settings of each upgrade.
+        self.settings = settings
+        self.watcher: Watcher | None = fault
         self.stopwatch = Stopwatch()
         self.passed: list[str] = []
         self.pauses: list[str] = []
@@ -46,7 +56,7 @@ class Trial:
                     self.see(event, kup)
         return kup.wait()
 
-    def see(self, event: dict, kup: object) -> None:
+    def see(self, event: dict, kup: subprocess.Popen) -> None:
         if self.watcher:
             self.watcher.see(event, kup)
         self.stopwatch.see(event)
@@ -236,5 +246,5 @@ ROWS = {
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
-    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try]
+    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps]
 }
