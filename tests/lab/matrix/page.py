@@ -217,15 +217,20 @@ def timed_runs(passed: list[dict]) -> list[dict]:
     return [run for run in passed if is_plain(run) and "control_plane_seconds" in run and "api_requests" in run]
 
 
+def series(run: dict) -> tuple:
+    """Returns what runs must share to be compared. The load of the machine differs between releases, also for the runs by hand."""
+    return [int(number) for number in re.findall(r"\d+", kup_of(run))], minor(run["to"]), run["from"], run["to"], run["nodes"]
+
+
 def compared(passed: list[dict]) -> dict[str, list[dict]]:
-    """Returns the runs of each way to upgrade, for the newest hop that was also upgraded by hand. That way comes first."""
+    """Returns the runs of each way to upgrade, for the newest series that has runs by hand and with kup. By hand comes first."""
     runs = timed_runs(passed)
-    hops = [(run["from"], run["to"]) for run in runs if run["row"] == "by-hand"]
-    newest = max(hops, key=lambda hop: minor(hop[1]))
+    with_kup = [series(run) for run in runs if run["row"] == "hop"]
+    newest = max(series(run) for run in runs if run["row"] == "by-hand" and series(run) in with_kup)
 
     ways = collections.defaultdict(list)
     for run in sorted(runs, key=lambda run: (run["row"] != "by-hand", list(LAYOUTS).index(run["layout"]))):
-        if (run["from"], run["to"]) == newest:
+        if series(run) == newest:
             ways[way(run)].append(run)
     return ways
 
@@ -261,15 +266,17 @@ def control_plane(passed: list[dict]) -> list[str]:
 def failed_share(runs: list[dict]) -> str:
     failed = sum(run["failed_api_requests"] for run in runs)
     requests = sum(run["api_requests"] for run in runs)
-    return f"{failed / requests:.2%}" if failed else "none"
+    if not failed:
+        return "none"
+    percent = f"{failed / requests:.2%}"
+    return "less than 0.01%" if percent == "0.00%" else percent
 
 
 def headline(results: list[dict]) -> list[str]:
     """Compares the newest kup with the upgrade by hand, on the same kind of cluster, and with its defaults if they were measured."""
     by_hand, *others = compared([result for result in results if result["passed"]]).values()
     alike = [runs for runs in others if runs[0]["layout"] == by_hand[0]["layout"]]
-    release = lambda runs: [int(number) for number in re.findall(r"\d+", kup_of(runs[0]))]
-    runs = max(alike, key=lambda runs: (release(runs), DEFAULTS in way(runs[0]), len(runs)))
+    runs = max(alike, key=lambda runs: (DEFAULTS in way(runs[0]), len(runs)))
 
     kup, settings = way(runs[0]).split(", ", 1)
     saved = 1 - median_seconds(runs) / median_seconds(by_hand)
