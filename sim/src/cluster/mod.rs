@@ -19,6 +19,7 @@ use crate::command::shells::NodeShells;
 use crate::faults::{self, missed, repairs};
 use crate::node::etcd_service;
 use crate::node::kubelet_sync::{self, node_status, pods};
+use crate::random::Random;
 use crate::shape::{Answer, PackageManager, Shape};
 use crate::world::managed::Managed;
 use crate::world::{Fault, Node, Shared, World, lock};
@@ -84,6 +85,15 @@ impl Cluster {
             shells: Arc::new(NodeShells(self.world.clone())),
             clock: Arc::new(self.clock()),
             http: None,
+        }
+    }
+
+    /// Gives a new cluster other random times. Its machines and objects stay the same.
+    pub fn vary(&self, variant: u64) {
+        let mut world = lock(&self.world);
+        world.random = Random::named(variant, "variant");
+        for node in world.nodes.values_mut() {
+            node.random = Random::new(node.random.bits() ^ variant);
         }
     }
 

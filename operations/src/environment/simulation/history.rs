@@ -6,7 +6,8 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::event::Event;
+use engine::event::{Event, Failure};
+use engine::plan::StepId;
 use engine::scheduler::{Mode, Scheduler};
 use runtime::driver;
 use runtime::journal::{RunDir, lock_alone};
@@ -25,6 +26,9 @@ use crate::{Context, Error, Exit, Notice, Result};
 
 /// The simulated time in which a person types the command for another run. The cluster notices a lost node in this time.
 const BETWEEN_RUNS: Duration = Duration::from_secs(300);
+
+/// How often kup repeats the turns with other random times. If a run has won a close race, about half of them win it too.
+const VARIANTS: u64 = 12;
 
 /// The runs on a cluster.
 #[derive(Debug)]
@@ -132,7 +136,38 @@ impl History {
             return Err(self.busy());
         }
         let turns = self.turns()?;
+        let mut variant = 0;
+        let cluster = loop {
+            if let Some(cluster) = self.repeat(cx, &turns, own, variant).await? {
+                break cluster;
+            }
+            variant += 1;
+        };
+
+        let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
+        if !turns.last().is_some_and(is_own) {
+            change_run(&cluster, (!turns.iter().any(is_own)).then_some(next)).await;
+        }
+        Ok(cluster)
+    }
+
+    /// Creates the cluster, and repeats the turns. Returns `None` if it contradicts a journal, and the next variant may not.
+    ///
+    /// A repetition does not have the random times of its run. So a race can end the other way: a new pod is Ready before a drain
+    /// instead of after it, and its rollout has stopped an old one. No wait can undo that.
+    async fn repeat(
+        &self,
+        cx: &Context,
+        turns: &[Turn],
+        own: Option<&RunRecord>,
+        variant: u64,
+    ) -> Result<Option<sim::Cluster>> {
         let cluster = Simulation::load(&self.first)?.start();
+        if variant > 0 {
+            cluster.vary(variant);
+        }
+
+        let mut is_last = variant == VARIANTS;
         let is_own = |turn: &Turn| own.is_some_and(|own| own.id() == turn.run);
         for (index, turn) in turns.iter().enumerate() {
             let saved = match own.filter(|_| is_own(turn)) {
@@ -150,14 +185,26 @@ impl History {
                 change_run(&cluster, (turn.from == 0).then_some(&simulation)).await;
             }
             let until = turns[index + 1..].iter().find(|later| later.run == turn.run).map(|later| later.from);
-            let run_id = name(&turns, &turn.run);
+            let run_id = name(turns, &turn.run);
             let ports = cluster.ports();
-            Replay { saved, simulation, ports, run_id, from: turn.from, until }.run(cx).await?;
+            let failed = Replay { saved, simulation, ports, run_id, from: turn.from, until }.run().await?;
+
+            let Some((id, failure)) = failed.first() else { continue };
+            let step = saved.stored.plan.step(*id);
+            // Drains and waits notice a race. Other changes fail for a reason that stays, such as a missing file.
+            let has_drain =
+                step.drains() || step.undo.steps().iter().any(|undo| undo.drained_node().is_some());
+            if !is_last && (has_drain || !step.can_change()) {
+                return Ok(None);
+            }
+            is_last = true;
+            cx.report(Notice::RebuildFailed {
+                step: &step.key,
+                why: &failure.message,
+                others: failed.len() - 1,
+            });
         }
-        if !turns.last().is_some_and(is_own) {
-            change_run(&cluster, (!turns.iter().any(is_own)).then_some(next)).await;
-        }
-        Ok(cluster)
+        Ok(Some(cluster))
     }
 }
 
@@ -214,7 +261,8 @@ struct Replay<'r> {
 }
 
 impl Replay<'_> {
-    async fn run(self, cx: &Context) -> Result<()> {
+    /// Returns the steps that succeeded in the turn, but fail now.
+    async fn run(self) -> Result<Vec<(StepId, Failure)>> {
         let RunRecord { folder, stored, recorded, .. } = self.saved;
         let (earlier, events) = self.events()?;
         let plan = Arc::new(stored.plan.clone());
@@ -238,15 +286,11 @@ impl Replay<'_> {
         let lock = Lock::acquire(&self.ports, folder.path(), cluster, folder.run(), &lock_owner()).await?;
         let scheduler = Scheduler::replay(plan, recorded.header.seed, earlier.iter().cloned());
         let failed = driver::rebuild(session, crate::library::actions(), scheduler, &events).await;
-        if let Some((step, failure)) = failed.first() {
-            let step = &stored.plan.step(*step).key;
-            cx.report(Notice::RebuildFailed { step, why: &failure.message, others: failed.len() - 1 });
-        }
         // A killed kup has not released its lock.
         if self.until.is_some() || matches!(self.saved.state().mode, Mode::Finished(_)) {
             lock.release().await;
         }
-        Ok(())
+        Ok(failed)
     }
 
     /// Returns the events before the turn, and those to repeat, with their times since the start of the turn.
