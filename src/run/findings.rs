@@ -16,7 +16,7 @@ use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{self, Verdict, only_checks};
-use operations::plan::{accept, commands, drain_problems, laws, logins, snapshots, windows};
+use operations::plan::{accept, commands, drain_problems, gone, laws, logins, snapshots, windows};
 use operations::playbook::position::{Place, place};
 use operations::record::next_command::with_suggested_values;
 use operations::wording::count;
@@ -285,6 +285,9 @@ fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<S
 /// Prints the steps whose check failed although they will run, the lost nodes, and the messages that cannot be sent.
 fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
     print_failures(console, planned, "risk", &planned.risks);
+    if let Some(warning) = gone::warning(planned) {
+        console.warn(&warning);
+    }
     for lost in &planned.lost {
         console.warn(&format!("{}: {}", lost.node, verdict::lost_node(lost)));
     }

@@ -62,6 +62,25 @@ fn a_lost_machine_is_not_contacted() {
 }
 
 #[test]
+fn a_ready_node_that_is_called_gone_gets_a_warning() {
+    let kup = Kup::new();
+    for (old, what) in [("cp2", "it and its member of etcd"), ("w1", "it")] {
+        let plan = format!("plan std/node-replace --sim 3+2@v1.33.4 --set old={old}");
+        let warned = kup.run(&format!("{plan} --set gone=true")).exits(0);
+        let warned = warned.says(&format!("{old} is Ready, but `gone=true` removes {what} without a drain"));
+        warned.says("enter the same command without `--set gone=true`");
+
+        let drained = kup.run(&plan).exits(0);
+        assert!(!drained.stderr.contains("is Ready, but"), "{}", drained.stderr);
+    }
+
+    kup.run("run std/node-replace --sim 3+2@v1.33.4 --set old=w1 --fault F56@w1 --yes").exits(3);
+    let lost = format!("plan std/node-replace --set old=w1 --set gone=true --sim run:{}", run_id(&kup));
+    let lost = kup.run(&lost).exits(0);
+    assert!(!lost.stderr.contains("is Ready, but"), "{}", lost.stderr);
+}
+
+#[test]
 fn the_node_to_replace_cannot_be_left_out() {
     for (old, shape, fault) in
         [("w2", "1+3@v1.33.4", "F56"), ("w2", "1+3@v1.33.4", "F29"), ("cp2", "3+1@v1.33.4", "F56")]

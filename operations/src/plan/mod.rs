@@ -8,6 +8,7 @@ pub mod drain_problems;
 pub mod estimate;
 pub mod example_clusters;
 pub mod forecast;
+pub mod gone;
 pub mod laws;
 pub mod logins;
 mod losses;

@@ -11,7 +11,7 @@ use super::reasons::ranked;
 use super::windows::{self, Overrun};
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::plan::{commands, drain_problems, laws, logins, losses, snapshots};
+use crate::plan::{commands, drain_problems, gone, laws, logins, losses, snapshots};
 use crate::record::summary::RunSummary;
 use crate::wording::count;
 
@@ -62,6 +62,7 @@ impl Verdict {
 
         // All other sources only warn.
         let warnings = &mut verdict.warnings;
+        warnings.extend(gone::warning(planned).map(|text| reason("gone".into(), &text)));
         warnings.extend(lost.iter().map(|lost| reason(lost.node.clone(), &lost_node(lost))));
         warnings.extend(inventory.warnings.iter().map(|text| reason("hosts file".into(), text)));
         let unasked = stdlib::unasked_servers(plan, inventory);

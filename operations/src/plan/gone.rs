@@ -1,0 +1,31 @@
+//! Warns if a plan takes a working node for lost, as after a mistyped name in `std/node-replace`. This is no refusal, because a
+//! node stays Ready for almost a minute after its machine has stopped.
+
+use dsl::value::Value;
+use engine::claim::Name;
+
+use super::planning::Planned;
+
+/// Returns a warning if a plan with `gone=true` deletes a node that is Ready, and does not drain it.
+pub fn warning(planned: &Planned) -> Option<String> {
+    let plan = &planned.plan;
+    if plan.params.get("gone") != Some(&Value::Bool(true)) {
+        return None;
+    }
+
+    for step in plan.steps.iter().filter(|step| step.changes()) {
+        let Some(name) = Name::Deleted.subject_in(&step.ensures) else { continue };
+        let is_drained = plan.steps.iter().any(|other| other.drains() && other.node.as_deref() == Some(name));
+        if let Some(node) = planned.session.inventory.nodes.get(name)
+            && node.ready
+            && !is_drained
+        {
+            let member = if node.etcd { " and its member of etcd" } else { "" };
+            return Some(format!(
+                "{name} is Ready, but `gone=true` removes it{member} without a drain; check the name, and if this machine still \
+                 works, enter the same command without `--set gone=true`"
+            ));
+        }
+    }
+    None
+}
