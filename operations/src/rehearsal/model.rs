@@ -12,6 +12,7 @@ use engine::claim::Name;
 use engine::inventory::{Inventory, Node};
 use engine::law::Law;
 use engine::plan::{self, Lanes, Plan, ScopeKind, Step, Work};
+use indexmap::IndexMap;
 use runtime::action::{Actions, Check};
 use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
@@ -259,6 +260,9 @@ impl<'p> Model<'p> {
         let mut plan =
             built.map_err(|found| found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "))?;
         shorten_waits(&mut plan);
+        for step in &mut plan.steps {
+            use_simulated_package(Arc::make_mut(&mut step.args));
+        }
         let lanes_by_key = |id| Some((self.plan.scope(id).key.as_str(), self.plan.lanes(id)?));
         let eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
         for scope in &mut plan.scopes {
@@ -292,5 +296,33 @@ impl<'p> Model<'p> {
         for node in world.nodes.values_mut() {
             folders.iter().for_each(|folder| node.files.make_folder(folder));
         }
+    }
+}
+
+/// Replaces the distribution's package of containerd in the arguments of a step. Simulated nodes only have that of Docker.
+fn use_simulated_package(args: &mut IndexMap<String, Value>) {
+    if let Some(Value::Text(name)) = args.get_mut("package")
+        && name.as_str() == "containerd"
+    {
+        *name = "containerd.io".to_string();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_step_for_containerd_gets_the_package_of_the_simulated_nodes() {
+        sim::runtime().block_on(async {
+            let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 0, Vec::new());
+            for (given, is_installed) in [("containerd", true), ("containerd.io", true), ("other", false)] {
+                let mut args = IndexMap::from([("package".to_string(), Value::Text(given.to_string()))]);
+                use_simulated_package(&mut args);
+
+                let name = args["package"].as_text().unwrap();
+                assert_eq!(lock(&cluster.world).nodes["w1"].packages.others.contains_key(name), is_installed);
+            }
+        });
     }
 }
