@@ -279,6 +279,13 @@ fn a_command_is_judged_if_only_the_real_node_needs_it() {
 }
 
 #[test]
+fn a_folder_of_patches_does_not_stop_the_rehearsal() {
+    let plan = "plan std/kubeadm-minor --sim 1+1@v1.33.4 --fault F62@cp1 --set target=v1.34.2";
+    let planned = Kup::new().run(&format!("{plan} --set patches=/etc/kubernetes/patches")).exits(0);
+    assert!(!planned.stderr.contains("the rehearsal stopped"), "{}", planned.stderr);
+}
+
+#[test]
 fn steps_that_the_rehearsal_cannot_judge_must_be_accepted() {
     let kup = Kup::new().with("my.kup", each("workers", "run command \"false && reboot\""));
     let refused = kup.run("plan my.kup --sim 1+2@v1.33.4").exits(4);

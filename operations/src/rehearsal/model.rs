@@ -261,7 +261,7 @@ impl<'p> Model<'p> {
             built.map_err(|found| found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "))?;
         shorten_waits(&mut plan);
         for step in &mut plan.steps {
-            use_simulated_package(Arc::make_mut(&mut step.args));
+            fit_to_simulated_nodes(Arc::make_mut(&mut step.args));
         }
         let lanes_by_key = |id| Some((self.plan.scope(id).key.as_str(), self.plan.lanes(id)?));
         let eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
@@ -299,8 +299,14 @@ impl<'p> Model<'p> {
     }
 }
 
-/// Replaces the distribution's package of containerd in the arguments of a step. Simulated nodes only have that of Docker.
-fn use_simulated_package(args: &mut IndexMap<String, Value>) {
+/// Replaces the arguments of a step that name something which only the real nodes have.
+fn fit_to_simulated_nodes(args: &mut IndexMap<String, Value>) {
+    // The preflight checks the folder of kubeadm's patches on the real nodes.
+    if let Some(folder) = args.get_mut("patches") {
+        *folder = Value::None;
+    }
+
+    // Simulated nodes have containerd from Docker, and not from their distribution.
     if let Some(Value::Text(name)) = args.get_mut("package")
         && name.as_str() == "containerd"
     {
@@ -318,7 +324,7 @@ mod tests {
             let cluster = Cluster::start(Shape::parse("1+1@v1.33.4").unwrap(), 0, Vec::new());
             for (given, is_installed) in [("containerd", true), ("containerd.io", true), ("other", false)] {
                 let mut args = IndexMap::from([("package".to_string(), Value::Text(given.to_string()))]);
-                use_simulated_package(&mut args);
+                fit_to_simulated_nodes(&mut args);
 
                 let name = args["package"].as_text().unwrap();
                 assert_eq!(lock(&cluster.world).nodes["w1"].packages.others.contains_key(name), is_installed);
