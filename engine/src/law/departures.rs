@@ -123,6 +123,7 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
         return;
     }
 
+    // The steps that bring a server back, each with its node.
     let mut joins: Vec<(&str, StepId)> = Vec::new();
     for id in plan.ids().filter(|id| plan.step(*id).work.is_wanted()) {
         if let Some(node) = rejoined(plan.step(id))
@@ -140,12 +141,14 @@ fn judge_majority(judge: &mut Judge<'_>, departures: &[&Fact<'_>], servers: &Has
             continue;
         }
 
+        // The other servers that can be away at this step, and the number that stays in service during it.
         let gone = gone_at(judge, fact, &departures, &joins);
         let left = all - gone.len() - 1;
         let is_broken = match (leaves, gone.len()) {
             // One of two servers can be replaced.
             (true, 0) => left <= all / 2 && !joins.iter().any(|(node, _)| *node == fact.of),
             (true, _) => left <= all / 2,
+            // An outage breaks this rule only if others have left, and etcd has no member to spare.
             (false, 0) => false,
             (false, _) => left + 1 < FEWEST_WITH_SPARE,
         };
@@ -176,6 +179,7 @@ fn gone_at(
     let mut nodes = HashSet::new();
     let mut gone = Vec::new();
     for other in departures {
+        // Skip the own node, later departures, and those that never run together with this step.
         if other.of == fact.of
             || order.is_before(id, other.step)
             || order.decisions([id, other.step]).is_none()

@@ -26,6 +26,7 @@ pub(super) struct History {
     pub(super) ended: Vec<StepId>,
 }
 
+/// Reports steps whose needs are not met in every schedule.
 pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
     let Judge { plan, inventory, facts, .. } = *judge;
     let claims = claims(plan, facts);
@@ -44,7 +45,9 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
             continue;
         }
 
+        // `ended` has the step that can end the claim too early. It is empty if the claim is just not ensured.
         let Some(ended) = breach(judge, id, claim) else { continue };
+        // Another patch release of the kubelet needs no drain.
         if law == Law::DrainFirst && is_in_place(plan.step(id), id, need.of, versions) {
             continue;
         }
@@ -57,9 +60,9 @@ pub(super) fn judge(judge: &mut Judge<'_>, versions: &Versions<'_>) {
 
         // A command needs nothing itself, so its task does. One report for the task is enough.
         let task = if need.is_command { task_around(plan, id) } else { None };
-        let fact = need.claim.split('(').next();
+        let claim_name = need.claim.split('(').next();
         if let Some(task) = task
-            && !reported_tasks.insert((task, fact))
+            && !reported_tasks.insert((task, claim_name))
         {
             continue;
         }
@@ -181,6 +184,7 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
     for fact in facts.ensured.iter().filter(|fact| fact.name == Name::Kernel && !fact.is_done) {
         reboots.entry(fact.of).or_default().push(fact.step);
     }
+    // An overlap that is already reported breaks many lines, and one report is enough.
     if reboots.is_empty() || judge.has_overlap {
         return;
     }
@@ -194,8 +198,8 @@ pub(super) fn judge_reboots(judge: &mut Judge<'_>) {
             continue;
         }
 
-        let own = step.node.as_deref().and_then(|node| reboots.get(node));
-        for reboot in own.into_iter().flatten().copied() {
+        let reboots_of_node = step.node.as_deref().and_then(|node| reboots.get(node));
+        for reboot in reboots_of_node.into_iter().flatten().copied() {
             if judge.side_by_side(id, reboot).is_some() && judge.is_new(reboot, Law::DrainFirst) {
                 judge.has_overlap = true;
                 let text =
@@ -265,7 +269,8 @@ pub(super) fn law_of(need: Name) -> Option<Law> {
     }
 }
 
-/// Returns the steps that ensure and end the claims that steps need.
+/// Returns the history of each claim that a step needs: whether it holds at the start, and which steps ensure and end
+/// it.
 fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
     let mut claims: HashMap<&str, History> = HashMap::with_capacity(facts.needed.len());
     for need in facts.needed.iter().filter(|need| law_of(need.name).is_some()) {
@@ -280,10 +285,10 @@ fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
     }
 
     // Almost every step ensures something, but most plans only need drains and snapshots.
-    let has_others = facts.needed.iter().any(|need| law_of(need.name) == Some(Law::NeedsFirst));
-    let is_read =
-        |fact: &&Fact<'_>| law_of(fact.name).is_some_and(|law| has_others || law != Law::NeedsFirst);
-    for fact in facts.ensured.iter().filter(is_read) {
+    let has_other_needs = facts.needed.iter().any(|need| law_of(need.name) == Some(Law::NeedsFirst));
+    let can_be_needed =
+        |fact: &&Fact<'_>| law_of(fact.name).is_some_and(|law| has_other_needs || law != Law::NeedsFirst);
+    for fact in facts.ensured.iter().filter(can_be_needed) {
         let Some(history) = claims.get_mut(fact.claim) else { continue };
         if fact.is_done {
             // The work of such a step was done before the run, so its claims are true from the start.
@@ -292,7 +297,7 @@ fn claims<'p>(plan: &'p Plan, facts: &Facts<'p>) -> HashMap<&'p str, History> {
             history.ensured.push(fact.step);
         }
     }
-    for fact in facts.ended.iter().filter(is_read) {
+    for fact in facts.ended.iter().filter(can_be_needed) {
         claims.entry(fact.claim).and_modify(|history| history.ended.push(fact.step));
     }
     claims

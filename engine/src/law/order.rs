@@ -38,6 +38,7 @@ struct Place {
 }
 
 impl Places {
+    /// Finds the stage and the position of each step, and the decisions of `when` under which each scope runs.
     fn new(plan: &Plan) -> Places {
         let mut conditions = Conditions::default();
         let mut stages: Vec<ScopeId> = Vec::with_capacity(plan.scopes.len());
@@ -68,6 +69,7 @@ impl Places {
             decisions.push(made);
         }
 
+        // `reverse` then fills in the positions for the schedule in which each `parallel` runs backward.
         let mut steps: Vec<Place> = Vec::with_capacity(plan.steps.len());
         for step in &plan.steps {
             let stage = stages[step.scope.0 as usize];

@@ -61,6 +61,7 @@ fn is_restored(plan: &Plan, node: &str) -> bool {
 }
 
 impl<'p> Outages<'p> {
+    /// Collects the steps that take a node out of service, separately for the control plane, etcd and the workers.
     pub(super) fn new(judge: &Judge<'p>) -> Outages<'p> {
         let Judge { plan, inventory, order, facts, .. } = *judge;
         let mut control_plane = Vec::new();
@@ -68,7 +69,7 @@ impl<'p> Outages<'p> {
         let mut workers = Vec::new();
         let returns = Outages::returns(&facts.ended);
 
-        // The last fact with its node. The next one is mostly about the same node.
+        // The last fact with its node. This saves a lookup, because the next one is mostly about the same node.
         let mut last: Option<(&Fact<'p>, Option<&Node>)> = None;
         // A command can also drain another node than the one on which it runs.
         for fact in facts.ensured.iter().filter(|fact| !fact.is_done) {
@@ -76,6 +77,9 @@ impl<'p> Outages<'p> {
             if returns.get(&(fact.of, Absence::Stopped)).is_some_and(|starts| starts.contains(&fact.step)) {
                 continue;
             }
+
+            // A node `stays` out of service until a later step returns it. A restore of etcd needs all members stopped,
+            // so such a stop does not count.
             let is_stop = fact.name == Name::Stopped && !is_restored(plan, fact.of);
             let stays = is_stop || matches!(fact.name, Name::Drained | Name::OutOfRotation);
             // The etcd member of a node does not answer while a step changes it.
@@ -92,13 +96,14 @@ impl<'p> Outages<'p> {
             last = Some((fact, node));
             let Some(node) = node else { continue };
 
+            // The kind of absence matters only if the node stays out of service.
             let absence = match fact.name.absence() {
                 Some(absence) if stays => absence,
                 _ => Absence::Cordoned,
             };
             let outage = Outage { step: fact.step, node: fact.of, stays, absence };
             let is_worker = node.is_worker();
-            // A command can restart a part of the control plane.
+            // Any command can restart a part of the control plane, but on a worker it counts only if it takes the node out.
             if is_worker && fact.is_command && !fact.disrupts && !stays {
                 continue;
             }
@@ -150,6 +155,7 @@ impl<'p> Outages<'p> {
             }
         }
 
+        // For each outage, look for one of another node that can last during its step.
         for Outage { step, node, .. } in outages {
             if !judge.is_new(*step, law) {
                 continue;
@@ -308,6 +314,7 @@ impl<'p> Outages<'p> {
         }
     }
 
+    /// Counts for each scope how many workers it can take out of service at the same time.
     fn count(&self, outages: Vec<Outage<'p>>) -> Counts<'p> {
         let plan = self.plan;
         let mut counts = Counts { outages, most: vec![0; plan.scopes.len()], ..Counts::default() };
@@ -349,6 +356,7 @@ impl<'p> Outages<'p> {
             let most = match &scope.kind {
                 ScopeKind::Each(lanes) => counts.of_each(lanes),
                 ScopeKind::Parallel => own + inner[i],
+                // All outages of this lane are about its own node.
                 ScopeKind::Lane { .. } if !counts.mixed.contains(&id) => own.max(inner[i]).min(1),
                 ScopeKind::Playbook
                 | ScopeKind::Stage(_)
@@ -374,16 +382,18 @@ impl<'p> Outages<'p> {
         made.is_none_or(|made| self.has_returned(outage, &made, &is_inside))
     }
 
+    /// Reports an `each` that can take more workers out of service than its batches allow, with an example.
     fn report_each(&self, id: ScopeId, lanes: &Lanes, counts: &Counts<'p>, judge: &mut Judge<'_>) {
         let most = counts.of_each(lanes);
         let allowed = counts.allowed(lanes);
-        let stay = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
+        let leaves_workers_out = lanes.lanes.iter().any(|lane| counts.left.contains_key(lane));
 
         // The example has one step for each worker, and one worker more than is allowed.
         let mut nodes = HashSet::new();
         let mut steps: Vec<StepId> = Vec::new();
         for outage in &counts.outages {
-            let is_cause = (outage.stays || !stay) && self.plan.is_in(self.plan.step(outage.step).scope, id);
+            let can_be_cause = outage.stays || !leaves_workers_out;
+            let is_cause = can_be_cause && self.plan.is_in(self.plan.step(outage.step).scope, id);
             if is_cause && nodes.insert(outage.node) {
                 steps.push(outage.step);
             }
@@ -400,7 +410,7 @@ impl<'p> Outages<'p> {
         if steps.len() > MOST_LINES {
             schedule.push(format!("and {} more", steps.len() - MOST_LINES));
         }
-        let fix = if stay {
+        let fix = if leaves_workers_out {
             "write `uncordon` after the last step of each worker, in the same `each` that drains it; for a worker that \
              leaves the cluster, write `delete node` of `std/replace` there"
         } else {
@@ -436,6 +446,7 @@ impl<'p> Outages<'p> {
                 continue;
             }
 
+            // Compare this block with the earlier ones of the same worker.
             for (other, step) in known.iter().copied() {
                 let Some(other_lanes) = self.plan.lanes(other) else { continue };
                 let is_ordered =
@@ -445,7 +456,9 @@ impl<'p> Outages<'p> {
                 }
                 let can_both_run = self.order.decisions([step, outage.step]).is_some();
                 let is_nested = self.plan.is_in(each, other) || self.plan.is_in(other, each);
-                if !can_both_run || is_nested || !(counts.has_more(lanes) || counts.has_more(other_lanes)) {
+                // An overlap matters only if one of the blocks has more workers than fit into one batch.
+                let exceeds_batch = || counts.has_more(lanes) || counts.has_more(other_lanes);
+                if !can_both_run || is_nested || !exceeds_batch() {
                     continue;
                 }
 

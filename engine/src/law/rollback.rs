@@ -56,14 +56,18 @@ fn needs_judging(step: &Step, inventory: &Inventory) -> bool {
 
 /// Returns the changes that a rollback can undo, in an order in which they run. It cannot start after a change without an undo.
 fn undoable(plan: &Plan) -> Vec<StepId> {
-    let mut stages: HashMap<ScopeId, Vec<StepId>> = HashMap::new();
+    let mut changes_by_stage: HashMap<ScopeId, Vec<StepId>> = HashMap::new();
     for id in plan.ids().filter(|id| plan.step(*id).changes()) {
-        stages.entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0))).or_default().push(id);
+        changes_by_stage
+            .entry(plan.stage_of(plan.step(id).scope).unwrap_or(ScopeId(0)))
+            .or_default()
+            .push(id);
     }
 
     // The stages and `when` branches in which the way back has ended.
     let mut closed = HashSet::new();
     let mut undoable = Vec::new();
+    // Visit the stages in an order in which they can run.
     for vertex in toposort(&plan.graph, None).unwrap_or_default() {
         let Vertex::Open(stage) = plan.graph[vertex] else { continue };
         if !matches!(plan.scope(stage).kind, ScopeKind::Stage(_)) {
@@ -73,7 +77,7 @@ fn undoable(plan: &Plan) -> Vec<StepId> {
             closed.insert(stage);
         }
 
-        for id in stages.remove(&stage).unwrap_or_default() {
+        for id in changes_by_stage.remove(&stage).unwrap_or_default() {
             let step = plan.step(id);
             if plan.around(step.scope).any(|scope| closed.contains(&scope)) {
                 continue;
@@ -147,6 +151,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                 let name = need.name;
                 let of = need.subject();
                 let Some(law) = law_of(name) else { continue };
+                // Without a known etcd member there is nothing to save, and a patch release needs no drain.
                 if !judge.is_new(id, law)
                     || (name == Name::Snapshot && !has_etcd)
                     || (name == Name::Drained && is_patch(undo, id, of, inventory, versions))
@@ -154,6 +159,7 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                     continue;
                 }
 
+                // A rollback can repeat the drain of the node by itself.
                 let mut drains = drains.get(of).into_iter().flatten();
                 let repeats_drain = name == Name::Drained && drains.any(|id| is_repeatable(plan.step(*id)));
                 let need = Need { claim: need, steps: &mentions[need], repeats_drain };
@@ -163,7 +169,9 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                 let mut earlier = block[..i].iter().rev();
                 let in_block =
                     earlier.find_map(|other| Some((effect_on(&other.ensures, &other.ends, &is_it)?, other)));
-                let (cause, is_step) = match in_block {
+                // `cause` is the line that ends the claim, if there is one.
+                let (cause, is_ended_by_step) = match in_block {
+                    // The earlier step ensures the claim.
                     Some((true, _)) => continue,
                     Some((false, other)) => (Some(undo_line(other)), false),
                     None => match need.breach(judge, id, &undoable) {
@@ -172,7 +180,8 @@ fn judge_needs(judge: &mut Judge<'_>, versions: &Versions<'_>, undoable: &[StepI
                     },
                 };
 
-                let (text, fix) = describe(name, need.claim, cause.is_some(), is_step && repeats_drain);
+                let (text, fix) =
+                    describe(name, need.claim, cause.is_some(), is_ended_by_step && repeats_drain);
                 let schedule = [line(step)].into_iter().chain(cause).chain([undo_line(undo)]).collect();
                 let text = format!("{} {text}", can_run(undo));
                 report(judge, undo, Violation { law, step: id, text, schedule, fix });
@@ -351,7 +360,8 @@ struct RunOutages<'p> {
     out: BTreeMap<Outage<'p>, Cause>,
 }
 
-/// Reports undos that take a node out of service while the rollback has left others so.
+/// Reports undos that take a node out of service while the rollback has left others so. It follows the rollback step by
+/// step: `out` has the outages of the rollback, and `forward` those that the run had at the same point.
 fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
     let plan = judge.plan;
     let RunOutages { mut forward, mut changed, mut out } = run_outages(plan, undoable);
@@ -359,6 +369,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
         // Go back to the outages that the run had before this step.
         let changed = changed.remove(&id).unwrap_or_default();
         forward.extend(changed.iter().filter(|(_, was_out)| *was_out).map(|(outage, _)| *outage));
+        // A verb that undoes its own step can interrupt the node again, unless that step has begun an outage.
         if step.undo == Undo::Itself && changed.iter().all(|(_, was_out)| *was_out) {
             judge_outage(judge, id, step, &out);
         }
@@ -386,6 +397,7 @@ fn judge_outages(judge: &mut Judge<'_>, undoable: &[StepId]) {
         // Apply the undo to the outages that the step itself has begun or ended.
         for (one, was_out) in changed {
             match after_undo(step, &|claim| outage(claim) == Some(one)) {
+                // The node is out of service after the undo.
                 Some(true) => {
                     out.entry(one).or_insert(Cause { line: undo_line(step), is_extra: false });
                 }
@@ -445,12 +457,15 @@ fn judge_outage(judge: &mut Judge<'_>, id: StepId, undo: &Step, out: &BTreeMap<O
         return;
     };
 
-    // The step itself has met the outages of the run.
+    // If the step itself interrupts or returns this node, the forward laws have judged it against the outages of the run.
+    // Then only the extra outages of the rollback count.
     let is_judged = interrupted(step).or_else(|| cordoned(&step.ends)) == Some(node.name.as_str());
     let others = || {
         let others = out.iter().filter(|((name, _), _)| *name != node.name);
         others.filter_map(|((name, absence), cause)| Some((inventory.nodes.get(*name)?, *absence, cause)))
     };
+
+    // Find the node that conflicts with this one: another server of the same kind, or else a worker.
     let is_peer = |other: &Node| (node.control_plane && other.control_plane) || (node.etcd && other.etcd);
     let peer = others().find(|(other, _, cause)| is_peer(other) && (cause.is_extra || !is_judged));
     let (law, (other, absence, cause)) = if let Some(peer) = peer {
@@ -533,6 +548,7 @@ fn restore<'p>(minors: &mut Minors<'p>, before: &mut Vec<((Kind, &'p str), Optio
 /// Reports steps of `undo` blocks that bring a version which does not fit the other components.
 fn judge_versions<'p>(judge: &mut Judge<'p>, versions: &Versions<'p>, undoable: &[StepId]) {
     let Judge { plan, inventory, .. } = *judge;
+    // `minors` begins with the versions before the run, and `changes` with those that each step brings.
     let mut minors = Minors::new();
     let mut changes: HashMap<StepId, Vec<_>> = HashMap::new();
     for (step, component, minor) in versions.history() {
@@ -598,7 +614,8 @@ fn misfit(
         return Some((Law::OneMinorAtATime, text));
     }
 
-    // The API servers come first in the map.
+    // Compare an API server with all components, and any other component only with the API servers. These come first in
+    // the map.
     let others = minors.iter().take_while(|((other, _), _)| is_server || *other == Kind::ApiServer);
     for ((other_kind, other), minor) in others {
         if (*other_kind, *other) == (kind, node) {
@@ -609,9 +626,9 @@ fn misfit(
         let ((client_kind, client), server) =
             if is_server { ((*other_kind, *other), node) } else { ((kind, node), *other) };
         // On a control plane node, a kubelet uses the API server of that node.
-        let has_own = client_kind == Kind::Kubelet
+        let has_own_server = client_kind == Kind::Kubelet
             && inventory.nodes.get(client).is_some_and(|node| node.control_plane);
-        if has_own && client != server {
+        if has_own_server && client != server {
             continue;
         }
 

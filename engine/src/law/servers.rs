@@ -86,6 +86,7 @@ pub(super) fn outage(
     is_ignored: &dyn Fn(&str) -> bool,
 ) -> Option<Conflict> {
     let own = cluster.servers().find(|server| server.node == node)?;
+    // How much this server has lost already. `None` is less than any problem.
     let lost = own.problem.as_ref().map(|problem| problem.severity).filter(|severity| match severity {
         Severity::Node | Severity::ApiServer | Severity::Member => true,
         // This server may be one that still works.
@@ -99,6 +100,7 @@ pub(super) fn outage(
     let problems = others.filter_map(|other| Some((&other.node, other.problem.as_ref()?)));
     // A server that has lost at least as much as the others can be repaired.
     let worse = problems.filter(|(other, problem)| Some(problem.severity) > lost && !is_ignored(other));
+    // Report the worst problem, and the first one among equals.
     let (other, problem) = worse.min_by_key(|(_, problem)| std::cmp::Reverse(problem.severity))?;
 
     let fix = format!("repair {other}, then: kup resume");

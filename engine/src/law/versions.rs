@@ -285,38 +285,44 @@ impl<'p> Versions<'p> {
 fn judge_pair(component: &Component<'_>, server: &Component<'_>, judge: &mut Judge<'_>) {
     // A run may reduce a skew that exists before it.
     let accepted =
-        component.start.zip(server.start).map_or(0, |(own, server)| component.kind.skew(own, server));
+        component.start.zip(server.start).map_or(0, |(minor, server)| component.kind.skew(minor, server));
 
-    for (state, own) in component.states() {
-        for (server_state, version) in server.states() {
-            if component.kind.skew(own, version) <= accepted {
+    // Compare all their versions. A state is the step that brings a version, or `None` for the version before the run.
+    for (state, minor) in component.states() {
+        for (server_state, server_minor) in server.states() {
+            if component.kind.skew(minor, server_minor) <= accepted {
                 continue;
             }
 
-            // The step that goes too far.
-            let is_newer = own > version;
+            // Blame the step that brings the newer version. If that version was there before the run, blame the other step.
+            let is_newer = minor > server_minor;
             let step = if is_newer { state.or(server_state) } else { server_state.or(state) };
             let Some(step) = step else { continue };
             let is_upgrade = is_newer && component.is_worker && state.is_some();
             let law = if is_upgrade { Law::ControlPlaneFirst } else { Law::NoSkew };
             // An API server that skips a minor version is always too new for the others.
-            let skips = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
+            let skips_minor = component.kind == Kind::ApiServer && !judge.is_new(step, Law::OneMinorAtATime);
             let states = [(component, state), (server, server_state)];
-            if skips || !judge.is_new(step, law) || !can_meet(states, judge.order) {
+            if skips_minor || !judge.is_new(step, law) || !can_meet(states, judge.order) {
                 continue;
             }
 
-            let goes_back = state.is_none() && server.start.is_some_and(|start| version < start);
+            // The fix differs if the API server goes back, or if a command of the user may upgrade it.
+            let goes_back = state.is_none() && server.start.is_some_and(|start| server_minor < start);
             let this = component.describe();
             let other = server.describe();
             let mut fix = fix(component.kind, is_newer, goes_back).to_string();
-            let is_own = |step: &Step| is_command(step) && step.node.as_deref() == Some(server.node);
-            if is_newer && server.steps().next().is_none() && judge.plan.steps.iter().any(is_own) {
+            let is_command_on_server =
+                |step: &Step| is_command(step) && step.node.as_deref() == Some(server.node);
+            if is_newer
+                && server.steps().next().is_none()
+                && judge.plan.steps.iter().any(is_command_on_server)
+            {
                 fix = format!(
                     "if your own command upgrades {other}, put it into a task with `ensures apiserver(node)`; otherwise {fix}"
                 );
             }
-            let text = format!("{this} can be on v1.{own} while {other} is on v1.{version}");
+            let text = format!("{this} can be on v1.{minor} while {other} is on v1.{server_minor}");
             judge.report(law, step, &[state.as_slice(), server_state.as_slice()].concat(), text, &fix);
         }
     }

@@ -166,6 +166,7 @@ impl<'p> Draft<'p> {
 
             let frame = self.frame_of(attachment, node, stage, outer);
             let is_match = self.holds_for_node(attachment, &frame, stage);
+            // The counts show later whether an attachment matches nothing, which is an error.
             if stage.is_some() {
                 self.plan.attachments[index].points += 1;
                 self.plan.attachments[index].matches += usize::from(is_match);
@@ -277,8 +278,9 @@ impl<'p> Draft<'p> {
         self.attach_after_with(matches, place, result, |_| {});
     }
 
-    /// Does the same for a lane. `recover` adds its wait for the applications. The `after` of an outage can be what they need, so it
-    /// comes first. That of a canary tests them, so it comes last.
+    /// Adds the `after` blocks of a point in reverse order, and calls `recover`, which adds the wait of a lane for its
+    /// applications. The `after` of an outage can be what they need, so it comes before this wait. That of a canary
+    /// tests them, so it comes last.
     pub(super) fn attach_after_with(
         &mut self,
         matches: Matches<'p>,
@@ -301,8 +303,10 @@ impl<'p> Draft<'p> {
             self.attach_one_after(found, &point, place, result);
         }
 
-        let asks = self.plan.steps.len() as u32 > matches.first_attached && !matches.has_only_canaries;
-        self.effects.end(matches.first_line, !point.is_empty(), asks);
+        // Close the lines of the attachments. An `approve` has an effect only if a step follows it.
+        let has_step_after_approval =
+            self.plan.steps.len() as u32 > matches.first_attached && !matches.has_only_canaries;
+        self.effects.end(matches.first_line, !point.is_empty(), has_step_after_approval);
     }
 
     fn attach_one_after(
@@ -322,18 +326,12 @@ impl<'p> Draft<'p> {
         }
     }
 
-    /// Adds each `after` that an earlier run can have left unfinished: at a node, or else at a point without one.
+    /// Adds each `after` that an earlier run can have left unfinished: those of a `node`, or else those of points
+    /// without one. Such a block runs only if the cluster still has the record of its attachment.
     pub(super) fn attach_unfinished(&mut self, node: Option<&str>, place: &Place<'p>, outer: &Frame) {
         let program = self.program;
         for (index, attachment) in program.attachments.iter().enumerate().rev() {
-            // The record of `at stage` belongs to a stage of the other playbook.
-            let fits =
-                attachment.point.has_node() == node.is_some() && attachment.point != Point::Stage(None);
-            if !fits
-                || outer.has_no_points
-                || self.record_of(attachment).is_none()
-                || !attachment.can_end_alone()
-            {
+            if outer.has_no_points || !self.can_finish(attachment, node) {
                 continue;
             }
             let frame = self.frame_of(attachment, node, Some(place.stage), outer);
@@ -341,15 +339,25 @@ impl<'p> Draft<'p> {
                 continue;
             }
 
+            // This counts as a match, so that the plan does not show the attachment as unused.
             self.plan.attachments[index].points += 1;
             self.plan.attachments[index].matches += 1;
             let mut found = Match::new(index, attachment, frame);
-            if let Some(at) = self.attach(&mut found, &attachment.after, true, place) {
+            let is_after = true;
+            if let Some(at) = self.attach(&mut found, &attachment.after, is_after, place) {
                 let block = &mut self.plan.attached[at];
                 block.is_of_earlier_run = true;
+                // The record alone decides whether it runs, and not whether the node is a canary of this run.
                 block.is_for_canary = false;
             }
         }
+    }
+
+    /// Returns whether this playbook can run the `after` of an attachment for an earlier run, at a node or without one.
+    fn can_finish(&self, attachment: &'p Attachment, node: Option<&str>) -> bool {
+        // The record of `at stage` belongs to a stage of the other playbook.
+        let fits = attachment.point.has_node() == node.is_some() && attachment.point != Point::Stage(None);
+        fits && self.record_of(attachment).is_some() && attachment.can_end_alone()
     }
 
     /// Returns the name under which the cluster records an attachment. Plain hosts have no place for it.
@@ -357,7 +365,8 @@ impl<'p> Draft<'p> {
         attachment.record.as_deref().filter(|_| !self.cluster.inventory.cluster.is_empty())
     }
 
-    /// Adds the steps of a block. The record of its attachment lasts from the first change of `before` to the end of `after`.
+    /// Adds the steps of an attached block, and those that write and remove its record in the cluster. The record lasts
+    /// from the first change of `before` to the end of `after`, so it shows a later run that the `after` is missing.
     fn recorded_block(&mut self, found: &mut Match<'p>, block: &'p Block, is_after: bool, place: &Place<'p>) {
         let program = self.program;
         let (Some(records), Some(_)) = (&program.records, self.record_of(found.attachment)) else {
@@ -368,13 +377,14 @@ impl<'p> Draft<'p> {
             return self.record_step(&records.end, found, place);
         }
 
+        // The checks at the start of `before` change nothing, so they run before the record is written.
         let checks = block.0.iter().take_while(|stmt| !program.can_change(stmt)).count();
         self.statements(&block.0[..checks], place, &mut found.frame);
         let begin = self.plan.steps.len();
         self.record_step(&records.begin, found, place);
         self.statements(&block.0[checks..], place, &mut found.frame);
 
-        // If a rollback leaves a change of `before` in place, the `after` is still missing.
+        // If a rollback leaves a change of `before` in place, the `after` is still missing, so the record must stay.
         let stays = |step: &Step| step.can_change() && matches!(step.undo, Undo::Nothing | Undo::OneWay(_));
         if let Some((begin, changes)) = self.plan.steps[begin..].split_first_mut()
             && changes.iter().any(stays)
@@ -428,6 +438,7 @@ impl<'p> Draft<'p> {
         let key = self.key_in(&inner, side);
         let scope = self.scope(ScopeKind::Task(title), key, Some(place.scope));
 
+        // `point` stays empty until `attach_one_after` knows the steps of the point.
         let stage = &self.plan.scope(place.stage).key;
         self.plan.attached.push(AttachedBlock {
             attachment: found.index,

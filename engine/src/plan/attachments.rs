@@ -147,6 +147,7 @@ pub fn unmatched_attachments(
     errors
 }
 
+/// Returns the error for an attachment that matches nothing: the plan lacks its point, or its condition never holds.
 fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inventory) -> Diagnostic {
     let text = &planned.text;
     let span = Some(written.span);
@@ -167,6 +168,7 @@ fn no_match(planned: &Attachment, written: &program::Attachment, inventory: &Inv
             if let ExprKind::Fact(_, fact) = &part.kind {
                 facts.insert(fact.as_str());
             }
+            // Visit all parts.
             false
         });
     }

@@ -228,6 +228,7 @@ pub(super) struct FactsRead {
 }
 
 impl<'p> Draft<'p> {
+    /// Creates a draft whose plan has the settings of the program, but no scopes and steps yet.
     fn new(program: &'p Program, inventory: &'p Inventory, params: &'p [Value]) -> Draft<'p> {
         let named =
             program.params.iter().map(|param| (param.name.clone(), params[param.id as usize].clone()));

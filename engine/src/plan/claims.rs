@@ -14,7 +14,7 @@ use crate::component::components;
 use crate::inventory::Inventory;
 
 impl Draft<'_> {
-    /// Returns the claims of a header for these arguments.
+    /// Returns the claims of a header for these arguments. A verb that changes its `node` also ensures `changed(node)`.
     pub(super) fn claims(
         &mut self,
         header: &Header,
@@ -32,7 +32,7 @@ impl Draft<'_> {
             && changes_node(header.effect)
         {
             let changed = Claim::from(format!("changed({node})"));
-            // kup cannot know every file that a service reads.
+            // A restart follows any change of its node, because kup cannot know every file that a service reads.
             if header.kind == program::Kind::Restart {
                 add(&mut follows, changed.clone());
             }

@@ -29,7 +29,7 @@ impl<'p> Draft<'p> {
         self.attach_after(matches, &place, None);
     }
 
-    /// Expands an `each` without its attached steps.
+    /// Expands an `each` into its scope and its lanes, without the steps that are attached to the `each` itself.
     fn each_point(
         &mut self,
         each: &'p Each,
@@ -39,9 +39,9 @@ impl<'p> Draft<'p> {
         matches: &mut Matches<'p>,
     ) {
         let Some(mut elements) = self.elements_of(each, place.stage, frame) else { return };
-        // Inside the lane of a node, all steps belong to this node.
-        let has_begun = self.has_begun(place.scope);
-        if !has_begun {
+        // Leave out the nodes that are not chosen. Inside the lane of a node, all steps belong to this node, so nothing is left out.
+        let is_in_node_lane = self.has_begun(place.scope);
+        if !is_in_node_lane {
             elements.retain(|element| self.is_chosen(element));
         }
         let barriers = self.sort(&mut elements, &each.order);
@@ -52,61 +52,66 @@ impl<'p> Draft<'p> {
         let Some(batch) = self.batch(each, frame, one_by_one) else { return };
         let Some(lanes) = self.lanes(each, &elements, &batch, one_by_one, frame) else { return };
         matches.has_only_canaries = lanes.canary >= elements.len();
-        let first = self.plan.steps.len();
+        let first_step = self.plan.steps.len();
         let canaries = if each.canary.is_some() { Some(lanes.canary) } else { None };
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
 
-        let mut ids = Vec::with_capacity(elements.len());
+        // Add one lane for each element.
+        let mut lane_ids = Vec::with_capacity(elements.len());
         let mut questions = Vec::new();
-        let mut own = OwnPace::default();
+        let mut own_pace = OwnPace::default();
         for element in elements {
-            let (in_lane, of_lane) = self.add_lane(&element, scope, has_canaries, &place, frame);
-            let lane = in_lane.scope;
-            ids.push(lane);
-            if has_begun {
-                self.hold_own(Gate::Scope(lane), &each.policy, &in_lane.policies, place.scope, each.span);
+            let (lane_place, lane_matches) = self.add_lane(&element, scope, has_canaries, &place, frame);
+            let lane = lane_place.scope;
+            lane_ids.push(lane);
+
+            // A lane waits for its maintenance window, but kup always completes a node that it has started.
+            if is_in_node_lane {
+                self.hold_own(Gate::Scope(lane), &each.policy, &lane_place.policies, place.scope, each.span);
             } else {
-                self.hold(Gate::Scope(lane), &in_lane.policies);
+                self.hold(Gate::Scope(lane), &lane_place.policies);
             }
 
             // An attachment can give this lane its own batch, or make it a canary.
-            let mut inner = self.frame_at(&of_lane, frame);
-            if let Some(attachment) = each.batch.as_ref().and_then(|batch| of_lane.last_that_sets(batch))
+            let mut lane_frame = self.frame_at(&lane_matches, frame);
+            if let Some(attachment) = each.batch.as_ref().and_then(|batch| lane_matches.last_that_sets(batch))
                 && !one_by_one
-                && let Some(sizes) = self.batch(each, &inner, false)
+                && let Some(sizes) = self.batch(each, &lane_frame, false)
             {
-                own.add_batch(lane, attachment, sizes);
+                own_pace.add_batch(lane, attachment, sizes);
             }
-            for attachment in of_lane.of_canary() {
-                own.add_canary(lane, attachment);
+            for attachment in lane_matches.of_canary() {
+                own_pace.add_canary(lane, attachment);
             }
 
             // Add the approval, the question and the steps of the lane.
-            inner.set_element(each.slot, element);
+            lane_frame.set_element(each.slot, element);
             match canaries {
-                None => self.ask(&each.policy, &inner, Gate::Scope(lane)),
+                None => self.ask(&each.policy, &lane_frame, Gate::Scope(lane)),
                 // The approval is requested once, with the values of the first lane after the canaries.
-                Some(n) if n + 1 == ids.len() => self.ask(&each.policy, &inner, Gate::Scope(scope)),
+                Some(n) if n + 1 == lane_ids.len() => self.ask(&each.policy, &lane_frame, Gate::Scope(scope)),
                 Some(_) => {}
             }
             if let Some(call) = &each.asks {
-                questions.extend(self.question(call, &inner));
+                questions.extend(self.question(call, &lane_frame));
             }
-            self.attach_gates(&of_lane, Gate::Scope(lane), &in_lane, place.scope);
-            self.lane_steps(each, of_lane, &in_lane, &mut inner, has_begun);
+            self.attach_gates(&lane_matches, Gate::Scope(lane), &lane_place, place.scope);
+            self.lane_steps(each, lane_matches, &lane_place, &mut lane_frame, is_in_node_lane);
         }
 
+        // Complete the `each`: the approvals and windows of its attachments, and its lanes.
         self.attach_gates(matches, Gate::Scope(scope), &place, place.scope);
         if let ScopeKind::Each(lanes) = &mut self.plan.scopes[scope.0 as usize].kind {
-            lanes.lanes = ids;
+            lanes.lanes = lane_ids;
             lanes.questions = questions;
         }
 
         // The order needs limits only if the lanes take nodes out of service.
-        let takes_nodes_out = self.plan.steps[first..].iter().any(|step| service::taken_out(step).is_some());
+        let takes_nodes_out =
+            self.plan.steps[first_step..].iter().any(|step| service::taken_out(step).is_some());
         if takes_nodes_out {
-            self.limit_order(scope, &batch, &barriers, own, &place.policies);
+            self.limit_order(scope, &batch, &barriers, own_pace, &place.policies);
         }
     }
 
@@ -239,7 +244,7 @@ impl<'p> Draft<'p> {
         if let Value::Node(name) = value { self.cluster.inventory.nodes.get(name) } else { None }
     }
 
-    /// Returns how the lanes run.
+    /// Returns how the lanes of an `each` run: their batch sizes, the number of canaries, and the soak after them.
     fn lanes(
         &mut self,
         each: &'p Each,
@@ -258,6 +263,7 @@ impl<'p> Draft<'p> {
         };
         let soak = if let Value::Duration(ms) = soak { ms } else { 0 };
 
+        // Servers go one by one. The plan notes this if it overrides the `batch` of workers in the same set.
         let mut batches: Vec<usize> = batch.iter().map(|size| size.of(total)).collect();
         if one_by_one && batches.iter().any(|size| *size > 1) && !self.has_only_servers(each, elements) {
             self.note(each.over.span, Note::OneAtATime);
@@ -266,7 +272,7 @@ impl<'p> Draft<'p> {
             batches = vec![1];
         }
 
-        // Many playbooks use one canary, even with one node.
+        // Note if all lanes are canaries. A single one needs no note: many playbooks use one canary, even with one node.
         if canary > 1 && canary >= total && total > 0 && self.cluster.inventory.only.is_empty() {
             self.note(each.over.span, Note::OnlyCanaries);
         }

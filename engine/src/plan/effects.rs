@@ -221,6 +221,7 @@ impl<'p> Draft<'p> {
         let timeout = policies.innermost(|policy| policies::timeout(policy, self.settings(frame)).is_some());
         self.effects.read_timeout(timeout.unwrap_or(header), frame);
 
+        // For each attached line around the step, find the policy from which the step takes this value.
         let attachments = &self.program.attachments;
         for index in self.effects.open.iter().copied() {
             let used = &self.effects.uses[index];
@@ -232,13 +233,14 @@ impl<'p> Draft<'p> {
                 Line::Window if step.can_change() => policies.innermost(|policy| self.sets_window(policy)),
                 Line::Window | Line::Set(_) | Line::Approve => continue,
             };
-            if policies
-                .innermost(|policy| std::ptr::eq(policy, &attachments[used.attachment].policy))
-                .is_none()
-            {
+
+            // A line says nothing about a step that is outside of its policy.
+            let own = &attachments[used.attachment].policy;
+            if policies.innermost(|policy| std::ptr::eq(policy, own)).is_none() {
                 continue;
             }
 
+            // The winner is this attachment, another one, or none of them.
             let is_winner =
                 |other: &Attachment| winner.is_some_and(|policy| std::ptr::eq(policy, &other.policy));
             let outcome = match attachments.iter().position(is_winner) {
@@ -293,7 +295,8 @@ impl<'p> Draft<'p> {
     }
 }
 
-/// Returns the error for a line, if the steps of a point ignore it, or if it applies nowhere. `uses` is not empty.
+/// Returns the error for a line of an attachment, if the steps of a point ignore it, or if it applies nowhere. `uses`
+/// has the line at each of its points, and is not empty.
 fn idle_line(
     program: &Program,
     effects: &Effects,
@@ -310,6 +313,7 @@ fn idle_line(
         plan_error(code::K0905, Some(span), text, "this would have no effect", &hints)
     };
 
+    // One point that ignores the line is an error, even if the line applies elsewhere.
     let ignored: Vec<&Use> =
         uses.iter().copied().filter(|used| used.outcome.get() == Outcome::Ignored).collect();
     if let Some(first) = ignored.first() {
@@ -323,6 +327,7 @@ fn idle_line(
         return None;
     }
 
+    // The line applies nowhere. Explain this with the point at which it came closest.
     let used = uses.iter().max_by_key(|used| used.outcome.get())?;
     let (cause, hint) = match (used.outcome.get(), used.line) {
         (Outcome::Replaced(other), _) => (
@@ -345,7 +350,7 @@ fn idle_line(
 /// Says where a line belongs that the steps of a point have ignored.
 fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_elsewhere: bool) -> String {
     let attachment = &program.attachments[used.attachment];
-    let waits =
+    let recovery_point =
         program.recovery.as_ref().map(|call| Point::Verb(program.tasks[call.task.0 as usize].name.clone()));
     match used.line {
         Line::Set(index) => {
@@ -355,7 +360,7 @@ fn hint_for_ignored(program: &Program, effects: &Effects, used: &Use, applies_el
             }
             place
         }
-        Line::Timeout if waits.as_ref() == Some(&attachment.point) => {
+        Line::Timeout if recovery_point.as_ref() == Some(&attachment.point) => {
             "this step waits as long as its applications make progress; write `set recovery_timeout=TIME`"
                 .into()
         }

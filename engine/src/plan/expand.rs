@@ -61,6 +61,7 @@ impl<'p> Place<'p> {
     }
 }
 
+/// Expands the stages of the program into scopes and steps.
 pub(super) fn pass(draft: &mut Draft<'_>) {
     let program = draft.program;
     let root = draft.scope(ScopeKind::Playbook, String::new(), None);
@@ -81,6 +82,7 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         let place = Place { stage: scope, scope, prefix: scope, ..playbook.clone() };
         let place = place.with(&stage.policy).with_attached(&matches);
 
+        // Add the approvals and the maintenance window of the stage.
         draft.ask(&stage.policy, &frame, Gate::Scope(scope));
         draft.hold(Gate::Scope(scope), &place.policies);
         draft.attach_gates(&matches, Gate::Scope(scope), &place, root);
@@ -89,9 +91,12 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         draft.attach_before(&mut matches, &place);
         draft.block(&stage.body, &place, &mut frame);
         draft.attach_after(matches, &place, None);
+        // A playbook that returns what earlier runs have taken also runs the `after` blocks that they left unfinished.
         if number == 1 && program.releases() {
             draft.attach_unfinished(None, &place, &frame);
         }
+
+        // Wait for the applications of the nodes that the stage has returned. The last stage looks at the whole plan.
         let first = if number < program.stages.len() { Some(first) } else { None };
         draft.await_recoveries(first, &place, &frame, stage.span);
     }
@@ -269,6 +274,7 @@ impl<'p> Draft<'p> {
         let task = self.task(step);
         let args = self.checked_args(step, frame)?;
         let place = place.clone().with(&step.policy);
+        // A verb or a script is a single step.
         let TaskBody::Steps { policy, body, gives, slots } = &task.body else {
             return self.step(step, args, &place.with_attached(matches), frame, matches);
         };
@@ -288,7 +294,7 @@ impl<'p> Draft<'p> {
         let inner = self.inner(ScopeKind::Task(name), &task.name, &place);
         let gate = Gate::Scope(inner.scope);
         let mut inner_frame = self.frame_of_task(step, args, *slots, frame);
-        // A shipped playbook can have its own tasks.
+        // The steps of a standard module point to the line that calls them. The own tasks of a shipped playbook keep their lines.
         let is_of_module = task.module.starts_with("std/") && task.span.file != step.span.file;
         let line = if is_of_module { place.line.or(Some(step.span)) } else { place.line };
         let inner = Place { line, depth: place.depth + 1, ..inner }.with(policy).with_attached(matches);
@@ -366,6 +372,7 @@ impl<'p> Draft<'p> {
         let key = self.key_in(place, &task.name);
         let vertex = self.plan.graph.add_node(Vertex::Step(id));
         let (args, later) = args.by_name(task);
+        // A drain on a host outside the cluster has no work, and neither has a step that follows it.
         let work = self.work_before_probes(if header.prepares { &claims.ensures } else { &claims.follows });
         self.plan.steps.push(Step {
             key,
@@ -396,6 +403,7 @@ impl<'p> Draft<'p> {
             span: place.line.unwrap_or(call.span),
         });
 
+        // Record which attached values the step has taken, then add its window and the gates of its attachments.
         self.read_policies(self.plan.step(id), &place.policies, &header.policy, frame);
         self.read_node_settings(frame);
         self.hold_own(gate, &call.policy, &place.policies, place.scope, call.span);

@@ -30,20 +30,27 @@ pub type ProbeResult = Result<Check, Failure>;
 /// neither as passed nor as failed, because they come after a change, or check an older version than that of the cluster.
 /// Those in [`Plan::fails_now`] are not among them.
 pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Vec<StepId> {
+    // The lists of this function have one entry for each step.
     let mut branches: Vec<InBranch> = plan.steps.iter().map(|step| InBranch::of(plan, step)).collect();
-    let known = usable_probes(probes, &branches);
+    let usable = usable_probes(probes, &branches);
     let order = Order::of(plan);
     let previous = repeats::previous(plan, &order);
 
+    // Skip the steps that would bring an older version than the cluster has.
     let surpassed = repeats::surpassed(plan, &order, &previous, probes);
     for (branch, _) in branches.iter_mut().zip(&surpassed).filter(|(_, is_surpassed)| **is_surpassed) {
         *branch = InBranch::Skipped(repeats::SURPASSED.to_string());
     }
 
-    // Find the steps that have work if each undecided `when` runs its steps.
-    let mut expectation =
-        Expectation::new(plan, &order, known.iter().map(|probe| is_done(*probe)).collect(), previous.clone());
-    expectation.blocks.note_unfinished(&known);
+    // Find the steps that have work if each undecided `when` runs its steps. `counts` marks those that can run at all: no
+    // `when` skips them, and they are in no attached block that is needless.
+    let mut expectation = Expectation::new(
+        plan,
+        &order,
+        usable.iter().map(|probe| is_done(*probe)).collect(),
+        previous.clone(),
+    );
+    expectation.blocks.note_unfinished(&usable);
     let purposes = expectation.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
     let blocks = &expectation.blocks;
@@ -57,6 +64,7 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         let settled = blocks.settle(&in_any_case, |counts| expectation.wanted(counts, &purposes, &[]));
         certain = expectation.wanted(&settled, &purposes, &[]);
     }
+    // Only the run knows which lane becomes a canary, and whether a node is out of service already.
     for id in blocks.of_later_canaries(&wanted) {
         certain[id.0 as usize] = false;
     }
@@ -64,7 +72,8 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         certain[index] = false;
     }
 
-    let (later, too_early) = late_checks(&expectation, &wanted, &counts);
+    // Find the checks that come after a change, and those that expect a version which the run has yet to bring.
+    let (is_after_change, too_early) = late_checks(&expectation, &wanted, &counts);
     mark_unused(&mut branches, blocks, &in_plan, &counts);
 
     // Write the result into the steps.
@@ -73,27 +82,28 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         let mut work = match &branches[i] {
             InBranch::Skipped(why) => Work::NotNeeded(why.clone()),
             InBranch::Unused(why) => Work::Unused(why.to_string()),
-            InBranch::Runs | InBranch::Undecided => work_of(plan.step(id), known[i], wanted[i]),
+            InBranch::Runs | InBranch::Undecided => work_of(plan.step(id), usable[i], wanted[i]),
         };
         if let Some(previous) = previous[i] {
             start_from(&mut work, &plan.step(previous).work);
         }
         // A check that comes after a change runs again during the run.
-        if later[i] && matches!(work, Work::Done(_)) {
+        if is_after_change[i] && matches!(work, Work::Done(_)) {
             work = Work::Runs;
         }
 
-        let is_certain = certain[i] && !may_follow(plan.step(id), known[i]);
+        let is_certain = certain[i] && !may_follow(plan.step(id), usable[i]);
         let step = &mut plan.steps[i];
         step.maybe = work.is_wanted() && !is_certain;
         step.work = work;
     }
 
+    // Record the claims that hold already, and the checks that fail now but get another try after a change.
     plan.holds = holding(plan, probes);
-    let runs_again = |i: usize| later[i] && !too_early[i] && plan.steps[i].work.is_wanted();
+    let runs_again = |i: usize| is_after_change[i] && !too_early[i] && plan.steps[i].work.is_wanted();
     let failed = probes.iter().filter(|(id, probe)| probe.is_err() && runs_again(id.0 as usize));
     plan.fails_now = failed.map(|(id, _)| *id).collect();
-    let ignored = |id: &StepId| later[id.0 as usize] || surpassed[id.0 as usize];
+    let ignored = |id: &StepId| is_after_change[id.0 as usize] || surpassed[id.0 as usize];
     plan.ids().filter(|id| ignored(id) && !plan.fails_now.contains(id)).collect()
 }
 
@@ -332,36 +342,39 @@ impl<'a> Expectation<'a> {
     /// Sweeps forward, and marks the steps that follow a step with work. Also marks steps that are done now, but
     /// that an earlier step with work will undo.
     fn follow(&self, counts: &[bool], wanted: &mut [bool]) {
-        let mut sweep = self.sweep(false);
-        let mut ended = self.sweep(false);
+        // The facts that earlier steps with work ensure, and those that they end.
+        let backward = false;
+        let mut ensured_earlier = self.sweep(backward);
+        let mut ended_earlier = self.sweep(backward);
         for id in self.order.steps.iter().copied() {
             let i = id.0 as usize;
             let step = self.plan.step(id);
             let StepFacts { ensures, follows, ends, .. } = self.facts.of_step(id);
 
             if !wanted[i] && counts[i] && !step.prepares {
+                // Its work is undone if an earlier step brings another version, or ends a fact that it ensures.
                 let is_undone = self.previous[i].is_some_and(|previous| wanted[previous.0 as usize])
-                    || ensures.iter().any(|fact| ended.holds(id, *fact));
-                wanted[i] =
-                    (is_undone && stands_alone(step)) || follows.iter().any(|fact| sweep.holds(id, *fact));
+                    || ensures.iter().any(|fact| ended_earlier.holds(id, *fact));
+                wanted[i] = (is_undone && stands_alone(step))
+                    || follows.iter().any(|fact| ensured_earlier.holds(id, *fact));
             }
 
             // Note the effects of its work for the steps after it.
             if wanted[i] {
                 for fact in ensures {
-                    sweep.note(id, *fact);
+                    ensured_earlier.note(id, *fact);
                     if let Some(any) = self.facts.of_any[*fact] {
-                        sweep.note(id, any);
+                        ensured_earlier.note(id, any);
                     }
                 }
                 for fact in ends {
-                    ended.note(id, *fact);
+                    ended_earlier.note(id, *fact);
                 }
                 // A change of the cluster has no node, but it is a change of something.
                 if let Some(anything) = self.facts.anything
                     && step.touches_cluster()
                 {
-                    sweep.note(id, anything);
+                    ensured_earlier.note(id, anything);
                 }
             }
         }

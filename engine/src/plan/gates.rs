@@ -90,6 +90,7 @@ impl Plan {
             return needed;
         }
 
+        // The scopes that have had a change so far, and the gates whose windows a change has reached.
         let mut has_changed = vec![false; self.scopes.len()];
         let mut reached = BTreeSet::new();
         for id in self.ids().filter(|id| self.step(*id).changes()) {
@@ -102,9 +103,11 @@ impl Plan {
                 let gate = Gate::Scope(scope);
                 // The window of the first lane must not hold a lane with another window.
                 has_one_window &= self.lanes(scope).is_none_or(|each| !each.pools.has_own_windows);
-                let is_first = !std::mem::replace(&mut has_changed[scope.0 as usize], true) && has_one_window;
+                let is_first = !has_changed[scope.0 as usize];
+                has_changed[scope.0 as usize] = true;
                 if let Some(window) = window
                     && is_first
+                    && has_one_window
                     && self.windows.get(&gate) == Some(window)
                 {
                     needed.insert(gate, window.clone());
@@ -134,10 +137,11 @@ impl Plan {
         // The approvals that a change outside of any undecided `when` needs.
         let mut certain = BTreeSet::new();
         for step in self.steps.iter().filter(|step| step.changes()) {
-            // `when`: the innermost undecided `when`. `inner`: the scope before this one.
+            // Walk outward from the step. `when` is the innermost undecided `when` so far, and `inner` is the scope just left.
             let mut when = None;
             let mut inner = None;
             for id in self.around(step.scope) {
+                // The approval of an `each` comes after its canaries, so their steps do not need it.
                 let is_canary = inner.is_some_and(|lane| self.scope(id).kind.canaries().contains(&lane));
                 let gate = Gate::Scope(id);
                 if !is_canary && approvals.contains_key(&gate) {
@@ -155,6 +159,7 @@ impl Plan {
             }
         }
 
+        // An approval that some change needs in any case is not deferred.
         for gates in deferred.values_mut() {
             gates.retain(|gate| !certain.contains(gate));
         }

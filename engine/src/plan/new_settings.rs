@@ -113,6 +113,8 @@ impl Edits {
         let ids: HashMap<&str, StepId> = target.ids().map(|id| (target.step(id).key.as_str(), id)).collect();
         let mut shared: IndexMap<String, StepEdit> = IndexMap::new();
 
+        // Steps with the same new value share one edit. `undo` is the index in their `undo` block, if the value is
+        // there.
         for (before, after) in old.steps.iter().zip(&new.steps).filter(|(before, after)| before != after) {
             let id = ids.get(before.key.as_str()).copied();
             for (undo, set) in changed_fields(before, after, plans.only_own_settings)? {
@@ -124,6 +126,7 @@ impl Edits {
             }
         }
 
+        // Add the parameters and the settings for applications that differ.
         let mut params = new.params.clone();
         params.retain(|name, value| old.params.get(name) != Some(value));
         let mut applications = None;
@@ -219,6 +222,7 @@ fn changed_fields(
     after: &Step,
     only_own_settings: bool,
 ) -> Result<Vec<(Option<usize>, Field)>, String> {
+    // Pair the old and the new form of the step, and of each step in its `undo` block.
     let mut calls = vec![(None, before.clone(), after.clone())];
     for (index, (old, new)) in before.undo_block().into_iter().zip(after.undo_block()).enumerate() {
         let with_timeout = |undo: Step, of: &Step| Step { timeout: of.undo.steps()[index].timeout, ..undo };

@@ -159,15 +159,20 @@ impl<'p> Draft<'p> {
         policies: &Policies<'p>,
     ) {
         let Some(mut each) = self.plan.lanes(id).cloned() else { return };
+
+        // Lanes to which an attachment gives their own batch form a group.
         let mut with_own_batch = Vec::new();
         for (_, sizes, lanes) in own.batches {
             let batches = sizes.iter().map(|size| size.of(lanes.len()).min(lanes.len())).collect();
             with_own_batch.push(Group::new(lanes, batches));
         }
 
+        // If such a batch is larger than that of the `each`, the latter grows. The other lanes keep the old size as a
+        // group.
         let mut groups = with_own_batch.clone();
         groups.extend(make_room(&each.lanes, &mut each.batches, &with_own_batch, usize::MAX));
-        // In a cluster with one pool, the law `budget` keeps a worker in service.
+
+        // Limit each pool too. In a cluster with one pool, the law `budget` keeps a worker in service.
         if self.cluster.pool_sizes.len() > 1 && !policies.allow(Law::Budget) {
             let mut pools = self.pools(&each, batch).unwrap_or_default();
             for pool in &mut pools {
@@ -178,6 +183,8 @@ impl<'p> Draft<'p> {
                 each.pools.all = pools;
             }
         }
+
+        // An attachment to the canary that matches only some lanes gets its own canary: one of them goes first.
         for (attachment, lanes) in
             own.canaries.into_iter().filter(|(_, lanes)| lanes.len() < each.lanes.len())
         {

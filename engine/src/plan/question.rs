@@ -75,10 +75,12 @@ impl Draft<'_> {
         Some(Question { task: self.task(call).name.clone(), steps, answer })
     }
 
-    /// Expands a call into steps, and returns its result.
+    /// Expands a call of a question into steps, which it appends to `into`. Returns the result as an expression over
+    /// the results of these steps.
     fn answer(&mut self, call: &Call, frame: &Frame, depth: usize, into: &mut Vec<UndoStep>) -> Result<Expr> {
         let task = self.task(call);
         let args = self.args(call, frame)?;
+        // A verb or a script is a single step, and its result is known by its index in `into`.
         let TaskBody::Steps { body, gives, slots, .. } = &task.body else {
             let step = self.single_step(call, args, frame);
             if !step.later.is_empty() {
@@ -93,7 +95,7 @@ impl Draft<'_> {
         if depth >= DEEPEST {
             return Err(too_deep(task, call.span));
         }
-        // The answer would take a step of the plan for the step of the question with the same number.
+        // No argument may use a result of the plan: its index would be mistaken for that of a step in `into`.
         if depth == 0 && !args.later.is_empty() {
             return Err(needs_result(call, task));
         }

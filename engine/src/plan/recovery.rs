@@ -14,8 +14,9 @@ use super::{Plan, Step, StepId, UndoStep, service};
 use crate::claim::Name;
 
 impl<'p> Draft<'p> {
-    /// Adds the step for each node that the steps from the index `first` on return, unless they wait for it themselves.
-    /// `block` is the line of the lane or the stage. Without `first`, this is the end of the plan.
+    /// Adds a wait for the applications of each node that a lane or a stage has returned to service, unless one of its
+    /// steps waits already. `block` is its line, and `first` the index of its first step. At the end of the plan,
+    /// `first` is `None` and all steps count.
     pub(super) fn await_recoveries(
         &mut self,
         first: Option<usize>,
@@ -30,12 +31,13 @@ impl<'p> Draft<'p> {
         // The nodes that have returned, and for which no step has waited since.
         let mut returned: IndexSet<String> = IndexSet::new();
         for step in &self.plan.steps[first.unwrap_or(0)..] {
-            // The pods of a deleted node can need the node that replaces it.
-            if !(service::deleted(step).is_some() && may_join_later()) {
+            // The pods of a deleted node can need the node that replaces it, so their wait comes later.
+            let awaits_replacement = service::deleted(step).is_some() && may_join_later();
+            if !awaits_replacement {
                 returned.extend(Name::Drained.subjects_in(&step.ends).map(str::to_string));
             }
             returned.extend(service::rejoined(step).map(str::to_string));
-            // The run can skip a step in a `when`.
+            // A wait in a `when` does not count, because the run can skip it.
             if let Some(node) = step.recovered_node()
                 && self.is_certain_in(step, place)
             {

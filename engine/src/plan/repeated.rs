@@ -13,6 +13,7 @@ impl Plan {
             return earlier;
         };
 
+        // Go back through its lane or stage, up to the step that has returned the node in the matching way.
         for other_id in self.steps_beside(id).rev().filter(|other| *other < id) {
             let other = self.step(other_id);
             let returned = if service::kept_out(step).is_some() {

@@ -99,22 +99,31 @@ impl Plan {
             !expr.any(&mut |part| matches!(part.kind, ExprKind::Result(id, _) if !has_step(&StepId(id))))
         };
         let can_run = |steps: &[UndoStep]| steps.iter().all(|step| step.later.values().all(has_results));
+
         let vertices = self.graph.node_weights().copied();
         let gates =
             self.approvals.keys().chain(self.windows.keys()).chain(&self.without_window).map(Vertex::from);
-        vertices.chain(gates).all(|vertex| match vertex {
+        let are_vertices_valid = vertices.chain(gates).all(|vertex| match vertex {
             Vertex::Step(id) => has_step(&id),
             Vertex::Open(id) | Vertex::Close(id) => has_scope(&id),
-        }) && self.steps.iter().all(|step| {
+        });
+
+        let are_steps_valid = self.steps.iter().all(|step| {
             let undo = can_run(step.undo.steps());
             undo && has_scope(&step.scope) && has_vertex(step.vertex) && step.later.values().all(has_results)
-        }) && self.scopes.iter().all(|scope| {
+        });
+
+        let are_scopes_valid = self.scopes.iter().all(|scope| {
             let inner = match &scope.kind {
                 ScopeKind::Each(lanes) => lanes.lanes.iter().all(has_scope),
                 ScopeKind::When(when) => has_results(&when.cond),
                 _ => true,
             };
             inner && scope.parent.iter().all(has_scope) && has_vertex(scope.open) && has_vertex(scope.close)
-        }) && self.hooks.iter().all(|hook| hook.scope.iter().all(has_scope) && can_run(&hook.steps))
+        });
+
+        let are_hooks_valid =
+            self.hooks.iter().all(|hook| hook.scope.iter().all(has_scope) && can_run(&hook.steps));
+        are_vertices_valid && are_steps_valid && are_scopes_valid && are_hooks_valid
     }
 }

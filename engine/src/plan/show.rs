@@ -47,7 +47,10 @@ pub fn show_steps(plan: &Plan, inventory: &Inventory) -> String {
         deferred,
         windows: plan.needed_windows(),
     };
+
+    // Scope 0 is the playbook, and its children are the stages.
     stages.gate(&mut out, Gate::Scope(ScopeId(0)), 0);
+    // The stages so far for which no other one waits. `waits` needs them to tell an unusual order.
     let mut last = BTreeSet::new();
     for child in &stages.children[0] {
         if let Vertex::Open(stage) = child {
@@ -231,12 +234,13 @@ struct Stages<'p> {
 }
 
 impl Stages<'_> {
+    /// Writes the steps and the inner scopes of a scope, indented by `depth`.
     fn scope(&self, out: &mut String, id: ScopeId, depth: usize) {
         let children = &self.children[id.0 as usize];
         if children.iter().all(|child| self.is_empty_task(*child)) {
             line(out, depth, "nothing");
         }
-        // Adjacent steps share their column widths.
+        // Adjacent steps share their column widths, so their rows are collected until another kind of line comes.
         let mut rows: Vec<[String; 2]> = Vec::new();
         for child in children {
             match child {
@@ -287,6 +291,7 @@ impl Stages<'_> {
         }
     }
 
+    /// Writes a scope inside a stage: the heading that its kind needs, its gate and its content.
     fn inner(&self, out: &mut String, id: ScopeId, depth: usize) {
         match &self.plan.scope(id).kind {
             ScopeKind::Each(lanes) if lanes.lanes.is_empty() => line(out, depth, "no lanes"),

@@ -10,6 +10,7 @@ use super::build::{Draft, FactsRead, plan_error};
 use super::{Plan, ScopeId, StepId};
 use crate::claim::ANY;
 
+/// Reports each condition or set that reads a fact of a node which an earlier step changes.
 pub(super) fn pass(draft: &mut Draft<'_>) {
     if draft.facts_read.is_empty() {
         return;
@@ -24,11 +25,12 @@ pub(super) fn pass(draft: &mut Draft<'_>) {
         }
     }
 
-    let mut stages: HashMap<ScopeId, HashSet<ScopeId>> = HashMap::new();
+    let mut earlier_stages: HashMap<ScopeId, HashSet<ScopeId>> = HashMap::new();
     let mut findings = Vec::new();
     for read in &draft.facts_read {
         let before: &HashSet<ScopeId> =
-            stages.entry(read.stage).or_insert_with(|| plan.stages_before(read.stage));
+            earlier_stages.entry(read.stage).or_insert_with(|| plan.stages_before(read.stage));
+        // Find an earlier step that changes one of the facts, on this node or on any node.
         let changed = read.facts.iter().find_map(|(node, fact)| {
             let steps = [node.as_str(), ANY].into_iter();
             let mut steps = steps.filter_map(|node| changes.get(&(fact.as_str(), node))).flatten();

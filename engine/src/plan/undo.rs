@@ -143,6 +143,8 @@ impl Draft<'_> {
         Ok(steps)
     }
 
+    /// Expands one call in an `undo` block or a hook: a verb becomes one step, and a task that is made of steps becomes
+    /// all of them. `depth` counts the tasks around the call.
     fn flatten_step(&mut self, call: &Call, frame: &Frame, depth: usize) -> Result<Vec<UndoStep>> {
         if let Some(Binding { name, .. }) = &call.result {
             let text =

@@ -12,7 +12,7 @@ impl Plan {
         let mut first: Vec<Vec<(StepId, &str)>> = vec![Vec::new(); self.scopes.len()];
         let mut is_certain = vec![false; self.scopes.len()];
 
-        // A parent comes before its children. The first scope is the playbook.
+        // Go from the inside out: a parent comes before its children. Skip the first scope, which is the playbook.
         for (i, scope) in self.scopes.iter().enumerate().skip(1).rev() {
             let within = children[i].as_slice();
             // The members of a group can start in any order. The next group starts after all of them.

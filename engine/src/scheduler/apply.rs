@@ -214,6 +214,8 @@ impl State {
         Vec::new()
     }
 
+    /// Prepares the state for a resumed run: forgets the failures, waits and times that were valid only before the
+    /// pause.
     fn resume(&mut self) {
         self.mode = if self.rollback_started { Mode::RollingBack } else { Mode::Going };
         self.failed_in_a_row = 0;
@@ -223,6 +225,7 @@ impl State {
             open.stopped = false;
             open.waits.clear();
         }
+        // The length of the pause is unknown, and so is the age of the checks.
         for (_, passed) in &mut self.passed_checks {
             *passed = None;
         }
@@ -247,9 +250,11 @@ impl State {
         self.awaited_windows.clear();
     }
 
+    /// Records that an attempt of a step begins with its probe, and clears the traces of the previous one.
     fn attempt_started(&mut self, step: StepId, attempt: u32) {
         self.awaited_windows.remove(&Gate::Step(step));
         let was = self.step(step).state;
+        // A check that is repeated no longer counts as passed.
         if was == StepState::Done {
             self.passed_checks.retain(|(check, _)| *check != step);
             self.repeated_checks.insert(step);
@@ -266,9 +271,11 @@ impl State {
             record.undo_state = None;
             record.round = record.undo_attempt;
         }
+        // Only an attempt after a backoff continues the count of the retries.
         if !matches!(was, StepState::BackingOff { .. }) {
             record.tries = Tries::since(attempt);
         }
+        // During an outage, the step still waits for the same reason.
         if record.tries.outages == 0 {
             record.reason = Reason::default();
         }
@@ -492,6 +499,7 @@ impl State {
         }
     }
 
+    /// Records that a lane of an `each` has ended. If it counts, it can complete the canaries or enlarge the batch.
     fn lane_closed(&mut self, plan: &Plan, now: u64, each: ScopeId, lane: ScopeId) {
         let ScopeKind::Each(lanes) = &plan.scope(each).kind else { return };
         let ScopeRecord { changed, left_out, .. } = *self.scope(lane);
@@ -516,6 +524,7 @@ impl State {
             record.canaries_done = now;
         }
 
+        // After a full batch, the next size applies. The last size stays.
         if record.batch + 1 < lanes.batches.len() && record.closed_in_batch >= lanes.batches[record.batch] {
             record.batch += 1;
             record.closed_in_batch = 0;

@@ -64,6 +64,7 @@ impl Scheduler {
             });
             match operation {
                 Operation::Undo { .. } => actions = undo.collect(),
+                // The undo has had an attempt, so it can have left files too.
                 Operation::Clean { undo: 1.., .. } => actions.extend(undo),
                 _ => {}
             }
@@ -73,6 +74,7 @@ impl Scheduler {
             actions.insert(0, (format!("{}/drain", step.key), &drain.action, &drain.args, &drain.later));
         }
 
+        // Collect the facts about the run that all these calls get.
         let is_undo = matches!(operation, Operation::Undo { .. });
         // The steps of an undo come after the change that they undo.
         let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));

@@ -28,6 +28,7 @@ pub(super) struct Changes {
 impl Changes {
     /// Adds an event of the run.
     pub(super) fn add(&mut self, plan: &Plan, event: &Event) {
+        // A step that has found work may change its node from now on.
         if let Event::WorkFound { step, .. } = event {
             for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
                 self.first.entry(node.to_string()).or_insert(*step);
@@ -40,10 +41,12 @@ impl Changes {
 
         let Event::StepDone { step, .. } = event else { return };
         let step = plan.step(*step);
+        // A step that waits after changes of any node has now seen all changes of the user so far.
         if self.count > 0 && follows_change_of(step, ANY) {
             self.awaited.insert(step.text.clone(), self.count);
         }
 
+        // A change that follows the deletion of a node lets it join again.
         if step.changes() {
             for node in Name::Deleted.subjects_in(&step.follows) {
                 self.removed.remove(node);

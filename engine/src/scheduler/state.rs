@@ -303,6 +303,7 @@ impl ScopeRecord {
 impl State {
     /// Creates the state of a run that has not started.
     pub(super) fn new(plan: &Plan) -> State {
+        // Count the predecessors of each vertex.
         let vertices = plan.graph.node_indices().map(|vertex| vertex.index() + 1).max().unwrap_or(0);
         let mut pending = vec![0; vertices];
         for edge in plan.graph.edge_references() {
@@ -317,6 +318,7 @@ impl State {
             }
         }
 
+        // The lanes of an `each` wait in one queue for each set of limits.
         let mut queues = BTreeMap::new();
         for id in plan.scope_ids() {
             let Some(each) = plan.lanes(id) else { continue };

@@ -24,6 +24,7 @@ pub(super) struct Order {
 }
 
 impl Order {
+    /// Lists the steps of a plan in an order in which they can run.
     pub(super) fn of(plan: &Plan) -> Order {
         let ranges = plan.step_ranges();
 

@@ -59,14 +59,17 @@ impl Expectation<'_> {
         // Two numbers after those of the facts stand for any change and for any cordon.
         let any_change = self.facts.of_any.len();
         let any_cordon = any_change + 1;
-        let mut needed = self.sweep(true);
-        let mut changes = super::Sweep::new(self.plan, self.order, true, any_cordon + 1);
+        // The sweeps go backward, so they hold the needs and the changes of the later steps.
+        let backward = true;
+        let mut needed = self.sweep(backward);
+        let mut changes = super::Sweep::new(self.plan, self.order, backward, any_cordon + 1);
 
         for id in self.order.steps.iter().rev().copied() {
             let i = id.0 as usize;
             let step = self.plan.step(id);
             let StepFacts { ensures, ends, .. } = self.facts.of_step(id);
 
+            // A preparation is used if a later step needs one of its facts, or changes something while that fact lasts.
             if step.prepares && !active[i] {
                 let own = step.ensures.iter().zip(ensures).filter(|(claim, _)| claim.name != Name::Changed);
                 // A drain is a change for a snapshot, but not for another drain.

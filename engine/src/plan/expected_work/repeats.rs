@@ -20,7 +20,8 @@ pub(super) const SURPASSED: &str = "a newer version is there already";
 /// The argument with which a step can go back to an older version.
 const DOWN: &str = "down";
 
-/// Returns for each step the previous step that brings the same thing on the same node to another version.
+/// Returns for each step the previous one that does the same with another version: the same verb on the same node, with
+/// the same other arguments. An upgrade over several minor versions has such steps.
 pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
     // Most verbs bring a node to a single version. Only the others need a comparison of all their arguments.
     let mut first: HashMap<(&str, Option<&str>), StepId> = HashMap::new();
@@ -33,22 +34,25 @@ pub(super) fn previous(plan: &Plan, order: &Order) -> Vec<Option<StepId>> {
         }
     }
 
-    // Steps that bring the same thing get the same number.
+    // Steps that differ only in their version form a series. Each series gets a number.
     let mut numbers = HashMap::new();
-    let mut things: Vec<Option<usize>> = Vec::with_capacity(plan.steps.len());
+    let mut series_of_step: Vec<Option<usize>> = Vec::with_capacity(plan.steps.len());
     for (step, is_repeated) in plan.steps.iter().zip(is_repeated) {
-        things.push(if is_repeated { Some(number(&mut numbers, thing(step))) } else { None });
+        series_of_step.push(if is_repeated { Some(number(&mut numbers, series_key(step))) } else { None });
     }
 
+    // Link each step to the last one of its series. A step that waits for none of them gets no link, and neither does a
+    // step that only repeats the same version.
     let mut previous = vec![None; plan.steps.len()];
-    let mut sweep = Sweep::new(plan, order, false, numbers.len());
-    let mut last = vec![None; numbers.len()];
+    let backward = false;
+    let mut sweep = Sweep::new(plan, order, backward, numbers.len());
+    let mut last_of_series = vec![None; numbers.len()];
     for id in order.steps.iter().copied() {
-        let Some(thing) = things[id.0 as usize] else { continue };
-        let is_later = sweep.holds(id, thing);
-        sweep.note(id, thing);
-        if let Some(earlier) = last[thing].replace(id)
-            && is_later
+        let Some(series) = series_of_step[id.0 as usize] else { continue };
+        let runs_after_another = sweep.holds(id, series);
+        sweep.note(id, series);
+        if let Some(earlier) = last_of_series[series].replace(id)
+            && runs_after_another
             && plan.step(earlier).args != plan.step(id).args
         {
             previous[id.0 as usize] = Some(earlier);
@@ -69,13 +73,13 @@ fn is_version(value: &Value) -> bool {
 
 /// Returns an identifier for what a step brings to a version: the verb, the node and the other arguments. An upgrade can
 /// follow a way back, so `down` does not count.
-fn thing(step: &Step) -> String {
-    let mut thing = format!("{} {:?}", step.action, step.node);
+fn series_key(step: &Step) -> String {
+    let mut key = format!("{} {:?}", step.action, step.node);
     for (name, value) in step.args.iter().filter(|(name, value)| !is_version(value) && *name != DOWN) {
         // Writing to a string never fails.
-        let _ = write!(thing, " {name}={value}");
+        let _ = write!(key, " {name}={value}");
     }
-    thing
+    key
 }
 
 /// Returns for each step whether its version is surpassed: the cluster has a newer one, to which a later step leads. So a
@@ -87,6 +91,7 @@ pub(super) fn surpassed(
     probes: &HashMap<StepId, ProbeResult>,
 ) -> Vec<bool> {
     let mut surpassed = vec![false; plan.steps.len()];
+    // For each step, the next one that does the same with another version.
     let later = plan.ids().zip(previous).filter_map(|(id, previous)| Some(((*previous)?, id)));
     let next: HashMap<StepId, StepId> = later.collect();
     if next.is_empty() {
@@ -110,6 +115,7 @@ pub(super) fn surpassed(
         };
         let next = next.get(&id);
         let Some(current) = probed.or_else(|| found.get(next?).cloned()) else { continue };
+        // An older version is surpassed unless it is intended, or no later step reaches the current one.
         if let Some(next) = next {
             let leads_there = version(plan.step(*next)).is_some_and(|next| next >= current);
             surpassed[id.0 as usize] = own < current
@@ -119,6 +125,7 @@ pub(super) fn surpassed(
         found.insert(id, current);
     }
 
+    // The restarts, checks and downloads for a surpassed version have no work either.
     if surpassed.contains(&true) {
         add_followers(plan, order, &mut surpassed);
         add_helpers(plan, probes, &mut surpassed);

@@ -13,12 +13,17 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
     let is_done = |id: StepId| id != found && matches!(plan.step(id).work, Work::Done(_));
     let expectation =
         Expectation::new(plan, &order, plan.ids().map(is_done).collect(), vec![None; plan.steps.len()]);
+
+    // `counts` marks the steps that can still get work: they had none in the plan, and the run can start them. Attached
+    // steps join them later, if their points get work.
     let is_planned = |id: StepId| plan.step(id).work.is_wanted();
     let is_open = |id: StepId| matches!(plan.step(id).work, Work::Done(_) | Work::Unused(_)) && can_run(id);
     let open: Vec<bool> = plan.ids().map(is_open).collect();
     let mut counts = expectation.blocks.without_attached(&open);
     counts[at] = true;
 
+    // A probe cannot decide about a preparation. It has work only if a planned step uses it, or if it is a purpose of
+    // the playbook.
     if plan.step(found).prepares {
         let mut wanted: Vec<bool> = plan.ids().map(|id| is_planned(id) && can_run(id)).collect();
         expectation.prepare(&counts, &expectation.purposes(), &mut wanted);
@@ -26,11 +31,14 @@ pub(crate) fn unplanned_steps(plan: &Plan, found: StepId, can_run: impl Fn(StepI
             return Vec::new();
         }
     }
-    // The steps that had work in the plan have their preparations and followers already.
+
+    // Begin with `found` alone: the steps that had work in the plan have their preparations and followers already.
     let mut wanted = vec![false; plan.steps.len()];
     wanted[at] = true;
+    // Add preparations and followers, then the steps attached to them, until nothing is new.
     loop {
-        expectation.complete(&counts, &vec![false; plan.steps.len()], &mut wanted);
+        let no_purposes = vec![false; plan.steps.len()];
+        expectation.complete(&counts, &no_purposes, &mut wanted);
         if !add_attached(&expectation, found, &open, (&mut counts, &mut wanted)) {
             return order.steps.iter().copied().filter(|id| wanted[id.0 as usize]).collect();
         }

@@ -63,7 +63,8 @@ impl Scheduler {
         }
     }
 
-    /// Returns the lane that follows the last step of another one, if it can be prepared now.
+    /// Returns the next lane of an `each` if its preparation can start early, while `step` runs as the last step of the
+    /// only open lane.
     fn lane_after(&self, step: StepId) -> Option<ScopeId> {
         let plan = &self.plan;
         let lane = plan.lane_of(plan.step(step).scope)?;
@@ -80,6 +81,7 @@ impl Scheduler {
             return None;
         }
 
+        // The next lane must have something to prepare, and its node must be neither postponed nor left out.
         let next = self.first_waiting(each)?;
         if !self.lane_steps.get(&next)?.has_preparation
             || self.state.is_postponed(plan, next)

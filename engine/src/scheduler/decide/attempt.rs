@@ -79,12 +79,15 @@ impl Scheduler {
         is_awaited.then_some(phase)
     }
 
+    /// Handles the answer of a probe: the step is skipped, is done, or starts its work as soon as it may. An answer for
+    /// another attempt is ignored.
     pub(super) fn probed(&mut self, step: StepId, attempt: u32, check: Check) {
         if self.phase(step, attempt) != Some(Phase::Probing) {
             return;
         }
 
         match check {
+            // The probe confirms the plan, which expected no work.
             Check::Done(note) if self.plan.step(step).was_done() && !self.has_found_work(step) => {
                 self.clear_timeout(step);
                 self.emit(Event::StepSkipped { step, reason: note.to_string() });
@@ -178,6 +181,7 @@ impl Scheduler {
         }
     }
 
+    /// Handles a failed attempt: schedules the next one, or lets the step fail for good and undoes it.
     pub(super) fn attempt_failed(&mut self, step: StepId, attempt: u32, mut failure: Failure) {
         self.clear_timeout(step);
 
@@ -188,14 +192,15 @@ impl Scheduler {
         let mut may_retry = tries.can_help(&failure, reads)
             && tries.allow_more(attempt, &policy.retry, policy.timeout, self.now);
 
-        // The step's own attempts are limited by its own retry policy.
-        let others = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
+        // If many attempts of other steps have failed in a row, the run stops retrying. The step's own attempts do not count
+        // here, because its retry policy limits them.
+        let other_failures = self.state.failed_in_a_row.saturating_sub(round as usize - 1);
         let budget = retry::budget(self.state.running + self.state.backing_off);
         // Reading again does no harm, so steps that only read may retry for as long as their policy allows.
         let is_failing = failure.class == Class::Transient && !failure.is_outage() && !reads;
-        if may_retry && is_failing && others > budget {
+        if may_retry && is_failing && other_failures > budget {
             may_retry = false;
-            failure.add_remark(&retry::spent(others));
+            failure.add_remark(&retry::spent(other_failures));
         }
 
         if !may_retry {
@@ -203,6 +208,7 @@ impl Scheduler {
             return self.undo_failed_step(step);
         }
 
+        // If the outcome is unknown, the next probe finds it out, so it needs no delay.
         let at_once = failure.class == Class::Unknown;
         let delay = if at_once { 0 } else { retry::delay(&policy.retry, self.seed, step, attempt, round) };
         let until = self.now.saturating_add(delay);
@@ -221,7 +227,7 @@ impl Scheduler {
         let reason = format!("`{key}` failed: {}", failure.message);
         self.run.reason.clone_from(&reason);
 
-        // A missing image or a broken mirror would also break the node later.
+        // Only a worker that may be lost is postponed. A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
         let pauses = failure.pauses;
         if failure.unreachable {
@@ -229,6 +235,7 @@ impl Scheduler {
         }
         self.emit(Event::StepFailed { step, attempt, failure });
 
+        // The run is already stopping, so `on failure` does not apply again.
         if self.state.mode != Mode::Going || self.run.finishing.is_some() {
             return;
         }
@@ -247,7 +254,9 @@ impl Scheduler {
                 AfterStop::Rollback { by: by.clone(), why: String::new(), is_automatic: true }
             }
             OnFailure::Abort => AfterStop::Abort,
+            // A server may be down, and only a run that has stopped restores it.
             OnFailure::Continue(_) if self.may_need_restore(step) => AfterStop::Pause(reason),
+            // The playbook accepts this failure, so the run continues.
             OnFailure::Continue(_) if !self.state.pauses_after(&plan, step) => {
                 if may_be_lost {
                     self.postpone_worker(step);

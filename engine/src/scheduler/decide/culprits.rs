@@ -42,6 +42,8 @@ impl Scheduler {
         }
     }
 
+    /// Gives the culprit of a failure its name in the inventory. If it is down, also decides whether waiting for it can
+    /// help.
     fn identify_in_failure(&self, step: StepId, failure: &mut Failure, is_undo: bool) {
         let Some(culprit) = &mut failure.culprit else { return };
         let Some(node) = self.blamed_node(culprit) else {
@@ -51,7 +53,7 @@ impl Scheduler {
                 // It was down before the run, so no step waits for it.
                 culprit.waiting_helps = false;
             } else if culprit.is_down {
-                // For example the machine that runs kup.
+                // It is not a node of the run, but for example the machine that runs kup.
                 failure.culprit = None;
             }
             return;
@@ -61,7 +63,8 @@ impl Scheduler {
             return;
         }
 
-        // kup has read the cgroup version of each node to which it could log in.
+        // Waiting helps only for a node that has answered before. kup has read the cgroup version of each node to which it
+        // could log in.
         let has_answered = if failure.unreachable || failure.class == Class::Unknown {
             !node.cgroup.is_empty() || node.windows
         } else {

@@ -104,6 +104,7 @@ impl Scheduler {
         let mut graph = DiGraph::<StepId, ()>::new();
         let mut vertices = Vec::new();
         let mut by_node = HashMap::new();
+        // Each drain that has been blocked long enough is a vertex. `by` has the cordoned nodes that block it.
         for (step, (since, by)) in &self.run.deadlocks.blocked {
             if self.now.saturating_sub(*since) < MIN_BLOCKED {
                 continue;
@@ -122,6 +123,7 @@ impl Scheduler {
             }
         }
 
+        // In a strongly connected component, each drain waits for all others.
         let groups = tarjan_scc(&graph).into_iter().filter(|group| group.len() > 1);
         groups.map(|group| group.into_iter().map(|vertex| graph[vertex]).collect()).collect()
     }

@@ -166,6 +166,7 @@ impl Scheduler {
         }
     }
 
+    /// Handles the end of a hook: releases the steps that wait for hooks, or pauses the run if the hook says stop.
     pub(super) fn hook_ended(&mut self, fired: Fired, end: HookEnd) {
         if !self.is_hook_running(fired) {
             return;
@@ -185,6 +186,7 @@ impl Scheduler {
                 self.pause(reason);
             }
             (None, Mode::Going) => self.stop(name, String::new(), AfterStop::Pause(reason)),
+            // The pause replaces the rollback or the abort of `on failure`, but not one that a user has asked for.
             (None, Mode::Stopping) if self.follows_on_failure() => {
                 self.run.after_stop = AfterStop::Pause(reason);
             }

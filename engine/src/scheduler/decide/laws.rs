@@ -102,13 +102,14 @@ impl Scheduler {
         self.read_cluster();
     }
 
-    /// Starts the undos that break no law. An undo that has waited long enough fails.
+    /// Starts the undos that break no law. An undo that has waited long enough fails. `requested` is the time at which
+    /// the last state of the cluster was requested.
     fn judge_undos(&mut self, requested: u64) {
-        for (id, (since, known)) in std::mem::take(&mut self.run.cluster.held_undos) {
+        for (id, (since, earlier_conflict)) in std::mem::take(&mut self.run.cluster.held_undos) {
             // The state must be newer than the undo, and must have all the answers that it needs.
             let asks_servers = self.asks_servers_for_undo(id);
             if requested < since || (asks_servers && !self.run.cluster.has_answers) {
-                self.run.cluster.held_undos.insert(id, (since, known));
+                self.run.cluster.held_undos.insert(id, (since, earlier_conflict));
                 self.read_cluster();
                 continue;
             }
@@ -116,8 +117,10 @@ impl Scheduler {
             let conflict = match self.run.cluster.last.as_ref().and_then(|(_, cluster)| cluster.as_ref()) {
                 None if asks_servers => Some(law::unanswered()),
                 // An undo can repair an API that does not answer.
-                None => known,
-                Some(cluster) => self.undo_conflict(id, cluster).or_else(|| unrefuted(known, cluster)),
+                None => earlier_conflict,
+                Some(cluster) => {
+                    self.undo_conflict(id, cluster).or_else(|| unrefuted(earlier_conflict, cluster))
+                }
             };
             let Some(conflict) = conflict else {
                 self.perform_undo(id);
@@ -295,7 +298,10 @@ impl Scheduler {
         held
     }
 
+    /// Decides from the last state of the cluster whether a step that has found work can start it.
     fn verdict(&self, id: StepId, held: &HeldStep) -> Verdict {
+        // The state must be newer than the work or fit to be shared, and have the answers of the servers if the step
+        // needs them.
         let Some((requested, cluster)) = &self.run.cluster.last else { return Verdict::NeedsState };
         let is_newer = *requested >= held.since;
         let is_shared = cluster.as_ref().is_some_and(|cluster| self.can_share(id, *requested, cluster));
@@ -303,6 +309,7 @@ impl Scheduler {
             return Verdict::NeedsState;
         }
 
+        // The request has got no answer at all.
         let Some(cluster) = cluster else {
             if self.asks_servers(id) {
                 return Verdict::Waits(law::unanswered());
@@ -311,6 +318,7 @@ impl Scheduler {
             return held.conflict.clone().map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
         };
 
+        // Look for a law that the work would break now.
         let found = (held.work.current.as_str(), held.work.desired.as_str());
         let mut conflict = self.conflict(id, found, cluster);
         if conflict.is_none()
@@ -322,6 +330,7 @@ impl Scheduler {
                 .command(id, step, cluster)
                 .or_else(|| guard.last_worker(step, cluster, is_newer, &is_out));
         }
+        // Only the servers have answered, so an earlier conflict that only the API can show still counts.
         if cluster.is_api_silent {
             let conflict = conflict.or_else(|| unrefuted(held.conflict.clone(), cluster));
             return conflict.map_or(Verdict::StartsWithout(UNJUDGED.into()), Verdict::Waits);
@@ -332,7 +341,8 @@ impl Scheduler {
         if conflict.is_none()
             && let Some(drain) = drain
         {
-            conflict = self.conflict(drain, ("", ""), cluster);
+            let no_states = ("", "");
+            conflict = self.conflict(drain, no_states, cluster);
         }
 
         match (conflict, drain) {
@@ -343,7 +353,7 @@ impl Scheduler {
                 }
                 _ => Verdict::Starts,
             },
-            // The node may be healthy again.
+            // The conflict comes from an older state, and the node may be healthy again.
             (Some(_), _) if !is_newer => Verdict::NeedsState,
             (Some(conflict), _) => Verdict::Waits(conflict),
         }
@@ -390,8 +400,10 @@ impl Scheduler {
         is_skipped.then(|| self.plan.step(last))
     }
 
-    /// Returns the places for a step that takes a worker out of service. Returns `None` if no other worker of the run has
-    /// failed. The step can always start if its own worker is already out of service, or has failed: the run may repair it.
+    /// Returns how the places in the batch are used, for a step that takes a worker out of service: the size of the
+    /// batch, the workers that the run takes out, and those that have failed. Returns `None` if no failed worker limits
+    /// the step. That is also the case if its own worker is already out of service, or has failed: the run may repair
+    /// it.
     fn places<'a>(&self, id: StepId, cluster: &'a LiveCluster) -> Option<Places<'a>> {
         let step = self.plan.step(id);
         let out = &self.state.out_of_service;
@@ -424,6 +436,7 @@ impl Scheduler {
             return Some(Places { batch: None, taken: 1, failed });
         };
 
+        // Count the workers of this `each` that are out of service, and the one of this step.
         let others =
             lanes.lanes.iter().filter_map(|lane| self.plan.node_of(*lane)).filter(|other| *other != node);
         let taken = others.filter(|other| out.contains(other) && workers.contains(*other)).count() + 1;

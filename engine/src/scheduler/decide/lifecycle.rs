@@ -47,7 +47,8 @@ impl Scheduler {
 
         // A rollback or an abort that an earlier process has begun comes first.
         if let Some(rollback) = self.state.stops.rollback.clone() {
-            self.activate(by, why, false);
+            let forward = false;
+            self.activate(by, why, forward);
             let then = AfterStop::rollback(&rollback);
             return self.stop_resumed_run(rollback, then);
         }
@@ -62,7 +63,8 @@ impl Scheduler {
             return;
         }
 
-        self.activate(by, why, true);
+        let forward = true;
+        self.activate(by, why, forward);
         if self.state.rollback_started {
             self.resume_rollback();
         } else {

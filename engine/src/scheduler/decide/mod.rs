@@ -178,6 +178,8 @@ impl Scheduler {
         if let Some(outcome) = self.run.ending {
             return self.finish(outcome);
         }
+        // After a failure, the run finishes the nodes that it has started. It stops when none is left, or none can
+        // continue.
         if self.run.finishing.is_some() && (self.lanes_to_finish().next().is_none() || !self.waits()) {
             self.end_finishing();
         }

@@ -33,6 +33,7 @@ impl Scheduler {
         }
     }
 
+    /// Opens a scope whose predecessors have ended, unless it must wait for its condition, an approval or a window.
     fn open(&mut self, id: ScopeId) {
         let plan = self.plan.clone();
         let kind = &plan.scope(id).kind;
@@ -105,6 +106,7 @@ impl Scheduler {
         Some(branch.reason(false))
     }
 
+    /// Starts an attempt of a step whose turn has come, or skips the step. Does nothing if it must still wait.
     fn start_step(&mut self, id: StepId) {
         let step = self.plan.step(id);
         let record = self.state.step(id);
@@ -184,13 +186,14 @@ impl Scheduler {
             if record.awaits_canaries(lanes) {
                 return;
             }
-            let has_canaries = record.missing_canaries(lanes) == 0;
-            let soaked = record.canaries_done.saturating_add(lanes.soak);
-            if lanes.canary > 0 && has_canaries && self.now < soaked {
-                return self.run.timers.set(Timer::Soak(id), soaked);
+            let are_canaries_done = record.missing_canaries(lanes) == 0;
+            let end_of_soak = record.canaries_done.saturating_add(lanes.soak);
+            if lanes.canary > 0 && are_canaries_done && self.now < end_of_soak {
+                return self.run.timers.set(Timer::Soak(id), end_of_soak);
             }
 
-            if !self.has_place(id) || (has_canaries && self.must_await_approval(Gate::Scope(id))) {
+            // The approval of an `each` comes after its canaries.
+            if !self.has_place(id) || (are_canaries_done && self.must_await_approval(Gate::Scope(id))) {
                 return;
             }
             let Some(lane) = self.next_lane(id, lanes) else { return };

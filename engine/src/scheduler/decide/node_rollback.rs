@@ -162,10 +162,13 @@ impl Scheduler {
     /// Starts the next undo of the node, in a run that has stopped. Returns false if the run need not wait for one.
     pub(super) fn continue_node_rollback(&mut self) -> bool {
         let Some(node) = self.node_in_rollback().map(str::to_string) else { return false };
+        // An interrupt, or a rollback of the whole run, takes precedence.
         if self.run.interrupts > 0 || self.state.goes_back() {
             return false;
         }
 
+        // The first call queues the undos. Until all have succeeded, the reason of the pause says that they are
+        // unfinished.
         if !self.run.has_queued_node {
             self.run.has_queued_node = true;
             self.set_pause_reason(self.unfinished_node_rollback());
@@ -175,6 +178,7 @@ impl Scheduler {
             return true;
         }
 
+        // No undo can start any more, so the rollback of the node ends.
         let complete = self.undos_of_node(&node).is_empty();
         if complete {
             self.set_pause_reason(match self.end_of_way_back_of(&node) {

@@ -27,7 +27,8 @@ pub(super) struct Restores {
 }
 
 impl Scheduler {
-    /// Starts the next part of a restore, in a run that has stopped. Returns false if the run need not wait for one.
+    /// Starts the next undo that brings back a server after a failed restart, in a run that has stopped. Returns true
+    /// if the run must wait for an undo, or for the answer of the servers.
     pub(super) fn restore_servers(&mut self) -> bool {
         if self.state.rollback_started || self.servers.is_empty() || !self.run.undos.is_empty() {
             return false;
@@ -63,7 +64,8 @@ impl Scheduler {
 
         self.run.restores.current = self.run.restores.next.pop_front();
         let Some(id) = self.run.restores.current else { return false };
-        self.undo_step(id, false);
+        let retry = false;
+        self.undo_step(id, retry);
         true
     }
 
@@ -114,12 +116,13 @@ impl Scheduler {
         }
 
         if step.kind == Kind::Restart {
-            return self.has_found_work(id).then_some(id);
+            return if self.has_found_work(id) { Some(id) } else { None };
         }
         if step.kind != Kind::Wait || state != StepState::Failed {
             return None;
         }
 
+        // The failed wait says something about the last restart only if no other wait has succeeded since.
         let is_restart_or_wait = |other: &StepId| {
             let earlier = plan.step(*other);
             let has_run = self.state.step(*other).state == StepState::Done;
@@ -129,7 +132,7 @@ impl Scheduler {
                 && matches!(earlier.kind, Kind::Restart | Kind::Wait)
         };
         let last = plan.steps_beside(id).rfind(is_restart_or_wait)?;
-        (plan.step(last).kind == Kind::Restart).then_some(last)
+        if plan.step(last).kind == Kind::Restart { Some(last) } else { None }
     }
 
     /// Returns whether the next state of the cluster decides about a restore.

@@ -30,7 +30,9 @@ impl Scheduler {
             return;
         }
 
-        self.activate(by, why, false);
+        // The run is not in progress. Take it over, only to roll it back.
+        let forward = false;
+        self.activate(by, why, forward);
         if self.state.rollback_started {
             self.resume_rollback();
         } else {

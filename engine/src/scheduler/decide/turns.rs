@@ -70,6 +70,8 @@ impl Scheduler {
     fn queues(&self, id: ScopeId, lanes: &Lanes) -> Vec<(&Queue, bool)> {
         let Pools { all, groups, .. } = &lanes.pools;
         let queues = &self.state.queues[&id];
+
+        // Count the open lanes of each pool and of each group.
         let mut in_pool = vec![0; all.len()];
         let mut in_group = vec![0; groups.len()];
         for queue in queues {

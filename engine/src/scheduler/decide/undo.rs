@@ -284,14 +284,16 @@ impl Scheduler {
         self.run.undos.values().any(|undo| !undo.waits || self.run.interrupts == 0)
     }
 
+    /// Handles a failed attempt to undo a step: schedules the next one, or gives the undo up.
     fn undo_attempt_failed(&mut self, step: StepId, attempt: u32, failure: Failure) {
         self.clear_timeout(step);
         let timeout = self.undo_timeout(step);
         let Some(undo) = self.run.undos.get_mut(&step) else { return };
         let policy = &self.plan.step(step).retry;
         undo.tries = undo.tries.after(&failure, self.now);
-        let may_retry =
-            undo.tries.can_help(&failure, false) && undo.tries.allow_more(attempt, policy, timeout, self.now);
+        let only_reads = false;
+        let may_retry = undo.tries.can_help(&failure, only_reads)
+            && undo.tries.allow_more(attempt, policy, timeout, self.now);
         if !may_retry {
             if self.rolls_back(step) {
                 self.run.rollback.not_undone.push(step);
@@ -306,10 +308,11 @@ impl Scheduler {
         }
 
         undo.waits = true;
-        // The high bit gives undo attempts other random delays than normal attempts.
         let round = undo.tries.round(attempt);
+        // The high bit gives undo attempts other random delays than normal attempts.
         let until = self.now.saturating_add(retry::delay(policy, self.seed, step, attempt | 1 << 31, round));
         self.emit(Event::UndoRetried { step, attempt, failure, until });
+        // After an interrupt, this process starts no further attempt.
         if self.run.interrupts == 0 {
             self.run.timers.set(Timer::Backoff(step), until);
         }

@@ -16,7 +16,8 @@ use crate::scheduler::{Scheduler, StepState};
 const UNUSED: &str = "nothing after it changes";
 
 impl Scheduler {
-    /// Handles a probe that has found work although the plan expected none.
+    /// Handles a probe that has found work although the plan expected none. The step gets this work, with its
+    /// preparations and followers. The run pauses if that is unsafe, or if the user has agreed to exactly this plan.
     pub(super) fn found_unplanned_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
         self.clear_timeout(step);
         let steps = unplanned_steps(&self.plan, step, |id| self.can_get_work(id));
@@ -24,6 +25,7 @@ impl Scheduler {
             return self.emit(Event::StepSkipped { step, reason: UNUSED.to_string() });
         }
 
+        // These steps have had their turn, but must run before the work.
         let first = self.steps_to_catch_up(step, &steps);
         let found = format!("`{}` has work that the plan did not show", self.plan.step(step).key);
         if let Some(undecided) = self.undecided_attached_step(&steps) {
