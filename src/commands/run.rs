@@ -72,6 +72,7 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
     let console = cli.console;
     let run = saved.id();
 
+    // `--plan` must name the plan with which the run has started.
     let hash = &saved.stored.digest;
     if let Some(wanted) = command.plan.as_deref()
         && !hash.starts_with(wanted)
@@ -107,6 +108,7 @@ fn continue_run(cli: &Cli, command: &NewRun, key: &RunKey, saved: RunRecord) -> 
         return Ok(Exit::Paused);
     }
 
+    // The run can continue, if the user agrees.
     saved.must_have_same_files()?;
     report_changed_files(cli, &saved);
     if let Some(state) = saved.awaited_rollback() {
@@ -137,7 +139,8 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     };
     // A reviewed plan must stay as it is, and a key stands for one command.
     let is_fixed = command.plan.is_some() || command.forecast.is_some() || key.is_some();
-    let mut offers = Offers::new(console, !command.yes && !is_fixed && console.style != Style::Json);
+    let may_ask = !command.yes && !is_fixed && console.style != Style::Json;
+    let mut offers = Offers::new(console, may_ask);
 
     request.environment.block_on(async {
         let mut args = command.args.clone();
@@ -151,7 +154,8 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
             console.say(&planned.cluster_line());
         }
 
-        // Each accepted offer leads to a new plan.
+        // An offer is a value for a parameter that settles a finding. kup asks for the needed ones before it shows the plan, and
+        // for the optional ones after that. Each accepted offer leads to a new plan.
         loop {
             forecast(&cli.context, &args, &mut planned).await;
             let (needed, optional) = offers.open(&planned, &given);
@@ -174,8 +178,9 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
             planned = connection.prepare(request, &given).await?;
         }
 
-        // kup asks for no confirmation if a plan has no work, so such a run must not make unplanned changes either.
-        if command.plan.is_some() || !(command.yes || planned.plan.has_work()) {
+        // A reviewed plan must not make unplanned changes. Neither must a plan without work, for which kup asks for no confirmation.
+        let is_unconfirmed = !command.yes && !planned.plan.has_work();
+        if command.plan.is_some() || is_unconfirmed {
             Arc::make_mut(&mut planned.plan).files.are_fixed = true;
         }
         launch::start(&cli.context, cli, request, &args, planned, key).await
@@ -218,7 +223,8 @@ fn show(console: Console, findings: &Findings<'_>, entered: &Entered, room: usiz
     if has_summary {
         findings.print_summary(entered, if asks { room } else { usize::MAX });
     } else if asks && console.style != Style::Json {
-        findings.print_with_plan(entered, false);
+        let has_each_step = false;
+        findings.print_with_plan(entered, has_each_step);
     } else {
         findings.print(entered);
     }
@@ -254,12 +260,14 @@ fn confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Resu
         None => format!("Run this plan on {cluster}?"),
     };
     if !shows_summary(console) {
-        return console.confirm(false, &question);
+        return console.confirm(entered.yes, &question);
     }
 
+    // The user has only seen the summary, and can ask for more.
     let details = || {
+        let has_each_step = false;
         console.result("");
-        findings.print_with_plan(entered, false);
+        findings.print_with_plan(entered, has_each_step);
     };
     if !questions::ask_or_show(console, &question, "details", details) {
         console.say("nothing was changed");

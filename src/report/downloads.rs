@@ -59,7 +59,7 @@ impl Downloads {
         list
     }
 
-    /// Returns the file for skopeo.
+    /// Returns the file for skopeo. It only copies images, so the other downloads are in comments.
     pub(crate) fn text(&self) -> String {
         let mut paragraphs = vec![HEAD.to_string()];
         paragraphs.extend(comment("Missing in this list:", &self.unknown));

@@ -102,20 +102,21 @@ fn progress(saved: &RunRecord) -> Option<String> {
     ))
 }
 
+/// Returns the highest version to which the run has changed a kubelet, and how many nodes have it now.
 fn new_kubelet(saved: &RunRecord, progress: &[NodeProgress]) -> Option<NewKubelet> {
     let inventory = &saved.stored.inventory;
-    let mut now: HashMap<&str, Version> = HashMap::new();
+    let mut current: HashMap<&str, Version> = HashMap::new();
     for node in progress {
         if let Some(version) = node.version.as_ref().and_then(|version| version.parse().ok()) {
-            now.insert(node.node.as_str(), version);
+            current.insert(node.node.as_str(), version);
         }
     }
 
-    // A provider adds its own suffix to the version of a kubelet.
+    // Pair the old and the current release of each kubelet, without the suffix that a provider adds.
     let mut versions = Vec::new();
     for node in inventory.nodes.values() {
         if let Some(old) = &node.kubelet {
-            versions.push((old.release(), now.get(node.name.as_str()).unwrap_or(old).release()));
+            versions.push((old.release(), current.get(node.name.as_str()).unwrap_or(old).release()));
         }
     }
 

@@ -71,6 +71,7 @@ impl FailureRows<'_> {
     fn one(&self, step: StepId, failed: &FailedAttempt) -> Vec<String> {
         let mut lines = vec![self.title(step, failed, "")];
 
+        // The last cause is the root of the failure, so it stands out.
         let chain = cause::chain(&failed.failure);
         let causes = chain.parts();
         let room = if self.has_output { usize::MAX } else { MOST_ROWS_OF_CAUSE * self.rows.text_width() };
@@ -121,6 +122,8 @@ pub(crate) fn failure_rows(saved: &RunRecord, layout: Layout, is_complete: bool)
         summary: saved.summary(),
         has_output: is_complete,
     };
+
+    // Group the failures that differ only in their node.
     let mut kinds: IndexMap<String, Vec<(StepId, &FailedAttempt)>> = IndexMap::new();
     for (step, failed) in failures {
         kinds.entry(writer.pattern(step, failed)).or_default().push((step, failed));

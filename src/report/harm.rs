@@ -94,6 +94,7 @@ impl HarmLine {
             workloads.push(WorkloadLine::new(plan, run, name, lowest));
         }
 
+        // These readings say for how long kup could see the pods at all.
         let sight = harm.outages_of(WORKLOADS);
         Some(HarmLine {
             addresses,
@@ -275,6 +276,7 @@ pub(super) fn without_kind(workload: &str) -> String {
 /// a reader wants to know how it went, and of any other one how things are.
 pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     let lowest = harm.lowest();
+    // The readings of `WORKLOADS` say when kup could see the pods. Only then can it say that all is well.
     let sight = harm.outages_of(WORKLOADS);
     let sees_now =
         harm.periods.get(WORKLOADS).and_then(|all| all.last()).is_some_and(|last| last.state == Reading::Ok);
@@ -296,7 +298,7 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
 
     sentences.extend(address_sentences(harm, is_over));
 
-    // The first sentence has those that are still down.
+    // Then the applications that had no ready pod for a while. The first sentence has those that are still down.
     let mut stopped = Vec::new();
     for (name, low) in &lowest {
         let is_still_down = harm.missing(name).is_some_and(|now| now.ready == 0);
@@ -325,7 +327,7 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     sentences
 }
 
-/// Returns a sentence for the API and for each address that has failed, and one for all others.
+/// Returns a sentence for each address that has failed; the API counts as one. If the run is over, a first sentence names the others.
 fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     let mut sentences = Vec::new();
     let mut good = Vec::new();
@@ -333,6 +335,7 @@ fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     for (name, outages) in harm.outages().filter(|(_, outages)| outages.measured > 0) {
         let name = if name == API { "The API".to_string() } else { one_line(name) };
         match outages.longest {
+            // There were several outages.
             Some((_, longest)) if longest < outages.failed => sentences.push(format!(
                 "{name} did not answer for {}, at most {} at a time.",
                 took(outages.failed),
@@ -347,6 +350,7 @@ fn address_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
     }
 
     if is_over && !good.is_empty() {
+        // kup can only say "always" if it has measured all the time.
         let when = if has_gaps { "answered whenever kup asked" } else { "always answered" };
         sentences.insert(0, format!("{} {when}.", first_of(&good)));
     }

@@ -322,6 +322,8 @@ fn unjudged_line(sources: &Sources, step: &Step) -> UnjudgedLine {
     UnjudgedLine { step: step.key.clone(), file, line }
 }
 
+/// Describes a step of a plan. For a change, `now` and `then` are the states before and after it. For a step without work, `now`
+/// is the reason.
 fn step_line(plan: &Plan, id: StepId) -> StepLine {
     let step = plan.step(id);
     let (work, now, then) = match &step.work {

@@ -30,6 +30,7 @@ impl Report for JsonEvents {
     fn event(&mut self, plan: &Plan, at: u64, time: Option<u64>, event: &Event) -> String {
         self.except.add(plan, event);
 
+        // Copy the fields that the event has in the journal.
         let mut object = Object::default();
         object.put("v", VERSION.into());
         object.put("at", at.into());
@@ -83,6 +84,7 @@ impl Object {
 
     /// Adds a field of an event. An index into the plan becomes the names that a reader needs.
     fn put_field(&mut self, plan: &Plan, event: &Event, name: &str, value: Json) {
+        // Only `step`, `scope` and `to` use this.
         let index = value.as_u64().unwrap_or_default() as u32;
         match name {
             "step" => {

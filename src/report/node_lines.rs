@@ -46,7 +46,8 @@ pub(super) fn marks(state: &State) -> IndexMap<String, Vec<String>> {
     marked.map(|(node, note)| (node.clone(), note.marks.iter().cloned().collect())).collect()
 }
 
-/// Returns the lines for people. `alive` is true if a process executes the run.
+/// Returns a line for each unusual state in which the run has left nodes, such as `cordoned by this run: w1`.
+/// `alive` is true if a process executes the run.
 pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let scheduler = saved.scheduler();
     let summary = saved.summary();
@@ -79,7 +80,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         lines.push(("not rolled back yet", first_of(&left.steps)));
     }
 
-    // A run that goes forward asks for these results.
+    // A run that can still go forward finds out these results when it continues.
     if !alive && !scheduler.state().can_go_forward() {
         lines.extend(unknown_outcomes(scheduler).into_iter().map(|text| ("outcome unknown", text)));
     }
@@ -117,6 +118,7 @@ pub(crate) fn warning_lines(saved: &RunRecord) -> Vec<String> {
     lines
 }
 
+/// Returns the nodes, and the steps without a node, whose changes a rollback has not undone. It is empty before a rollback.
 fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack {
     let plan = scheduler.plan();
     let state = scheduler.state();
@@ -138,7 +140,7 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
         nodes.extend(plan.step(id).node.as_deref());
     }
 
-    // Sort the changes that remain by this.
+    // Each change that remains puts its node into one of three groups.
     for id in plan.ids().filter(|id| scheduler.can_undo(*id)) {
         let step = plan.step(id);
         let Some(node) = &step.node else {
@@ -200,6 +202,7 @@ fn restored_servers(saved: &RunRecord) -> String {
             continue;
         };
 
+        // Only an undo that no user has asked for is news, and only that of a new version.
         let is_restored = state.step(*id).state == StepState::Undone && !summary.failed;
         let was_asked = saved.scheduler().rolled_back_nodes().contains(&node.name.as_str());
         if is_restored && !was_asked && node.control_plane && versioned(step).next().is_some() {
@@ -217,10 +220,13 @@ fn restored_servers(saved: &RunRecord) -> String {
 fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
     let plan = scheduler.plan();
     let state = scheduler.state();
+
+    // Group the nodes by the text of the step, and by whether it is a long command.
     let mut nodes_of: BTreeMap<(String, bool), Vec<&str>> = BTreeMap::new();
     for id in plan.ids() {
         let step = plan.step(id);
         let record = state.step(id);
+        // A step gets its `undo_state` before its first change.
         let has_started = matches!(record.state, StepState::Running { .. }) && record.undo_state.is_some();
         if has_started && step.effect != Effect::Reads {
             nodes_of.entry((step.short_text(), step.long)).or_default().extend(step.node.as_deref());
@@ -245,6 +251,8 @@ fn unknown_outcomes(scheduler: &Scheduler) -> Vec<String> {
 fn stopped_pods(scheduler: &Scheduler) -> String {
     let plan = scheduler.plan();
     let state = scheduler.state();
+
+    // Follow the plan: a step that stops pods adds them to their node, and one that has started them removes them.
     let mut pods_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for id in plan.ids() {
         let step = plan.step(id);

@@ -74,7 +74,8 @@ fn describe(old: &Side, new: &Side) -> Option<String> {
     if text.is_empty() { None } else { Some(text) }
 }
 
-/// Describes the first example cluster on which the plans differ.
+/// Describes the first example cluster on which the plans differ. `examples` has the old and the new plan of each cluster.
+/// The text is empty if neither a plan nor the source has changed.
 fn describe_plans(old: &Side, new: &Side, examples: Vec<(Example, Example)>) -> String {
     for (before, after) in &examples {
         let lines = match (&before.plan, &after.plan) {

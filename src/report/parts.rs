@@ -56,7 +56,7 @@ pub(crate) struct Parts {
 }
 
 impl Parts {
-    /// Divides a plan.
+    /// Divides a plan into its parts. A step belongs to the part of its pool, or else of its lane, or else of its stage.
     pub(crate) fn of(plan: &Plan, inventory: &Inventory) -> Parts {
         // Downloads and the checks of kup are alike on all nodes, so their lanes get no rows.
         let with_work = plan.steps.iter().filter(|step| is_own_work(step) && !step.only_downloads());
@@ -64,6 +64,7 @@ impl Parts {
             with_work.filter_map(|step| lanes_around(plan, step.scope).next()).collect();
         let pools = pools_of_lanes(plan, inventory, &lanes);
 
+        // Steps with the same key share a part. The key is the stage and the name of a pool, or else only a scope.
         let mut parts: IndexMap<(ScopeId, &str), Part> = IndexMap::new();
         let mut of_steps = Vec::new();
         let mut of_scopes: HashMap<ScopeId, usize> = HashMap::new();
@@ -77,6 +78,7 @@ impl Parts {
                 None => (Form::Stage, (scope, "")),
             };
 
+            // The first step with a key creates its part.
             let entry = parts.entry(key);
             let index = entry.index();
             let part = entry.or_insert_with(|| {
@@ -90,6 +92,7 @@ impl Parts {
             of_steps.push(index);
         }
 
+        // Mark the parts that have the lane of another part within them.
         let mut all: Vec<Part> = parts.into_values().collect();
         for lane in &lanes {
             for outer in plan.around(*lane).skip(1) {

@@ -72,10 +72,11 @@ impl Pools {
         rows
     }
 
-    /// Returns the same in few columns, for a terminal of any width.
+    /// Returns the table of the pools and that of the nodes with problems, in few columns for a terminal of any width.
     pub(crate) fn short_lines(&self, layout: Layout) -> Vec<String> {
         let mut pools = Vec::new();
         for [pool, done, in_progress, _, kubelets, rare] in self.rows() {
+            // These share the last column. `rare` names the nodes in unusual states.
             let mut texts = vec![kubelets, rare];
             if in_progress != "0" {
                 texts.push(format!("in progress: {in_progress}"));

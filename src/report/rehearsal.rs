@@ -152,7 +152,9 @@ fn stopped(all: &[Rehearsal]) -> Vec<Stopped> {
 }
 
 impl Summary {
+    /// Sums up rehearsals. `cluster` and `applications` stay empty.
     pub(crate) fn new(all: &[Rehearsal], estimate: Option<EstimateLine>) -> Summary {
+        // The time and the seed of each finished rehearsal, sorted for the median and the longest one.
         let mut finished: Vec<(u64, u64)> =
             all.iter().filter(|one| one.end == End::Finished).map(|one| (one.time, one.seed)).collect();
         finished.sort_unstable();
@@ -169,6 +171,7 @@ impl Summary {
             }
         }
 
+        // Of equally bad moments, that with the lowest seed is shown.
         let moments = all.iter().filter_map(|one| Some((one.seed, one.worst.as_ref()?)));
         let worst = moments.max_by_key(|(seed, worst)| (worst.severity(), Reverse(*seed)));
         let without_faults = all.iter().find(|one| one.faults.is_empty());

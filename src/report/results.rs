@@ -108,6 +108,7 @@ impl Results {
         Rows::new(self.layout, self.parts.longest_name)
     }
 
+    /// Returns the rows that an event adds. Most events add none.
     fn rows_for(&mut self, plan: &Plan, at: u64, event: &Event) -> Vec<String> {
         let row = match event {
             Event::ScopeClosed { scope } => self.closed(plan, *scope),
@@ -116,6 +117,7 @@ impl Results {
                 Some(self.rows().short((GREEN, "↩"), &one_line(node), "rolled back", ""))
             }
             Event::RunFinished { .. } => {
+                // A pool that the run has not completed gets a row for the nodes that are done.
                 let open = std::mem::take(&mut self.open_pools);
                 return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
             }
@@ -128,6 +130,7 @@ impl Results {
             }
             Event::StepSkipped { step, .. } => self.own_work_ended(plan, *step),
             Event::StepFailed { step, .. } | Event::UndoFailed { step, .. } => {
+                // The row is held back, because the end of the run may show the failure soon.
                 self.failed.push((*step, at));
                 None
             }
@@ -247,38 +250,49 @@ impl Results {
         if has_ended { self.result(plan, part) } else { None }
     }
 
-    /// Returns the row of a part, unless it has nothing to report.
+    /// Returns the row of a part: its changes, or else what it has found. Returns `None` if it has nothing to report.
     fn result(&self, plan: &Plan, part: &Part) -> Option<String> {
         let state = self.scheduler.state();
         let changed = self.steps_with(part, StepResult::Changed);
-        let mut read = self.steps_with(part, StepResult::Unchanged);
-        read.retain(|id| !plan.step(*id).can_change());
-        // Beside lanes, the checks of kup only guard their work.
-        if part.encloses || part.form != Form::Stage {
-            read.retain(|id| plan.step(*id).kind == Kind::Query);
-        }
+        let read_only = self.read_only_steps(plan, part);
+        let reported = if changed.is_empty() { &read_only } else { &changed };
 
+        // A pool has a scope for each node. A part that encloses others reports before its scope ends, so it counts as done.
         let all = part.scopes.len();
         let done = if part.encloses { all } else { part.done(plan, state) };
-        let steps = if changed.is_empty() { &read } else { &changed };
-        if done == 0 || steps.is_empty() || state.rollback_started {
+        if done == 0 || reported.is_empty() || state.rollback_started {
             return None;
         }
 
         let text = match part.form {
-            Form::Pool if done < all => format!("{done} of {all} nodes: {}", self.changes(plan, steps)),
-            Form::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, steps)),
-            _ if changed.is_empty() => self.findings(plan, &read),
-            Form::Stage if steps.iter().all(|id| plan.step(*id).only_downloads()) => {
-                format!("downloaded to {}", count(nodes_of(plan, steps), "node"))
+            Form::Pool if done < all => format!("{done} of {all} nodes: {}", self.changes(plan, reported)),
+            Form::Pool => format!("{}: {}", count(all, "node"), self.changes(plan, reported)),
+            _ if changed.is_empty() => self.findings(plan, &read_only),
+            Form::Stage if reported.iter().all(|id| plan.step(*id).only_downloads()) => {
+                format!("downloaded to {}", count(nodes_of(plan, reported), "node"))
             }
-            Form::Stage if nodes_of(plan, steps) > 1 => {
-                format!("{} nodes: {}", nodes_of(plan, steps), self.changes(plan, steps))
+            Form::Stage if nodes_of(plan, reported) > 1 => {
+                format!("{} nodes: {}", nodes_of(plan, reported), self.changes(plan, reported))
             }
-            Form::Stage | Form::Lane => self.changes(plan, steps),
+            Form::Stage | Form::Lane => self.changes(plan, reported),
         };
-        let time = self.time_of(if part.encloses { steps } else { &part.steps });
-        Some(self.rows().short(if done == all { WENT_WELL } else { TROUBLE }, &part.name, &text, &took(time)))
+
+        // The time of a part that encloses others begins with its own work, and not with an earlier check or wait.
+        let time = self.time_of(if part.encloses { reported } else { &part.steps });
+        let mark = if done == all { WENT_WELL } else { TROUBLE };
+        Some(self.rows().short(mark, &part.name, &text, &took(time)))
+    }
+
+    /// Returns the completed steps of a part that only read, and whose results are worth a row.
+    fn read_only_steps(&self, plan: &Plan, part: &Part) -> Vec<StepId> {
+        let mut steps = self.steps_with(part, StepResult::Unchanged);
+        steps.retain(|id| !plan.step(*id).can_change());
+
+        // In and around lanes, the checks of kup only guard the work.
+        if part.encloses || part.form != Form::Stage {
+            steps.retain(|id| plan.step(*id).kind == Kind::Query);
+        }
+        steps
     }
 
     fn steps_with(&self, part: &Part, result: StepResult) -> Vec<StepId> {
@@ -299,6 +313,7 @@ impl Results {
 
     /// Describes what some steps have done: the new version of the kubelet or of another component, or else the steps themselves.
     fn changes(&self, plan: &Plan, steps: &[StepId]) -> String {
+        // A new kubelet says all. The outcome has an arrow if the version has changed.
         for id in steps {
             let ensures = &plan.step(*id).ensures;
             let outcome = self.outcome(*id);
@@ -309,6 +324,7 @@ impl Results {
             }
         }
 
+        // Otherwise name the last change of a version, or else the steps that do more than take a node out of service and back.
         let mut main: Vec<StepId> = steps.iter().copied().filter(|id| !only_helps(plan.step(*id))).collect();
         if main.is_empty() {
             main = steps.to_vec();
@@ -318,7 +334,7 @@ impl Results {
         }
         let names = names_of(plan, &main);
 
-        // A change says more than a name, and the arguments say where a file is. But they must fit.
+        // Take the first text that fits: with the outcome, with the arguments, which say where a file is, or only the names.
         let first = main[0];
         let others: String = names.iter().skip(1).map(|name| format!(", {name}")).collect();
         let mut texts = Vec::new();
@@ -334,6 +350,7 @@ impl Results {
 
     /// Describes what steps that only read have found.
     fn findings(&self, plan: &Plan, steps: &[StepId]) -> String {
+        // Several preflight checks are only counted.
         if steps.len() > 1 && steps.iter().all(|id| plan.step(*id).preflight) {
             let warnings: usize =
                 steps.iter().map(|id| self.summary.steps[id].outcome.warnings().len()).sum();
@@ -351,6 +368,7 @@ impl Results {
             });
         }
 
+        // Show the first outcome, and as many others as fit into the row.
         let mut text = outcomes[0].clone();
         for outcome in outcomes.iter().skip(1) {
             let longer = format!("{text}; {outcome}");

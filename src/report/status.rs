@@ -142,7 +142,8 @@ impl StepCounts {
     }
 }
 
-/// Returns the line of `kup status`.
+/// Returns the JSON line of `kup status`. `left` is the estimated time until the end, `later` are the runs that began after this
+/// one, and `next` are the commands to continue.
 pub(crate) fn status_line(
     run: &Snapshot<'_>,
     left: Option<u64>,

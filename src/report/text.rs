@@ -75,6 +75,7 @@ impl Text {
     pub(super) fn lines(&mut self, plan: &Plan, at: u64, stamp: &str, event: &Event) -> String {
         self.summary.add(plan, at, event);
         self.except.add(plan, event);
+        // Most calls of `out` get both styles: first the text for a person, and then the word and the text for a log.
         let out = Writer { plan, stamp, is_log: self.is_log, rows: self.rows };
 
         match event {

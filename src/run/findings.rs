@@ -210,17 +210,20 @@ fn print_ways_out(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
     let console = cli.console;
     let failures = planned.blockers.iter().map(|(_, failure)| failure);
 
-    // Each proposal changes the plan. So after a review, it must not start a run.
-    let (name, key) = if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
+    // Each proposal changes the plan. So after a review, it is a `kup plan`, which starts no run.
+    let (subcommand, key_options) =
+        if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
+    let command_with = |args: &RunOptions| args.command(subcommand, &cli.context.global) + key_options;
     if command.is_reviewed && !planned.blockers.is_empty() {
         console.note(
             "if you accept a finding or change a value, you get another plan, which needs a new review",
         );
     }
 
-    let line = |args: &RunOptions| args.command(name, &cli.context.global) + key;
-    let again = line(args) + if command.yes && !command.is_reviewed { " --yes" } else { "" };
-    print_how_to_accept(console, &accept::open(failures.clone()), &again);
+    // Propose the same command with `--accept` for the findings.
+    let keeps_yes = command.yes && !command.is_reviewed;
+    let same_command = command_with(args) + if keeps_yes { " --yes" } else { "" };
+    print_how_to_accept(console, &accept::open(failures.clone()), &same_command);
 
     // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
     let mut hints: Vec<&str> = failures.map(|failure| failure.hint.as_str()).collect();
@@ -230,7 +233,7 @@ fn print_ways_out(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
     }
     let values = hints.into_iter().flat_map(|hint| Hint::parse(hint).values);
     if let Some(args) = with_suggested_values(args.clone(), &planned.plan, values) {
-        console.next(&line(&args));
+        console.next(&command_with(&args));
     }
 }
 
@@ -247,6 +250,7 @@ fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<S
         all.extend(planned.rehearsed.notes.iter().map(|text| one_line(text)));
     }
 
+    // The other notes quote the playbook: a set of nodes, or for `NoneInText` a value.
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
         let is_shipped = shipped::text(request.sources.path(span.file)).is_some();
@@ -282,7 +286,8 @@ fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<S
     all
 }
 
-/// Prints the steps whose check failed although they will run, the lost nodes, and the messages that cannot be sent.
+/// Prints the steps whose check failed although they will run, the lost nodes, the other warnings about the cluster and the plan,
+/// and the messages that cannot be sent. `unsendable` has these with their reasons.
 fn print_risks(console: Console, planned: &Planned, unsendable: &[(String, String)]) {
     print_failures(console, planned, "risk", &planned.risks);
     if let Some(warning) = gone::warning(planned) {

@@ -54,7 +54,7 @@ pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
 pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option<String> {
     let mut all = proposals(&cli.context, saved, alive);
 
-    // The commands that roll back one node each must not push the result off the screen.
+    // The commands that roll back one node each must not push the result off the screen. Of many, the first stands for all.
     let mut of_nodes = node_rollbacks(saved);
     of_nodes.retain(|command| all.contains(command));
     if let [first, others @ ..] = &of_nodes[..]
@@ -66,6 +66,7 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
         }
     }
 
+    // If the run can be resumed, also propose to resume it with its findings accepted.
     if saved.state().can_go_forward() && all.iter().any(|command| command.kind == Some(Kind::Resume)) {
         let open = open_in_run(saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure));
         // The last command accepts all findings.
@@ -88,6 +89,7 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
     let layout = cli.console.layout();
     let mut lines = vec![layout.wrap("", &ending::headline(run, left))];
 
+    // Each fact about the state gets its own line.
     let mut facts = Vec::from_iter(ending::reason_of_pause(saved));
     if only_checks(saved.plan()) && saved.is_stopped() {
         facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
@@ -99,6 +101,7 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
     facts.extend(explanation(saved).map(str::to_string));
     lines.extend(facts.iter().map(|fact| layout.line(fact)));
 
+    // The effects, the time and the command for the report share a paragraph.
     let mut sentences = ending::effects(saved);
     let spent = run.time_spent();
     if spent.has_waited() && saved.is_over() {

@@ -60,13 +60,15 @@ impl Offers {
     }
 }
 
-/// Explains an offer, and asks its question.
+/// Explains an offer, and asks its question. Returns whether the answer is yes.
 fn is_accepted(console: Console, open: &OpenOffer) -> bool {
     let layout = console.layout();
+
+    // The entries are the applications that the decision is about, and the reason of the offer is their heading.
     if !open.entries.is_empty() {
         console.alarm(&layout.wrap("", &one_line(&open.offer.reason)));
     } else if open.is_needed {
-        // The plan comes after this question, but before those about its warnings.
+        // The user has not seen the plan yet, so quote what blocks it. Optional offers come after the plan.
         for reason in open.reasons.iter().take(MOST_REASONS) {
             console.alarm(&layout.line(&format!("{RED}blocked{RESET}: {}", one_line(reason))));
         }
@@ -75,6 +77,7 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
         }
     }
 
+    // Of a long list, the user sees the beginning, and can ask for all.
     let shown = first_entries(&open.entries);
     if !open.entries.is_empty() {
         console.alarm(&entry_rows(layout, shown, &open.entries[shown.len()..]));

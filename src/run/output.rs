@@ -57,8 +57,12 @@ impl RunOutput {
         }
 
         let is_short = is_watched && !console.verbose;
-        let reporter = if is_short { short_reporter(saved) } else { reporter(console.style, saved, false) };
+        let is_replay = false;
+        let reporter =
+            if is_short { short_reporter(saved) } else { reporter(console.style, saved, is_replay) };
 
+        // A log shows a wait only if it lasts. No event may come by then, so a thread prints it. The thread ends when `running` is
+        // dropped with this output.
         let holds_waits = console.style == Style::Plain && !console.quiet && !console.verbose;
         let running = Arc::new(());
         if holds_waits && !saved.is_simulated() {
@@ -94,6 +98,7 @@ impl RunOutput {
         let layout = console.layout();
         self.reporter.fit(layout);
         let lines = self.reporter.event(plan, at, time, event);
+        // `waits` prints the lines itself, at once or later.
         if self.holds_waits {
             return console.waits.event(at, time, event, &lines, |line| console.result(line));
         }
@@ -109,10 +114,12 @@ impl RunOutput {
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );
-        if lines.is_empty() || (console.quiet && console.style != Style::Json && !is_important) {
+        let is_hidden = console.quiet && console.style != Style::Json && !is_important;
+        if lines.is_empty() || is_hidden {
             return;
         }
 
+        // The short reporter fits its rows to the terminal itself, and an empty row comes before its first one.
         match console.style {
             Style::Human if self.is_short && !self.has_rows => console.result(&format!("\n{lines}")),
             Style::Human if !self.is_short => console.result(&layout.line(&lines)),
@@ -151,6 +158,7 @@ impl RunOutput {
             say(&format!("\n{}", sentences.join(" ")));
         }
 
+        // The time and the changes are those of this process, which may have continued an earlier one.
         let summary = saved.summary();
         let time = took(summary.end.saturating_sub(self.start));
         let changes = count(self.changes, "change");

@@ -90,9 +90,11 @@ impl Interrupts {
         }
     }
 
+    /// Passes each signal to the run, until another part of kup takes over. `handler` is the number of this part in [`HANDLER`].
     async fn take(&self, handler: u32, mut signals: Signals) {
         let mut terminated = false;
         loop {
+            // After a SIGTERM, kup repeats it by itself, to end before the SIGKILL that follows.
             let signal = tokio::select! {
                 signal = signals.next() => signal,
                 () = tokio::time::sleep(SIGTERM_INTERVAL), if terminated => Signal::TERM,
@@ -109,6 +111,7 @@ impl Interrupts {
             let before = self.count.fetch_add(1, Ordering::Relaxed);
             self.send(if signal == Signal::TERM { SIGTERM } else { CTRL_C });
 
+            // The third signal ends kup, after a moment in which the run can record its end.
             if before >= 2 {
                 let code = self.exit.clone();
                 std::thread::spawn(move || {

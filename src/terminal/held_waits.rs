@@ -31,7 +31,8 @@ struct Waits {
 }
 
 impl HeldWaits {
-    /// Prints the waits that have lasted long enough, and then the lines of an event, unless they have to wait too.
+    /// Prints the waits that have lasted long enough, and then the lines of an event, unless they have to wait too. `at` is
+    /// the time of the event in the run, and `time` its clock time.
     pub(crate) fn event(&self, at: u64, time: Option<u64>, event: &Event, lines: &str, print: impl Fn(&str)) {
         let mut waits = self.waits();
         waits.print_until(at, &print);
@@ -40,6 +41,7 @@ impl HeldWaits {
         waits.heard = Some(Instant::now());
 
         match event {
+            // Hold back a wait without a cause. A newer line replaces that of its step, and is due at the same time.
             Event::StepWaiting { step, reason, .. }
                 if !lines.is_empty()
                     && reason.causes().is_empty()
@@ -47,10 +49,12 @@ impl HeldWaits {
                     && reason.awaited.is_none() =>
             {
                 let due = waits.lines.get(step).map_or(at + A_WHILE_MS, |(due, _)| *due);
+                // Remove the time, because the line gets a new one when it is printed.
                 let text = lines.split_once(' ').map_or(lines, |(_, text)| text);
                 waits.lines.insert(*step, (due, text.to_string()));
                 return;
             }
+            // Other news of a step makes its held line outdated.
             Event::StepWaiting { step, .. }
             | Event::StepDone { step, .. }
             | Event::StepSkipped { step, .. }

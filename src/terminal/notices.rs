@@ -11,6 +11,7 @@ use crate::style::{RED, RESET, Style, YELLOW};
 use crate::terminal::console::Console;
 
 impl Listener for Console {
+    /// Prints a notice of an operation in words.
     fn notice(&self, notice: Notice<'_>) {
         match notice {
             Notice::Error(error) => self.error(error),

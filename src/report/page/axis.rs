@@ -37,12 +37,14 @@ impl Axis {
         Axis::new(periods.map(|period| (period.from, period.to.unwrap_or(end))).collect(), end)
     }
 
+    /// Creates the axis from 0 to `end`. `work` has the start and the end of each period in which a step was active.
     fn new(work: Vec<(u64, u64)>, end: u64) -> Axis {
+        // Long periods in which nothing happens are drawn short.
         let mut short = [idle_periods(&work, end), still_periods(&work, end)].concat();
         short.sort_unstable();
         short.dedup();
 
-        // The periods at full scale lie between the short ones.
+        // The periods at full scale lie between the short ones. Each entry is `(from, to, is_short)`.
         let mut periods = Vec::new();
         let mut at = 0;
         for &(from, to) in &short {
@@ -56,14 +58,15 @@ impl Axis {
             periods.push((at, end, false));
         }
 
-        let shown = end - total(&short);
-        let narrow = (shown as f64 * NARROW).max(1.0);
-        let whole = shown as f64 + narrow * short.len() as f64;
+        // All short periods count as equally long. Each period then gets its share of the width, in percent.
+        let at_full_scale = end - total(&short);
+        let short_length = (at_full_scale as f64 * NARROW).max(1.0);
+        let total_length = at_full_scale as f64 + short_length * short.len() as f64;
         let mut pieces = Vec::new();
         let mut left = 0.0;
         for (from, to, is_short) in periods {
-            let length = if is_short { narrow } else { (to - from) as f64 };
-            let width = length * 100.0 / whole;
+            let length = if is_short { short_length } else { (to - from) as f64 };
+            let width = length * 100.0 / total_length;
             pieces.push(Piece { from, to, left, width, is_short });
             left += width;
         }

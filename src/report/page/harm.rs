@@ -28,6 +28,7 @@ pub(super) fn rows(out: &mut String, history: &History, axis: &Axis) {
     }
 }
 
+/// Draws the readings of an address or a workload as a row of the timeline. A workload only gets bars while it lacks pods.
 fn row(out: &mut String, history: &History, axis: &Axis, name: &str) {
     let harm = &history.summary.harm;
     let is_workload = name.contains('/') && !name.contains("://");

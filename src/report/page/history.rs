@@ -26,15 +26,17 @@ pub(super) struct Pause {
 }
 
 impl History {
-    /// Reads the history of a run.
+    /// Reads the history of a run. A pause lasts from the end of one kup process to the start of the next one.
     pub(super) fn of(saved: &RunRecord) -> History {
         let start = saved.recorded.time(0);
         let mut summary = RunSummary::default();
         let mut pauses = Vec::new();
         let mut open_pause: Option<Pause> = None;
+        // The last time at which a process is known to have worked.
         let mut last_work = 0;
 
         for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
+            // Use the clock if the journal has it, because `at` does not count the pauses.
             let at = match (saved.recorded.time(index), start) {
                 (Some(time), Some(start)) => time.saturating_sub(start),
                 _ => *at,
@@ -42,6 +44,7 @@ impl History {
             // The clock of a machine can go back.
             let at = at.max(summary.end);
 
+            // Only the summary knows which events are decisions of a person.
             let decisions = summary.decisions.len();
             summary.add(saved.plan(), at, event);
             let is_decision = summary.decisions.len() != decisions;
@@ -55,6 +58,7 @@ impl History {
                 let why = if state == "paused" { summary.pause().unwrap_or(state) } else { state };
                 open_pause = Some(Pause { from: at, to: None, why: why.to_string() });
             } else if let Event::RunResumed { .. } = event {
+                // Without an open pause, the last process has ended without recording it.
                 let why = "kup ended unexpectedly, at this time or later".to_string();
                 let pause = open_pause.take().unwrap_or(Pause { from: last_work, to: None, why });
                 pauses.push(Pause { to: Some(at), ..pause });

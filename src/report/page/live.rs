@@ -57,6 +57,7 @@ pub(super) fn activity(out: &mut String, run: &Snapshot<'_>, log: &str) {
         writeln!(out, "<section>\n<h2>Latest events</h2>\n<pre class=\"latest\">{newest}</pre>\n</section>");
 }
 
+/// Lists the active steps with their times. Those that wait for something are left out, because they appear as causes.
 fn under_way(out: &mut String, run: &Snapshot<'_>) {
     let mut active: Vec<(StepId, u64)> = Vec::new();
     for (id, step) in &run.saved.summary().steps {

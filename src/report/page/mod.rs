@@ -70,6 +70,7 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
     let saved = snapshot.saved;
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
+    // The style sheet has a class for the color of the state.
     let class = if saved.is_done_with_exceptions() { "except".to_string() } else { state.replace(' ', "-") };
 
     // The content security policy prevents the page from loading or running anything else, even if a text from
@@ -105,7 +106,9 @@ fn state(
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
     notices.extend_from_slice(remaining);
-    if live.is_none() && why.causes.is_empty() && next.is_empty() && notices.is_empty() {
+    let is_all_well = why.causes.is_empty() && next.is_empty() && notices.is_empty();
+    // A live page needs the section for its progress.
+    if is_all_well && live.is_none() {
         return;
     }
 
@@ -149,6 +152,7 @@ fn line(of: &str) -> String {
     text(&one_line(of))
 }
 
+/// Writes the section "Run": who began it, how long it took, and its parameters and exceptions.
 fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     let saved = snapshot.saved;
     let header = &saved.recorded.header;
@@ -161,13 +165,15 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     };
     let accepted = plan.accepted.iter().map(|one| format!("{} by {}: {}", one.finding, one.by, one.why));
     let allowed = laws::allowed(plan).into_iter().map(|(law, why)| format!("{law}: {why}"));
+    // The parameters with default values are folded away below the others.
+    let [chosen, defaults] = [false, true].map(|are_defaults| parameters(plan, are_defaults));
     let rows = [
         ("run", header.run.clone()),
         ("begun", format!("{} by {} on {}", header.started, header.user, header.host)),
         ("times", times),
         ("took", snapshot.time_spent().text()),
         ("steps", format!("{} in the plan: {}", plan.steps.len(), tally(saved))),
-        ("parameters", parameters(plan, false)),
+        ("parameters", chosen),
         ("left out", saved.left_out().join(", ")),
         ("accepted", accepted.collect::<Vec<_>>().join("; ")),
         ("allowed", allowed.collect::<Vec<_>>().join("; ")),
@@ -179,7 +185,7 @@ fn facts(out: &mut String, snapshot: &Snapshot<'_>, history: &History) {
     }
     out.push_str("</dl>\n");
 
-    let defaults = line(&parameters(plan, true));
+    let defaults = line(&defaults);
     if !defaults.is_empty() {
         let _ = writeln!(out, "<details><summary>other parameters</summary><p>{defaults}</p></details>");
     }

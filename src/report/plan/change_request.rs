@@ -64,6 +64,7 @@ impl PlanView<'_> {
         format!("{}# Appendix\n\n{}", page.text, appendix.text.trim_end())
     }
 
+    /// Adds the title, and the table with the people, the risk and the main facts of the change.
     fn summary(&self, page: &mut Page, people: &People) {
         let Planned { plan, session, cluster, times, .. } = self.planned;
         let title = match self.upgrade() {
@@ -107,9 +108,11 @@ impl PlanView<'_> {
         Some(format!("Kubernetes {} gets no security fixes after {day}.", now.minor()))
     }
 
+    /// Adds the blockers, the warnings and the accepted findings. Long lists continue in the appendix.
     fn open_points(&self, page: &mut Page, appendix: &mut Page) {
         let plan = &self.planned.plan;
         let warnings = &self.verdict.warnings;
+        // The warnings are sorted by their topic, the most urgent one first.
         let (urgent, others) = warnings.split_at(warnings.partition_point(|why| why.topic < Topic::Check));
 
         // The board must see each of these.
@@ -175,9 +178,11 @@ impl PlanView<'_> {
         page.code(&options.command("rehearse", self.global));
     }
 
+    /// Adds the table of the applications that lose pods, and the other interruptions.
     fn impact(&self, page: &mut Page, appendix: &mut Page) {
         let drains = &self.planned.drains;
         let all = &drains.applications;
+        // The worst ones come first. Each one that can stop is on the page, however many there are.
         let stopping = all.iter().rposition(|app| app.at_worst == 0).map_or(0, |last| last + 1);
         let (first, more) = all.split_at(stopping.max(APPLICATIONS_SHOWN).min(all.len()));
 
@@ -207,6 +212,7 @@ impl PlanView<'_> {
         }
     }
 
+    /// Adds the windows, the duration and the expected end, if the plan has an estimate.
     fn schedule(&self, page: &mut Page) {
         let Planned { plan, times, cluster, .. } = self.planned;
         let Some(times) = times else { return };
@@ -302,6 +308,7 @@ impl PlanView<'_> {
         }
     }
 
+    /// Adds the way back from each phase of the run, and from the loss of a control plane node.
     fn ways_back(&self, page: &mut Page) {
         page.heading("Way back");
         let phases = self.afterwards().phases();
@@ -413,6 +420,7 @@ fn windows(planned: &Planned) -> String {
     let mut stages_of: IndexMap<String, IndexSet<String>> = IndexMap::new();
     for (gate, window) in planned.plan.needed_windows() {
         let stages = stages_of.entry(window).or_default();
+        // The key of a gate begins with its stage.
         let stage = planned.plan.gate_key(gate).split('/').next().unwrap_or_default();
         if !stage.is_empty() {
             stages.insert(stage.to_string());

@@ -84,6 +84,8 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
     if plan.steps.iter().any(|step| step.changes() && step.kind == Kind::Restore) {
         all.push(Headline::harm("all writes to etcd since the snapshot are lost".into(), Vec::new()));
     }
+
+    // Without a forecast of the drains, kup cannot name applications, and only describes the interruptions.
     if drains.cluster.is_none() {
         all.extend(interruptions(planned).into_iter().map(Headline::remark));
     } else {
@@ -111,6 +113,8 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
 
 /// Sums up the applications that stop, and counts the others.
 fn of_applications(all: &[Impact]) -> Vec<Headline> {
+    // Each application is in the first group that fits: it lacks pods even after the run (`lasting`), has no ready pod for a
+    // while (`stopped`), has none only with bad luck (`unlucky`), or always keeps some (`weakened`).
     let (lasting, passing): (Vec<&Impact>, Vec<&Impact>) = all.iter().partition(|app| app.stays);
     let (at_risk, weakened): (Vec<&Impact>, Vec<&Impact>) =
         passing.into_iter().partition(|app| app.at_worst == 0);
@@ -131,7 +135,8 @@ fn of_applications(all: &[Impact]) -> Vec<Headline> {
         lines.push(Headline::harm(text, names_of(&unlucky)));
     }
 
-    let text = match (lines.is_empty(), weakened.len()) {
+    let is_harmless = lines.is_empty();
+    let text = match (is_harmless, weakened.len()) {
         (true, 0) => "no application stops".to_string(),
         (true, 1) => "no application stops; 1 runs with fewer pods for a while".to_string(),
         (true, some) => format!("no application stops; {some} run with fewer pods for a while"),
@@ -224,6 +229,7 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
         found.push(format!("gate {gate}"));
     }
 
+    // The drain of a node without pods interrupts nothing.
     let empty = nodes_without_pods(drains);
     let drained =
         nodes_with_step(plan, |step, node| !empty.contains(node) && ensures(step, Name::Drained, node));
@@ -235,8 +241,8 @@ pub(super) fn interruptions(planned: &Planned) -> Vec<String> {
 
     let servers = restarted_servers(planned);
     if !servers.is_empty() {
-        let alone = outage_of_api(inventory);
-        found.push(format!("the API server on {} may stop and start again{alone}", name_or_count(&servers)));
+        let outage = outage_of_api(inventory);
+        found.push(format!("the API server on {} may stop and start again{outage}", name_or_count(&servers)));
     }
 
     let steps = plan.steps.iter().filter(|step| step.effect == Effect::ChangesCluster && step.changes());

@@ -94,10 +94,12 @@ pub(super) fn text_of(step: &Step, node: &str) -> String {
 }
 
 impl<'p> Collected<'p> {
+    /// Adds a step of one of the nodes of this kind.
     fn add(&mut self, plan: &'p Plan, id: StepId, node: &'p str) {
         let step = plan.step(id);
         self.nodes.insert(node);
 
+        // Note the highest version that a change names, and the `each` that gives the order of the nodes.
         if step.changes() {
             for value in step.args.values() {
                 if let Value::Version(version) = value {
@@ -110,6 +112,7 @@ impl<'p> Collected<'p> {
             }
         }
 
+        // Steps with the same text share an entry. If the list is full, it only notes that there are more.
         let text = text_of(step, node);
         if !self.steps.contains_key(&text) && self.steps.len() < MOST_STEPS {
             let place = self.place_for(&text, node);
@@ -182,7 +185,8 @@ impl<'p> Collected<'p> {
         }
     }
 
-    /// Describes how the nodes of this kind go through an `each`.
+    /// Describes how the nodes of this kind go through an `each`: `order: 1 node first as a canary, then one at a time`.
+    /// Returns `None` if it has only one lane.
     fn order(&self, plan: &Plan, id: ScopeId) -> Option<String> {
         let each = plan.lanes(id)?;
         if each.lanes.len() <= 1 {
@@ -202,6 +206,7 @@ impl<'p> Collected<'p> {
         }
         parts.push(self.pace(plan, each));
 
+        // A barrier is a lane that `order by` puts after all earlier ones.
         let first = each.lanes.iter().find(|lane| self.has_lane(plan, **lane));
         let is_later = first.is_some_and(|first| each.pools.barriers.contains(first));
         let start = if is_later { "after the others, " } else { "" };
@@ -214,6 +219,7 @@ impl<'p> Collected<'p> {
 
     /// Describes how many nodes of this kind go at a time, with the limits of their pools.
     fn pace(&self, plan: &Plan, each: &Lanes) -> String {
+        // Find the pools with nodes of this kind. Those that are slower than the `each` are grouped by their pace.
         let mut pools = Vec::new();
         let mut limited: IndexMap<String, Vec<String>> = IndexMap::new();
         for pool in &each.pools.all {
@@ -236,7 +242,7 @@ impl<'p> Collected<'p> {
             format!("{} ({})", at_a_time(&each.batches), limits.join("; "))
         };
 
-        // Nodes with the same application wait for each other.
+        // A pace in digits is more than one node. It is only a limit, because nodes with the same application wait for each other.
         let is_parallel = pace.starts_with(|first: char| first.is_ascii_digit());
         if is_parallel { format!("at most {pace}") } else { pace }
     }

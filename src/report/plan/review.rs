@@ -88,7 +88,8 @@ impl PlanView<'_> {
         lines
     }
 
-    /// Returns the rest of the details. With `is_whole`, each step replaces the kinds of nodes.
+    /// Returns the details that follow the findings: the impact, the duration, the way back and the steps. With `is_whole`, it lists
+    /// each step, and otherwise sums them up for each kind of node.
     pub(crate) fn review(&self, is_whole: bool) -> String {
         let planned = self.planned;
         let mut impact =

@@ -47,6 +47,7 @@ impl PlanView<'_> {
         risks
     }
 
+    /// Returns the reasons for which the risk of a plan is at least medium.
     fn medium_risks(&self) -> Vec<String> {
         let Planned { plan, drains, .. } = self.planned;
         let accepted = drains.dangers.iter().filter(|danger| danger.accepted);
@@ -54,7 +55,8 @@ impl PlanView<'_> {
 
         let mut risks = Vec::new();
         risks.extend(naming("accepted loss of data in", &accepted));
-        risks.extend(naming("the run can pause because of", &self.endangered(DangerKind::Pause, false)));
+        let is_certain = false;
+        risks.extend(naming("the run can pause because of", &self.endangered(DangerKind::Pause, is_certain)));
         risks.extend(naming("the only replica stops in", &self.stopping(|app| app.before == 1)));
 
         let facts = [

@@ -25,6 +25,7 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
         return "The run has no step to undo.".to_string();
     }
 
+    // Collect the steps of each node, and then the nodes that have the same steps.
     let mut steps_of: IndexMap<&str, IndexSet<String>> = IndexMap::new();
     for id in &ids {
         let node = plan.subject(*id).unwrap_or_default();
@@ -37,6 +38,7 @@ pub(crate) fn undos(layout: Layout, saved: &RunRecord) -> String {
         nodes_of.entry(Vec::from_iter(steps)).or_default().push(name.to_string());
     }
 
+    // The nodes of a group get one row of the screen, and its steps up to two.
     let mut rows = Vec::new();
     for (steps, nodes) in nodes_of.iter().take(MOST_GROUPS) {
         let nodes = with_names(layout, layout.width().saturating_sub(NAMES_WIDTH), "", nodes, 1);

@@ -39,6 +39,7 @@ pub(super) fn stops(plan: &Plan) -> Vec<String> {
         all.push(format!("An attachment gives another `health` or `recovery_timeout` to {}.", names(&nodes)));
     }
 
+    // A budget is the total time for which the addresses, or the API, may fail.
     let budgets = [(settings.harm, settings.urls.join(" or ")), (settings.api_harm, "the API".into())];
     for (budget, subject) in budgets {
         if let Some(budget) = budget {
@@ -83,6 +84,7 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
         }
     }
 
+    // Only the checks after the last change verify the result of the whole run.
     let after_changes = plan.steps.iter().rposition(Step::changes).map_or(0, |last| last + 1);
     let mut last_checks = IndexSet::new();
     for step in &plan.steps[after_changes..] {

@@ -43,6 +43,7 @@ struct NodesInLanes<'p> {
 impl PlanView<'_> {
     /// Returns the table of the stages that change something. It is empty if there are none.
     pub(super) fn stage_table(&self) -> String {
+        // Downloads and kup's own files only get rows if the plan changes nothing else.
         let mut all = self.changes(is_major);
         if all.is_empty() {
             all = self.changes(Step::changes);
@@ -52,6 +53,7 @@ impl PlanView<'_> {
         }
 
         let plan = &self.planned.plan;
+        // If there are too many stages, the last row only names the rest.
         let shown = if all.len() > MOST_STAGES { MOST_STAGES - 1 } else { all.len() };
         let names: Vec<String> = all.keys().map(|scope| row_name(plan, *scope)).collect();
         let (names, others) = names.split_at(shown);
@@ -70,7 +72,8 @@ impl PlanView<'_> {
         table
     }
 
-    /// Collects some changes, by the stage or the lane of a version that has them.
+    /// Collects the steps that `is_meant` selects, for the rows of the table. A row is a stage, or one version if the stage has a
+    /// lane for each of several versions.
     fn changes(&self, is_meant: fn(&Step) -> bool) -> IndexMap<ScopeId, Changes<'_>> {
         let plan = &*self.planned.plan;
         let inventory = &self.planned.session.inventory;
@@ -83,6 +86,7 @@ impl PlanView<'_> {
             let Some(scope) = version.or_else(|| plan.stage_of(step.scope)) else { continue };
             let changes = all.entry(scope).or_default();
 
+            // Count the node under its role, and note the `each` that gives its order.
             let lane = plan.around(step.scope).find(|scope| plan.node_of(*scope).is_some());
             let node = plan.lane_node(step.scope).and_then(|name| inventory.nodes.get(name));
             if let Some(node) = node {
@@ -91,8 +95,9 @@ impl PlanView<'_> {
                 role.eaches.extend(lane.and_then(|lane| plan.each_of(lane)));
             }
 
-            // The heading says what an upgrade does with each node.
-            if node.is_none() || !is_upgrade || step.is_custom() || plan.is_attached(id) {
+            // The heading says what an upgrade does with each node, so the row only names the other steps.
+            let is_in_heading = node.is_some() && is_upgrade && !step.is_custom() && !plan.is_attached(id);
+            if !is_in_heading {
                 changes.steps.insert(step_text(plan, id));
             }
         }
@@ -138,24 +143,25 @@ impl NodesInLanes<'_> {
         let is_short = self.nodes.len() <= 3 && names.len() <= WIDEST_NAMES;
         let nodes = if is_short { names } else { count(self.nodes.len(), role) };
 
+        // The pace is that of the largest batch, and the order begins as in the first `each` with canaries among these nodes.
         let mut order = Vec::new();
-        let mut most = 1;
+        let mut most_at_once = 1;
         for id in &self.eaches {
             let Some(each) = plan.lanes(*id) else { continue };
             let batch = each.batches.iter().copied().max().unwrap_or(1);
-            most = most.max(batch.min(each.lanes.len()).min(self.nodes.len()));
+            most_at_once = most_at_once.max(batch.min(each.lanes.len()).min(self.nodes.len()));
             if order.is_empty() {
                 order = self.beginning(plan, *id, each);
             }
         }
 
         // The names show which node goes first.
-        if is_short && most == 1 && order.len() == 1 {
+        if is_short && most_at_once == 1 && order.len() == 1 {
             order.clear();
         }
 
         let then = if order.is_empty() { "" } else { "then " };
-        let pace = if most == 1 { "one".to_string() } else { format!("up to {most}") };
+        let pace = if most_at_once == 1 { "one".to_string() } else { format!("up to {most_at_once}") };
         order.push(format!("{then}{pace} at a time"));
         format!("{nodes}: {}", order.join(", "))
     }

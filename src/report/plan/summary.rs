@@ -106,7 +106,8 @@ impl PlanView<'_> {
     /// Returns the verdict, and below it as much of each warning and note as fits into `room` rows.
     fn check_rows(&self, notes: &[String], room: usize) -> Vec<String> {
         let verdict = self.verdict;
-        // `Impact` has the emptyDirs. It also has the outages, and on a single node no advice prevents them.
+        // The section "Impact" already shows the lost emptyDirs. It also shows the outages, whose warnings only add advice, and on a
+        // single node no advice prevents them.
         let is_single = self.planned.session.inventory.nodes.len() == 1;
         let mut warnings = verdict.warnings.clone();
         warnings.retain(|warning| warning.topic != Topic::DataLoss);
@@ -114,6 +115,7 @@ impl PlanView<'_> {
             warnings.retain(|warning| warning.topic != Topic::Outage);
         }
 
+        // The first row has the counts, and before them the verdict if it is bad news.
         let mut parts = Vec::new();
         let fails_now = !verdict.warnings_about(Topic::FailsNow).is_empty();
         if verdict.is_blocked() || verdict.overrun.is_some() || fails_now {

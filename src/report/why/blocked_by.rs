@@ -43,7 +43,8 @@ impl Snapshot<'_> {
         self.plan().around(self.plan().step(id).scope)
     }
 
-    /// Finds the active and failed steps that must complete before a step.
+    /// Finds the active and failed steps that must complete before a step, by a search backwards through the plan. `around` are the
+    /// scopes that contain the step.
     fn before(&self, id: StepId, around: &[ScopeId]) -> Vec<Cause> {
         let mut found = Vec::new();
         let mut seen = HashSet::new();
@@ -54,7 +55,8 @@ impl Snapshot<'_> {
                     continue;
                 }
 
-                // Other lanes are represented by their own steps.
+                // The search ends at a lane that waits for its turn in an open `each`. If it is the step's own lane, the lanes
+                // ahead of it are the cause. Other lanes are represented by their own steps.
                 if let Vertex::Open(scope) = before
                     && let Some((each, lanes)) = self.lanes_of(scope)
                     && self.saved.state().scope(each).opened
@@ -89,25 +91,27 @@ impl Snapshot<'_> {
     fn lanes_first(&self, each: ScopeId, lanes: &Lanes) -> Cause {
         let state = self.saved.state();
         let record = *state.scope(each);
-        let mut front = lanes.lanes.clone();
-        front.retain(|lane| state.scope(*lane).opened && !state.scope(*lane).closed);
+        let mut open_lanes = lanes.lanes.clone();
+        open_lanes.retain(|lane| state.scope(*lane).opened && !state.scope(*lane).closed);
 
-        let names: Vec<&str> = front.iter().filter_map(|lane| self.lane_name(*lane)).take(SHOWN).collect();
-        let more = front.len().saturating_sub(names.len());
+        let names: Vec<&str> =
+            open_lanes.iter().filter_map(|lane| self.lane_name(*lane)).take(SHOWN).collect();
+        let more = open_lanes.len().saturating_sub(names.len());
         let more = if more > 0 { format!(" and {more} more") } else { String::new() };
         let names = format!("{}{more}", names.join(", "));
 
-        let ripe = record.canaries_done.saturating_add(lanes.soak);
+        let end_of_soak = record.canaries_done.saturating_add(lanes.soak);
         let text = if record.missing_canaries(lanes) > 0 {
             format!("the canaries must end well first: {names}")
-        } else if lanes.canary > 0 && front.is_empty() && self.now < ripe {
-            format!("the time to look at the canaries ends in {}", took(ripe - self.now))
+        } else if lanes.canary > 0 && open_lanes.is_empty() && self.now < end_of_soak {
+            format!("the time to look at the canaries ends in {}", took(end_of_soak - self.now))
         } else {
             let batch = record.batch_size(lanes);
             format!("{batch} at once, and before it is the turn of {names}")
         };
 
-        let inside = self.plan().ids().filter(|id| self.around(*id).any(|scope| front.contains(&scope)));
+        // The steps of the open lanes explain why these have not ended.
+        let inside = self.plan().ids().filter(|id| self.around(*id).any(|scope| open_lanes.contains(&scope)));
         let causes = inside.flat_map(|id| self.active_or_failed(id)).take(SHOWN).collect();
         Cause::new(Kind::Turn, text, causes)
     }

@@ -136,6 +136,7 @@ impl Snapshot<'_> {
     /// Returns the end of a sentence that begins with the run.
     fn state_in_words(&self) -> String {
         let state = self.saved.state();
+        // Name the last user who has decided something other than to resume.
         let mut decisions = self.saved.summary().decisions_about_run();
         let by = match decisions.find(|decision| decision.what != "resumed") {
             Some(decision) => format!(", asked by {}", said_by(&decision.by, &decision.why)),
@@ -225,11 +226,13 @@ impl Snapshot<'_> {
     fn step(&self, id: StepId) -> Option<Cause> {
         let record = self.saved.state().step(id);
         let summary = self.saved.summary().steps.get(&id);
+        // If kup retries the step or its undo, the last failure is a cause.
         let failure = summary.and_then(|step| step.retried_failure());
         let failure = failure.map_or(Vec::new(), |failure| Cause::chain(&chain(failure), Vec::new()));
 
         let (what, causes) = match self.step_state(id) {
             StepState::Running { .. } => {
+                // A running step has a reason only while it waits.
                 let what = match (&*record.reason, self.alive) {
                     ("", true) => "is under way".to_string(),
                     ("", false) => "was under way when kup ended".to_string(),

@@ -96,6 +96,7 @@ impl LiveView {
             hidden: false,
         });
 
+        // In a real run, time also passes between events. The thread ends when the view is closed.
         if is_real {
             std::thread::spawn(|| {
                 loop {

@@ -115,12 +115,12 @@ impl Progress {
 
         // The bar and the empty row above it need two rows.
         let room = height - 2;
+        // If the rows do not fit, the last one counts the rest. Causes only get the rows that are spare.
         let shown = if rows.len() > room { room - 1 } else { rows.len() };
         let mut spare = room.saturating_sub(rows.len());
         let mut lines = Vec::new();
         for row in &rows[..shown] {
-            let time =
-                row.since.map(|since| took(now.saturating_sub(since) / 1000 * 1000)).unwrap_or_default();
+            let time = row.since.map(|since| in_whole_seconds(now.saturating_sub(since))).unwrap_or_default();
             lines.push(columns.short(row.mark.unwrap_or((CYAN, spinner)), &row.name, &row.text, &time));
             if spare > 0
                 && let Some(cause) = &row.cause
@@ -165,6 +165,7 @@ impl Progress {
         let mut rows: Vec<Row> = Vec::new();
         for (gate, opens) in &state.awaited_windows {
             let text = format!("waits for its window, which opens {}", one_line(opens));
+            // Gates whose windows open at the same time share a row.
             if rows.iter().all(|row| row.text != text) {
                 rows.push(Row::new(
                     None,
@@ -221,6 +222,7 @@ impl Progress {
             }
         }
 
+        // A shared row says how many nodes it stands for.
         for row in rows.iter_mut().filter(|row| row.steps > 1) {
             match part.form {
                 Form::Stage => row.text = format!("{}: {}", count(row.steps, "node"), row.pattern),
@@ -228,8 +230,11 @@ impl Progress {
                 Form::Lane => {}
             }
         }
+
+        // Rows with a cause come first.
         rows.sort_by_key(|row| row.cause.is_none());
 
+        // The rows of a pool have the names of its nodes, so the pool gets a heading.
         if part.form == Form::Pool && !rows.is_empty() && !self.scheduler.state().goes_back() {
             let done = part.done(self.scheduler.plan(), self.scheduler.state());
             let text = format!("{DIM}{done} of {} done{RESET}", count(part.scopes.len(), "node"));
@@ -241,40 +246,56 @@ impl Progress {
     /// Returns the row of a step, if it is active.
     fn row_of(&self, part: &Part, id: StepId, now: u64) -> Option<Row> {
         let plan = self.scheduler.plan();
-        let (mark, prefix) = match step_state(&self.scheduler, id, true) {
+
+        // Without a mark, the row has the spinner.
+        let is_alive = true;
+        let (mark, prefix) = match step_state(&self.scheduler, id, is_alive) {
             StepState::Running { .. } => (None, String::new()),
             StepState::Undoing => (None, "undo ".to_string()),
             StepState::BackingOff { until } => {
-                (Some((YELLOW, "!")), format!("again in {}: ", took(until.saturating_sub(now) / 1000 * 1000)))
+                (Some((YELLOW, "!")), format!("again in {}: ", in_whole_seconds(until.saturating_sub(now))))
             }
             _ => return None,
         };
 
+        let step = format!("{prefix}{}", one_line(&plan.step(id).short_text()));
+        let (text, cause) = self.with_wait(&step, id, now);
+
+        // Steps with the same pattern share a row. In a stage, their waits may differ, unless they have a cause or a retry.
+        let node = plan.subject(id).unwrap_or_default();
+        let ignores_wait = part.form == Form::Stage && cause.is_none() && mark.is_none();
+        let pattern = without_node(if ignores_wait { &step } else { &text }, node);
+
+        // The row names its node once: in the text for a stage, and otherwise in the first column.
+        let (name, text) = match part.form {
+            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}: {text}", one_line(node))),
+            Form::Stage | Form::Lane => (part.name.clone(), text),
+            Form::Pool => (one_line(node), text),
+        };
+        let since = self.summary.steps.get(&id).and_then(|step| step.active_since);
+        Some(Row { cause, pattern, ..Row::new(mark, name, text, since) })
+    }
+
+    /// Returns the text of a step with what it waits for, and the last cause of this wait.
+    fn with_wait(&self, step: &str, id: StepId, now: u64) -> (String, Option<String>) {
         let summary = self.summary.steps.get(&id);
         let reason = &self.scheduler.state().step(id).reason;
+
+        // Only a long wait with a cause looks like a warning.
         let is_long =
             summary.and_then(StepSummary::waits_since).is_some_and(|since| now > since + LONG_WAIT_MS);
         let color = if is_long && !reason.causes().is_empty() { YELLOW } else { DIM };
+
+        // A step that waits for its next attempt has no reason, but the summary has its failure.
         let why = match (reason.parts().first(), summary.and_then(|step| step.waits_for.as_ref())) {
             (Some(first), _) => one_line(first),
             (None, Some((failure, _))) => one_line(failure),
             (None, None) => String::new(),
         };
 
-        let node = plan.subject(id).unwrap_or_default();
-        let step = format!("{prefix}{}", one_line(&plan.step(id).short_text()));
-        let text = if why.is_empty() { step.clone() } else { format!("{step}: {color}{why}{RESET}") };
+        let text = if why.is_empty() { step.to_string() } else { format!("{step}: {color}{why}{RESET}") };
         let cause = reason.causes().last().map(|cause| format!("{color}<- {}{RESET}", one_line(cause)));
-        // Only a cause tells the nodes of a stage apart.
-        let is_alike = part.form == Form::Stage && cause.is_none() && mark.is_none();
-        let pattern = without_node(if is_alike { &step } else { &text }, node);
-
-        let (name, text) = match part.form {
-            Form::Stage if !node.is_empty() => (part.name.clone(), format!("{}: {text}", one_line(node))),
-            Form::Stage | Form::Lane => (part.name.clone(), text),
-            Form::Pool => (one_line(node), text),
-        };
-        Some(Row { cause, pattern, ..Row::new(mark, name, text, summary.and_then(|step| step.active_since)) })
+        (text, cause)
     }
 
     /// Returns the last row: the progress, the time left, and whether all is well.
@@ -300,6 +321,7 @@ impl Progress {
         texts.extend(harm_now(&self.summary.harm));
         let text = texts.join(", ");
 
+        // The bar gets the columns that the text leaves, up to a third of the row.
         let width =
             layout.width().saturating_sub(width_of(&text) + 2).min(WIDEST_BAR).min(layout.width() / 3);
         if width < NARROWEST_BAR {
@@ -339,4 +361,9 @@ impl Progress {
         let done = states.filter(|state| matches!(state, StepState::Done | StepState::Skipped)).count();
         (done as u64, plan.steps.len() as u64)
     }
+}
+
+/// Returns a duration without its milliseconds, which would change with each frame.
+fn in_whole_seconds(ms: u64) -> String {
+    took(ms / 1000 * 1000)
 }
