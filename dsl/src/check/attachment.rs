@@ -33,10 +33,12 @@ struct Lines<'a> {
 }
 
 impl<'a> Checker<'a> {
-    /// Checks an attachment of a module.
+    /// Checks an attachment of a module: `at POINT where CONDITION { }`.
     pub(super) fn attachment(&mut self, module: usize, written: &'a ast::At) -> Attachment {
         let point = self.point(written.point);
         let lines = self.lines(&point, &written.block);
+
+        // Each variable is declared just before the first part that can read it: `node`, `stage`, and then `result`.
         let mut frame = Frame { slots: Attachment::SLOTS, ..Frame::of_extension(module) };
         let declare = |checker: &mut Self, frame: &mut Frame<'a>, name, ty: Type, slot| {
             checker.references.declare(slot, name, &ty, written.point, written.block.span);
@@ -53,12 +55,16 @@ impl<'a> Checker<'a> {
 
         // The results of `before` stay in scope for `after`.
         let before = self.attached_steps(&mut frame, lines.before);
-        if let Some(ty) = self.result_of(&point).filter(|_| frame.locals.get("result").is_none()) {
+        // A `let result` in `before` hides the result of the verb.
+        if let Some(ty) = self.result_of(&point)
+            && frame.locals.get("result").is_none()
+        {
             declare(self, &mut frame, "result", ty, Attachment::RESULT);
             frame.results.insert(Attachment::RESULT);
         }
         let after = self.attached_steps(&mut frame, lines.after);
 
+        // Messages name the attachment by its head and its file.
         let span = written.filter.as_ref().map_or(written.point, |filter| written.point.to(filter.span));
         let path = self.loaded.sources.path(span.file).trim_end_matches(".kup");
         Attachment {
@@ -100,12 +106,13 @@ impl<'a> Checker<'a> {
     fn lines(&mut self, point: &Point, block: &'a ast::Block) -> Lines<'a> {
         let mut lines = Lines::default();
         for stmt in &block.stmts {
-            let first = self.text(stmt.span()).split_whitespace().next().unwrap_or_default();
+            let first_word = self.text(stmt.span()).split_whitespace().next().unwrap_or_default();
+            // The only allowed line that is not a policy is `set NAME=VALUE`.
             let Some(policy) = stmt.policy() else {
                 match self.assignments(stmt) {
                     Some(assignments) => {
                         lines.assignments.extend(assignments);
-                        self.refuse_at_canary(point, first, stmt.span());
+                        self.refuse_at_canary(point, first_word, stmt.span());
                     }
                     // A line with a syntax error was reported already.
                     None if stmt.step().is_some_and(|step| step.args.is_empty()) => {}
@@ -127,7 +134,7 @@ impl<'a> Checker<'a> {
                 | PolicyKind::Approve(_)
                 | PolicyKind::Window(_) => {
                     lines.policies.push(policy);
-                    self.refuse_at_canary(point, first, stmt.span());
+                    self.refuse_at_canary(point, first_word, stmt.span());
                     false
                 }
                 PolicyKind::Allow(..)
@@ -135,7 +142,7 @@ impl<'a> Checker<'a> {
                 | PolicyKind::Name(_)
                 | PolicyKind::Long
                 | PolicyKind::Hosts(_) => {
-                    self.report(Problem::NotInAnAttachment(first), stmt.span());
+                    self.report(Problem::NotInAnAttachment(first_word), stmt.span());
                     false
                 }
             };
@@ -192,9 +199,10 @@ impl<'a> Checker<'a> {
         first.clone().filter(|_| results.all(|other| other == first))
     }
 
-    /// Reports the attachments whose point is not in a program, and each `set` that no step reads. `assigned` has those at the
-    /// top level of a file.
+    /// Reports the attachments whose point is not in a program, and each `set` that no step reads. `assigned` has the ID and the
+    /// name of each setting that a `set` at the top level of a file assigns.
     pub(super) fn check_points(&mut self, program: &Program, assigned: &[(u32, Span)]) {
+        // A playbook that only releases what earlier runs have taken accepts the extensions of any playbook.
         if (program.attachments.is_empty() && assigned.is_empty()) || program.releases() {
             return;
         }
@@ -204,16 +212,18 @@ impl<'a> Checker<'a> {
             self.report(Problem::UnreadSetting { of: "the playbook", name: self.text(*name) }, *name);
         }
 
-        let calls = own_steps(program);
-        let is_of_node = |id: &u32| Attachment::NODE_SETTINGS.contains(&program.param(*id).name.as_str());
+        // Find the steps at the point of each attachment, and collect the settings that they read.
+        let steps = own_steps(program);
+        let is_node_setting =
+            |id: &u32| Attachment::NODE_SETTINGS.contains(&program.param(*id).name.as_str());
         let mut reader = Reader::new(&program.tasks);
         for attachment in &program.attachments {
-            // Only a plan shows whether a point drains its node.
-            let mut read: Ids = program.run_settings.iter().copied().filter(is_of_node).collect();
+            // Only a plan shows whether a point drains its node, so the settings for nodes always count as read.
+            let mut read: Ids = program.run_settings.iter().copied().filter(is_node_setting).collect();
             let mut is_found = false;
             match &attachment.point {
                 Point::Verb(name) => {
-                    for step in &calls {
+                    for step in &steps {
                         if program.tasks[step.task.0 as usize].name == *name {
                             reader.step(step, &mut read);
                             is_found = true;
@@ -222,13 +232,14 @@ impl<'a> Checker<'a> {
                 }
                 Point::Stage(name) => {
                     for stage in &program.stages {
+                        // `at stage` without a name matches each stage.
                         if name.iter().all(|name| stage.name == *name) {
                             reader.scope(&stage.policy, &stage.body, &mut read);
                             is_found = true;
                         }
                     }
                 }
-                // Only a plan shows which lanes have an outage.
+                // Only a plan shows which lanes match, so all loops count.
                 Point::ControlPlane | Point::Workers | Point::Outage | Point::Canary => {
                     let loops = own_blocks(program).into_iter().flat_map(|block| &block.0);
                     reader.block(&Block(loops.filter(|stmt| is_loop(stmt)).cloned().collect()), &mut read);
@@ -237,7 +248,7 @@ impl<'a> Checker<'a> {
             }
 
             if !is_found {
-                self.missing_point(program, attachment, &calls);
+                self.missing_point(program, attachment, &steps);
                 continue;
             }
             for (id, value) in attachment.settings.iter().filter(|(id, _)| !read.contains(id)) {

@@ -47,13 +47,14 @@ impl<'a> Checker<'a> {
         self.scope_of(frame, block, frame.in_lane)
     }
 
-    /// Does the same as [`Self::scope`]. `in_lane` is true if the block is inside the lane of a node.
+    /// Checks the block of a scope, as [`Self::scope`] does. `in_lane` is true if its steps are inside the lane of a node.
     pub(super) fn scope_of(
         &mut self,
         frame: &mut Frame<'a>,
         block: &'a ast::Block,
         in_lane: bool,
     ) -> (Policy, Block) {
+        // Collect the policy lines. `after` is kept apart, because it is checked after the steps.
         let mut policies = Vec::new();
         let mut after = Vec::new();
         let mut has_step = false;
@@ -68,13 +69,17 @@ impl<'a> Checker<'a> {
 
         let (policy, mut around) = self.policies(frame, &policies);
 
-        let outside = std::mem::replace(&mut frame.in_lane, in_lane);
-        let known = frame.locals.len();
-        let body = self.statements(frame, block, true);
+        let was_in_lane = std::mem::replace(&mut frame.in_lane, in_lane);
+        let outer_locals = frame.locals.len();
+        let in_order = true;
+        let body = self.statements(frame, block, in_order);
+
         // The `after` block can use the results of the steps before it.
-        (_, Around { after: around.after, .. }) = self.policies(frame, &after);
-        frame.locals.truncate(known);
-        frame.in_lane = outside;
+        let (_, closing) = self.policies(frame, &after);
+        around.after = closing.after;
+
+        frame.locals.truncate(outer_locals);
+        frame.in_lane = was_in_lane;
         (policy, around.with(body.0))
     }
 
@@ -113,12 +118,13 @@ impl<'a> Checker<'a> {
         in_order: bool,
     ) -> Block {
         let mut stmts = Vec::with_capacity(block.stmts.len());
-        let known = frame.locals.len();
+        let outer_locals = frame.locals.len();
         for (at, stmt) in block.stmts.iter().enumerate() {
             if !in_order {
-                frame.locals.truncate(known);
+                frame.locals.truncate(outer_locals);
             }
             match stmt {
+                // The caller checks the policy lines.
                 Written::Policy(_) => {}
                 Written::Step(step) => {
                     stmts.extend(self.whole_step(frame, step).map(|(step, around)| around.around_step(step)));
@@ -133,7 +139,10 @@ impl<'a> Checker<'a> {
                     self.no_policy(block);
                     stmts.push(Stmt::Parallel(self.block(frame, block, false)));
                 }
-                Written::Gives(value) => self.gives_back(frame, value, block, at + 1 == block.stmts.len()),
+                Written::Gives(value) => {
+                    let is_last = at + 1 == block.stmts.len();
+                    self.gives_back(frame, value, block, is_last);
+                }
             }
         }
         Block(stmts)
@@ -225,6 +234,7 @@ impl<'a> Checker<'a> {
         let mut frame = Frame { handler: true, ..Frame::of(module) };
         let [Written::Step(written)] = block.stmts.as_slice() else {
             self.report(Problem::HandlerNeedsDecision, event);
+            // The statements can have other errors, too.
             self.block(&mut lenient(&frame, block), block, true);
             return None;
         };

@@ -33,21 +33,30 @@ impl<'a> Checker<'a> {
     /// Reports `$node` and `{node}`. The shell would replace the first by nothing, and keep the second.
     fn names_for_the_shell(&mut self, frame: &Frame<'a>, line: Span) {
         let text = self.text(line);
+        // kup replaces no `${ }` in a string with three quotes.
         let is_raw = text.starts_with("\"\"\"");
+
+        // Find each variable of the shell that has the name of a variable of kup.
         for (at, name) in shell_variables(text) {
             let written = &text[at.clone()];
             let is_replaced = written.starts_with("${") && !is_raw;
-            let Some(variable) = self.variable(frame, name, line).filter(|_| !is_replaced) else { continue };
+            let Some(variable) = self.variable(frame, name, line) else { continue };
+            if is_replaced {
+                continue;
+            }
+
             // The names of kup's settings, such as `url`, are also usual for variables of the environment.
-            let is_own = match variable.kind {
+            let is_of_playbook = match variable.kind {
                 ExprKind::Param(id) => self.author(file_of(&self.params[id as usize])) != Author::Library,
                 _ => true,
             };
-            if is_own && !variable.ty.is_secret() && !declares(text, name) {
+            // A string cannot contain a secret, and a line that sets the variable itself means that of the shell.
+            if is_of_playbook && !variable.ty.is_secret() && !declares(text, name) {
                 self.report(Problem::NotReplaced { written, name, is_raw }, line.range(at));
             }
         }
 
+        // Find each `{name}` of a node. `${name}`, `{{name}}` and `%{name}` mean something else.
         for (at, _) in text.match_indices('{') {
             let rest = &text[at + 1..];
             let length = rest.find(|c: char| !c.is_ascii_alphanumeric() && c != '_').unwrap_or(rest.len());

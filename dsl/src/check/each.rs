@@ -13,6 +13,7 @@ use super::expr::{Frame, Here};
 use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
+    /// Checks an `each`. If its set is wrong, the block is still checked, and the result is `None`.
     pub(super) fn each(&mut self, frame: &mut Frame<'a>, each: &'a ast::Each) -> Option<Each> {
         let over = self.expr(frame, &each.over, None);
         let over = self.keep(over);
@@ -27,16 +28,16 @@ impl<'a> Checker<'a> {
 
         // Declare the variable. If its type is unknown, its uses are not reported as further errors.
         let slot = frame.slots;
-        let outside = frame.locals.len();
+        let outer_locals = frame.locals.len();
         frame.slots += 1;
-        let is_node = element.as_ref().is_none_or(|e| *e == Type::Node);
+        let may_be_node = element.as_ref().is_none_or(|e| *e == Type::Node);
         if let Some(element) = &element {
             frame.locals.push(variable, (element.clone(), slot));
             self.references.declare(slot, variable, element, each.name, each.block.span);
         }
-        let is_broken = element.is_none() && self.broken_names.insert(variable);
-        let outer = frame.here;
-        if is_node {
+        let is_marked_broken = element.is_none() && self.broken_names.insert(variable);
+        let outer_here = frame.here;
+        if may_be_node {
             frame.here = Here::Local(slot);
         }
 
@@ -45,12 +46,13 @@ impl<'a> Checker<'a> {
         let (policy, body) = self.scope_of(frame, &each.block, in_lane);
 
         // The scope of the variable ends.
-        frame.here = outer;
-        if is_broken {
+        frame.here = outer_here;
+        if is_marked_broken {
             self.broken_names.remove(variable);
         }
+        // A loop without a type of its elements has an error, and has declared no variable.
         element.as_ref()?;
-        frame.locals.truncate(outside);
+        frame.locals.truncate(outer_locals);
 
         let name = variable.to_string();
         let over = over?;

@@ -116,6 +116,7 @@ impl<'a> Checker<'a> {
             ast::ExprKind::Endless => return Err(Problem::TooLong.at(span)),
             ast::ExprKind::Quantity => self.quantity(span, want)?,
             ast::ExprKind::Version => self.version(frame, span, want)?,
+            // A path in a module means the file next to this module, if there is one.
             ast::ExprKind::Text(text) if frame.module > 0 && want.map(Type::bare) == Some(&Type::Path) => {
                 let module = &self.loaded.modules[frame.module].path;
                 let own = self.loader.file_of_module(&self.root().path, module, text);
@@ -183,10 +184,10 @@ impl<'a> Checker<'a> {
     fn word(&mut self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Checked {
         let name = self.text(span);
         let bare_want = want.map(Type::bare);
-        let element = bare_want.map(Type::element);
+        let wanted_element = bare_want.map(Type::element);
         let variable = self.variable(frame, name, span);
 
-        if let Some(wanted @ Type::Word(members)) = element
+        if let Some(wanted @ Type::Word(members)) = wanted_element
             && members.iter().any(|member| member == name)
         {
             // Only a variable of a fitting type hides a member.
@@ -201,8 +202,10 @@ impl<'a> Checker<'a> {
 
         // A fact that a later version of kup has added does not hide a variable.
         let keeps_variable = variable.is_some() && LATER_FACTS.contains(&name);
-        if frame.it
-            && bare_want != Some(&Type::Nodes)
+        let is_in_where = frame.it;
+        let wants_set = bare_want == Some(&Type::Nodes);
+        if is_in_where
+            && !wants_set
             && !keeps_variable
             && let Some(ty) = fact(name)
         {
@@ -351,6 +354,7 @@ impl<'a> Checker<'a> {
         fit(self.list(frame, values, ast::span_of(values), Some(want))?, want)
     }
 
+    /// Checks the call of a function, such as `first(workers)`.
     fn call(&mut self, frame: &Frame<'a>, name: Span, args: &[ast::Expr], span: Span) -> Checked {
         let text = self.text(name);
         let Some(func) = Func::named(text) else {
@@ -377,10 +381,12 @@ impl<'a> Checker<'a> {
             (_, [arg]) => arg,
         };
 
-        // Outside a `where`, `label` refers to the node of the loop.
+        // Outside a `where`, `label` refers to the node of the loop, which becomes its second argument.
         let mut node = None;
         if func == Func::Label && !frame.it {
-            node = Some(here(frame.here, span, false).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?);
+            let is_optional = false;
+            node =
+                Some(here(frame.here, span, is_optional).ok_or_else(|| Problem::LabelOutsideWhere.at(span))?);
         }
 
         // `first` and `rest` of a list get their types from this list.
@@ -561,12 +567,14 @@ impl<'a> Checker<'a> {
                 let right = self.right_side(frame, &left, right)?;
                 (left, right)
             }
+            // The left side can be a bare word that needs the type of the right side.
             Err(problem) => match self.expr(frame, right, None) {
                 // The first attempt did not know the possible members. Only a word is checked twice, because a chain
                 // of comparisons would take exponential time.
                 Ok(right) if is_word(left) && matches!(right.ty.bare(), Type::Word(_)) => {
                     (self.expr(frame, left, Some(&right.ty))?, right)
                 }
+                // Check the word again as a string, so that the hint proposes quotes.
                 Ok(right) if is_word(left) && is_like_text(&right) => {
                     (self.expr(frame, left, Some(&Type::Text))?, right)
                 }
@@ -685,10 +693,12 @@ fn fit(expr: Expr, want: &Type) -> Checked {
         (own, _) if own.is_part_of(want) => retyped(expr),
         (Type::List(of), Type::List(to)) if of.is_part_of(to) => retyped(expr),
         (Type::List(_), Type::List(_)) => Err(wrong(want, &expr.ty, span)),
+        // The order of the fields does not matter.
         (Type::Record(own), Type::Record(fields)) => {
             let has_same_fields = own.len() == fields.len() && fields.iter().all(|field| own.contains(field));
             if has_same_fields { retyped(expr) } else { Err(wrong(want, &expr.ty, span)) }
         }
+        // A single value becomes a list with one element.
         (_, Type::List(of)) => {
             let found = expr.ty.clone();
             let one = fit(expr, of).map_err(|_| wrong(want, &found, span))?;

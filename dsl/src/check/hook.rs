@@ -12,13 +12,15 @@ use super::expr::{Frame, Here};
 use super::{Checker, Meaning};
 
 impl<'a> Checker<'a> {
-    /// Checks `on EVENT { }`. The stage in the event is resolved later, when all stages are known.
+    /// Checks `on EVENT { }`. Returns the hook, and the name of the stage in its event, if there is one. This name is resolved
+    /// later, when all stages are known.
     pub(super) fn hook(
         &mut self,
         module: usize,
         event: Span,
         block: &'a ast::Block,
     ) -> Option<(Hook, Option<Span>)> {
+        // An event is a subject and what happens to it: `node failed`, or `stage NAME failed`.
         let words: Vec<&str> = self.text(event).split_whitespace().collect();
         let (on, when, stage) = match words[..] {
             [on, when] => (variant(on), variant(when), None),
@@ -52,6 +54,7 @@ impl<'a> Checker<'a> {
     ) -> Frame<'a> {
         let mut frame = Frame { slots: Hook::NAMES.len() as u32, ..Frame::of_extension(module) };
         if on == HookSubject::Node {
+            // `node` has the first slot.
             frame.here = Here::Local(0);
         }
 
@@ -61,9 +64,11 @@ impl<'a> Checker<'a> {
                 "node" => is_of_step || on == HookSubject::Node,
                 "stage" => on != HookSubject::Run,
                 "step" => is_of_step || (when == HookEvent::Failed && on != HookSubject::Run),
+                // The remaining name is `reason`.
                 _ => matches!(when, HookEvent::Failed | HookEvent::Waiting),
             };
             if has_value {
+                // A step may have no node, so its hook gets only a text.
                 let ty = if name == "node" && on == HookSubject::Node { Type::Node } else { Type::Text };
                 self.references.declare(slot, name, &ty, event, block);
                 frame.locals.push(name, (ty, slot));

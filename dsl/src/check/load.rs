@@ -65,7 +65,8 @@ pub(super) struct Files<'a> {
     pub(super) extensions: &'a [String],
 }
 
-/// Loads some files and all modules that they use. If `may_try` is true, a root that is an extension gets a playbook.
+/// Loads some files and all modules that they use. If `may_try` is true, a root that is an extension is loaded with a
+/// playbook, so that it can be checked.
 pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Loaded {
     let Files { root, prelude, implied, extensions } = files;
     let mut loaded = Loaded { shipped: loader.shipped(), ..Loaded::default() };
@@ -78,6 +79,7 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
             }
         };
         loaded.found.push(problem.of_file());
+        // An empty module takes the place of the root, because the callers rely on module 0.
         loaded.add(root, String::new());
         loaded.chain = vec![0];
         loaded.order = vec![0];
@@ -99,8 +101,8 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
         for span in spans {
             let from = &loaded.modules[next].path;
             // A module of a library has a name such as `lib/announce` instead of a file path.
-            let library = next > 0 && !from.ends_with(".kup");
-            let path = target(from, loaded.sources.slice(span), library);
+            let is_library = next > 0 && !from.ends_with(".kup");
+            let path = target(from, loaded.sources.slice(span), is_library);
             let module = loaded.open(&path, loader);
             if let Err(error) = &module {
                 loaded.cannot_use(span, error);
@@ -112,9 +114,11 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
     }
 
     loaded.cycles();
-    let firsts =
+
+    // Order the modules: a playbook comes before the one that is based on it, and the extensions come last.
+    let entry_modules =
         loaded.prelude.iter().chain(&loaded.implied).chain(loaded.chain.iter().rev()).chain(&extensions);
-    loaded.order = loaded.after_their_uses(firsts.copied());
+    loaded.order = loaded.after_their_uses(entry_modules.copied());
     loaded.check_scripts(loader);
     loaded
 }

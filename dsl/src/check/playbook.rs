@@ -22,20 +22,23 @@ impl<'a> Checker<'a> {
         let mut title: Option<String> = None;
         let mut policy = Policy::default();
         let mut stages: Vec<Stage> = Vec::with_capacity(loaded.modules[loaded.playbook].ast.items.len());
-        let mut earlier: Vec<Option<&'a [Span]>> = Vec::with_capacity(stages.capacity());
+        let mut after_names: Vec<Option<&'a [Span]>> = Vec::with_capacity(stages.capacity());
         let mut on_failure = None;
         let mut hooks = Vec::new();
         let mut attachments = Vec::new();
         let mut hosts = Vec::new();
+        // The `before` and `after` blocks of the playbook itself, and the slots that they need.
         let mut around = Around::default();
-        let mut outer_slots = 0;
+        let mut around_slots = 0;
 
         for (module, item) in loaded.items() {
             match item {
+                // Each file can add attachments, hosts and hooks.
                 ast::Item::At(written) => attachments.push(self.attachment(module, written)),
                 ast::Item::Hosts(line) => {
                     self.outermost = true;
-                    hosts.extend(self.policies(&mut Frame::of(module), &[line]).0.hosts);
+                    let (of_line, _) = self.policies(&mut Frame::of(module), &[line]);
+                    hosts.extend(of_line.hosts);
                     self.outermost = false;
                 }
                 ast::Item::On { event, block } if self.text(*event) != "failure" => {
@@ -45,7 +48,8 @@ impl<'a> Checker<'a> {
                 _ if module != loaded.playbook => {}
                 ast::Item::Playbook { title: text, block, span } => {
                     if title.is_some() {
-                        self.found.push(Problem::TwoPlaybooks.at(Span { end: span.start + 8, ..*span }));
+                        let keyword = Span { end: span.start + "playbook".len() as u32, ..*span };
+                        self.found.push(Problem::TwoPlaybooks.at(keyword));
                         continue;
                     }
                     title = Some(self.plain(text, "the title").unwrap_or_default());
@@ -53,14 +57,15 @@ impl<'a> Checker<'a> {
                         self.outermost = true;
                         let mut frame = Frame::of(module);
                         (policy, around) = self.only_policy(&mut frame, block);
-                        outer_slots = frame.slots;
+                        around_slots = frame.slots;
                         self.outermost = false;
                     }
                 }
                 ast::Item::Stage { name, after, block } => {
                     stages.push(self.stage(module, self.text(*name), *name, block));
-                    earlier.push(after.as_deref());
+                    after_names.push(after.as_deref());
                 }
+                // Only `on failure` is left.
                 ast::Item::On { event, block } => {
                     let handler = self.handler(module, *event, block);
                     if on_failure.is_some() {
@@ -80,9 +85,9 @@ impl<'a> Checker<'a> {
 
         // Names of stages can be resolved only now, when all stages are known.
         self.require_title_and_stage(title.as_deref(), &stages);
-        self.order(&mut stages, &earlier);
+        self.order(&mut stages, &after_names);
         let mut hooks = self.hooks_with_stages(hooks, &stages);
-        let stages = stages_around(stages, &mut hooks, around, outer_slots);
+        let stages = stages_around(stages, &mut hooks, around, around_slots);
 
         let title = title.unwrap_or_default();
         let on_failure = on_failure.unwrap_or_default();
@@ -125,12 +130,12 @@ impl<'a> Checker<'a> {
         self.found.push(Diagnostic { span, ..problem.of_file() });
     }
 
-    /// Resolves the dependencies of the stages and reports cycles. `earlier` contains the names after the `after` of
+    /// Resolves the dependencies of the stages and reports cycles. `after_names` contains the names after the `after` of
     /// each stage.
-    fn order(&mut self, stages: &mut [Stage], earlier: &[Option<&'a [Span]>]) {
+    fn order(&mut self, stages: &mut [Stage], after_names: &[Option<&'a [Span]>]) {
         let mut ids: FxHashMap<&str, StageId> = FxHashMap::default();
         ids.reserve(stages.len());
-        let mut known: Vec<&str> = Vec::with_capacity(stages.len());
+        let mut stage_names: Vec<&str> = Vec::with_capacity(stages.len());
         for (i, stage) in stages.iter().enumerate() {
             self.references.add(stage.span, Meaning::Stage(i as u32));
             let name = self.text(stage.span);
@@ -138,11 +143,11 @@ impl<'a> Checker<'a> {
                 self.duplicate("stage", stage.span);
             } else {
                 ids.insert(name, StageId(i as u32));
-                known.push(name);
+                stage_names.push(name);
             }
         }
 
-        for (i, (stage, names)) in stages.iter_mut().zip(earlier).enumerate() {
+        for (i, (stage, names)) in stages.iter_mut().zip(after_names).enumerate() {
             // Without `after`, a stage follows the one above it.
             if names.is_none() && i > 0 {
                 stage.after.push(StageId(i as u32 - 1));
@@ -156,7 +161,7 @@ impl<'a> Checker<'a> {
                         }
                     }
                     None if self.text(*span) == START => {}
-                    None => self.unknown_stage(*span, &known),
+                    None => self.unknown_stage(*span, &stage_names),
                 }
             }
         }

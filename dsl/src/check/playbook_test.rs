@@ -81,6 +81,7 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Checks a `test`, but does not give it its program yet. `is_playbook` says whether its file is a playbook.
     fn test(&mut self, written: &'a ast::Test, name: String, is_playbook: bool) -> Option<Incomplete> {
         let lines = &written.lines;
         let span = written.name.span;
@@ -101,6 +102,7 @@ impl<'a> Checker<'a> {
             span,
             // An empty program, which `complete` replaces.
             program: Arc::default(),
+            // A test without its own steps runs a whole playbook.
             is_playbook: written.block.stmts.is_empty(),
             path,
             shape: match &lines.cluster {
@@ -220,9 +222,9 @@ impl<'a> Checker<'a> {
         options
     }
 
-    /// Checks the parameter values of a test, and that no required parameter is missing.
+    /// Checks the parameter values of a test, and that no required parameter is missing. Returns each name with its value as text.
     fn set(&mut self, values: &[ast::Named], subject: &Subject, test: Span) -> Vec<(String, String)> {
-        let (is_own, params) = match subject {
+        let (is_in_this_file, params) = match subject {
             Subject::File | Subject::Steps(_) => (true, self.params.clone()),
             Subject::Other(program) => (false, program.params.clone()),
         };
@@ -231,22 +233,23 @@ impl<'a> Checker<'a> {
         let mut set: Vec<(String, String)> = Vec::with_capacity(values.len());
         for (name, written) in values {
             let text = self.text(*name);
-            let Some(at) = names().rposition(|known| known == text) else {
+            let Some(index) = names().rposition(|known| known == text) else {
                 let known: Vec<&str> = names().collect();
                 self.found.push(self.unknown_argument(text, *name, "the playbook", &known));
                 continue;
             };
-            if is_own {
-                self.references.add(*name, Meaning::Param(at as u32));
+            if is_in_this_file {
+                self.references.add(*name, Meaning::Param(index as u32));
             }
             if set.iter().any(|(known, _)| known == text) {
                 self.duplicate("parameter", *name);
             }
 
-            // Variables have no value here, so only literals are allowed.
+            // Variables have no value here, so only literals are allowed. The names of nodes depend on the simulated cluster, so
+            // they are not checked.
             let whole = ast::span_of(written);
-            if !is_of_nodes(&params[at].ty) {
-                let value = self.joined(&Frame::default(), written, &params[at].ty);
+            if !is_of_nodes(&params[index].ty) {
+                let value = self.joined(&Frame::default(), written, &params[index].ty);
                 let Some(value) = self.keep(value) else { continue };
                 if !is_constant(&value) {
                     self.report(Problem::NotLiteral("the value of a parameter in a test"), whole);
@@ -271,6 +274,7 @@ impl<'a> Checker<'a> {
         set
     }
 
+    /// Checks an `expect` line of a test.
     fn expected(&mut self, expect: &'a Expect, span: Span, subject: &Subject) -> Option<Expectation> {
         let condition = match expect {
             Expect::Plan(text) => Condition::Plan(self.plain(text, "a plan")?, text.span),
@@ -302,11 +306,11 @@ impl<'a> Checker<'a> {
         Some(Expectation { condition, span, text: one_line(self.text(span)) })
     }
 
-    /// Finds the verb at the start of the words. The rest are arguments as in a plan.
+    /// Checks the steps that an `expect` names, such as `drain on w1`: a verb, and then arguments as a plan shows them.
     fn selector(&mut self, steps: &'a ast::StepSelector, subject: &Subject) -> Option<StepSelector> {
         let args = &steps.step.args;
         let words: Vec<&str> = args.iter().map_while(|arg| Some(self.text(word(arg)?))).collect();
-        let (is_own, tasks) = match subject {
+        let (is_in_this_file, tasks) = match subject {
             Subject::File | Subject::Steps(_) => (true, &self.tasks),
             Subject::Other(program) => (false, &program.tasks),
         };
@@ -316,7 +320,8 @@ impl<'a> Checker<'a> {
             let name = words[..n].join(" ");
             tasks.iter().position(|task| task.name == name).map(|id| (id, n))
         });
-        let Some((id, count)) = verb else {
+        let Some((id, verb_words)) = verb else {
+            // The word can also be a mistyped outcome, as in `expect done`.
             let words = words.join(" ");
             let names = tasks.iter().map(|task| task.name.as_str());
             let outcomes = ["done", "paused", "undone", "failed", "refused"];
@@ -328,15 +333,15 @@ impl<'a> Checker<'a> {
         };
 
         let task = tasks[id].clone();
-        if is_own {
-            let verb = args[0].span().to(args[count - 1].span());
+        if is_in_this_file {
+            let verb = args[0].span().to(args[verb_words - 1].span());
             self.references.add(verb, Meaning::Verb(id as u32));
         }
 
-        let (args, mistake) = self.selected(&task, &args[count..])?;
+        let (args, mistake) = self.selected(&task, &args[verb_words..])?;
         let node = steps.node.map(|node| self.text(node).to_string());
 
-        // Find out whether no step of a plan can match.
+        // `mistake` is the reason why no step of a plan can match, if there is one.
         let has_node = task.params.iter().any(|p| p.name == "node" || p.name == "on");
         let mistake = match task.body {
             TaskBody::Steps { .. } if !args.is_empty() => {
@@ -403,7 +408,8 @@ impl<'a> Checker<'a> {
         Some((selected, mistake))
     }
 
-    /// Returns the value of an argument in a selector. The error is the reason why no step can have it.
+    /// Returns the value of an argument in a selector, or `None` if only its text is known. The error is the reason why no step
+    /// can have it.
     fn selected_value(
         &mut self,
         task: &Task,
@@ -414,6 +420,8 @@ impl<'a> Checker<'a> {
             [ast::Expr { kind: ast::ExprKind::Word, span }] => Some(self.text(*span)),
             _ => None,
         };
+
+        // The names of nodes depend on the simulated cluster, so they are not checked.
         if is_of_nodes(&param.ty) {
             return Ok(match word {
                 Some(name) if *param.ty.bare() == Type::Node => Some(Value::Node(name.to_string())),
@@ -422,17 +430,18 @@ impl<'a> Checker<'a> {
         }
 
         // An expectation does not use the names of the playbook, so the check leaves no trace.
-        let references = self.references.all.len();
-        let found = self.found.len();
+        let references_before = self.references.all.len();
+        let errors_before = self.found.len();
         let used_params = self.used_params.clone();
         let value = self.joined(&Frame::default(), values, &param.ty);
-        self.references.all.truncate(references);
-        self.found.truncate(found);
+        self.references.all.truncate(references_before);
+        self.found.truncate(errors_before);
         self.used_params = used_params;
 
         match (value, word) {
             (Ok(Expr { kind: ExprKind::Literal(value), .. }), _) => Ok(Some(value)),
             (Ok(value), _) if is_constant(&value) => Ok(None),
+            // The word was probably meant as the outcome of the step.
             (Err(_), Some(word)) if NOT_OUTCOMES.contains(&word) => Err(format!(
                 "`{word}` is an argument of `{}` here; write `ran`, `skipped`, `failed` or `undone`, or put it in quotes",
                 task.name

@@ -19,11 +19,12 @@ use super::{Checker, Meaning};
 const BACKOFF: (u64, u64) = (1000, 30_000);
 
 impl<'a> Checker<'a> {
-    /// Checks the policy lines of one scope or step.
+    /// Checks the policy lines of one scope or step. Returns the policy, and the steps of `before` and `after`.
     pub(super) fn policies(&mut self, frame: &mut Frame<'a>, lines: &[&'a ast::Policy]) -> (Policy, Around) {
         let mut policy = Policy::default();
         let mut around = Around::default();
         for line in lines {
+            // Store the value of the line, and find out whether an earlier line has set it.
             let is_repeated = match &line.kind {
                 PolicyKind::Timeout(span) => policy.timeout.replace(self.timeout(frame, *span)).is_some(),
                 PolicyKind::Retry(times, backoff) => {

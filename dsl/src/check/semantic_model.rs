@@ -81,11 +81,12 @@ impl SemanticModel {
         SemanticModel::new(Files { root, prelude, implied: &[], extensions }, loader, kind)
     }
 
-    /// Does the same as [`Self::of`]. If steps need shipped modules that no `use` names, it starts again with these
-    /// modules in `implied`.
+    /// Loads and checks a file, as [`Self::of`] does. If steps need shipped modules that no `use` names, it starts again with
+    /// these modules in `implied`.
     pub(super) fn new(files: Files<'_>, loader: &dyn Loader, kind: FileKind) -> Self {
         let Files { prelude, implied, .. } = files;
-        let mut loaded = load(files, loader, matches!(kind, FileKind::Any | FileKind::InEditor));
+        let may_be_module = matches!(kind, FileKind::Any | FileKind::InEditor);
+        let mut loaded = load(files, loader, may_be_module);
         let is_module = kind == FileKind::Module;
         if !is_module && loaded.modules[0].ast.items.is_empty() && loaded.found.is_empty() {
             loaded.found.push(Problem::Empty.of_file());
@@ -96,6 +97,7 @@ impl SemanticModel {
         if !is_module && has_error_of_whole_file {
             model.diagnostics = loaded.found;
         } else {
+            // A playbook that a test names is checked without its own tests, which could lead back to this file.
             let tested = if kind == FileKind::TestedPlaybook {
                 None
             } else {
@@ -108,7 +110,6 @@ impl SemanticModel {
             }
 
             // A file that turns out to be no playbook is checked again, as a module.
-            let may_be_module = matches!(kind, FileKind::Any | FileKind::InEditor);
             if is_module || (may_be_module && !model.is_playbook) {
                 checker = Checker::new(&loaded, loader, tested.as_ref(), kind);
                 checker.check_module();
@@ -141,7 +142,9 @@ impl SemanticModel {
         self.program.as_ref().map_or(&self.tasks, |program| &program.tasks)
     }
 
+    /// Moves the results of a finished check into the model.
     fn fill(&mut self, mut checker: Checker<'_>) {
+        // Record which module each `use` and each `playbook PATH` names.
         for (used, span) in checker.loaded.modules.iter().flat_map(Module::used) {
             checker.references.add(span, Meaning::Module(used as u32));
         }
@@ -151,6 +154,7 @@ impl SemanticModel {
             }
         }
 
+        // The tests get their programs, which exist only if there are no errors.
         if !checker.has_errors() {
             let program = self.program.as_ref();
             let tests = std::mem::take(&mut checker.tests);

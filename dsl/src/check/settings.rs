@@ -75,6 +75,7 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Checks a `param`, and adds it to the scope of its module. Outside the playbook, it is a setting.
     fn declare_param(&mut self, module: usize, param: &'a ast::Param) {
         let name = self.text(param.name);
         let Some(ty) = self.ty(&param.ty) else {
@@ -82,14 +83,15 @@ impl<'a> Checker<'a> {
             return;
         };
 
-        let known = self.param_scopes[module].get(name);
-        if known.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
+        // The name can be in scope already. That is an error only if this file has declared it.
+        let same_name = self.param_scopes[module].get(name);
+        if same_name.is_some_and(|id| file_of(&self.params[*id as usize]) == module) {
             return self.duplicate("parameter", param.name);
         }
         // `param soak: duration = soak` only shows a setting to the readers of a playbook.
         let names_itself = param.default.as_ref().is_some_and(|default| self.text(default.span) == name);
         if names_itself
-            && let Some(&id) = known
+            && let Some(&id) = same_name
             && self.params[id as usize].ty == ty
         {
             return self.references.add(param.name, Meaning::Param(id));
@@ -215,35 +217,36 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Puts the parameters and settings into a program that has its tasks. A shipped setting accepts no value if no step can read
-    /// it. No setting accepts one if another parameter hides it.
+    /// Sorts the parameters and settings into those that accept a value (`params`) and those that keep their default (`fixed`).
+    /// A setting is fixed if another parameter hides it, or if it is shipped and no step can read it. The program must have its
+    /// tasks. Returns the diagnostics about names that are declared twice.
     pub(super) fn add_params(&self, program: &mut Program) -> Vec<Diagnostic> {
         let is_shipped = |param: &Param| self.loaded.is_shipped(file_of(param));
-        let is_own = |param: &Param| file_of(param) == self.loaded.playbook;
-        let read = match self.params.iter().any(is_shipped) {
-            true => self.read_by(program),
-            false => Ids::new(),
-        };
+        let is_of_playbook = |param: &Param| file_of(param) == self.loaded.playbook;
+        let read = if self.params.iter().any(is_shipped) { self.read_by(program) } else { Ids::new() };
 
         let mut found = Vec::new();
         for param in &self.params {
-            let is_read = !is_shipped(param) || read.contains(&param.id);
-            let may_be_hidden = is_read && self.author(file_of(param)) != Author::User;
+            let is_needed = !is_shipped(param) || read.contains(&param.id);
+            let may_be_hidden = is_needed && self.author(file_of(param)) != Author::User;
             let hider =
-                if may_be_hidden { self.params.iter().find(|own| self.hides(own, param)) } else { None };
-            if is_read && hider.is_none() {
+                if may_be_hidden { self.params.iter().find(|other| self.hides(other, param)) } else { None };
+            if is_needed && hider.is_none() {
                 program.params.push(param.clone());
                 continue;
             }
 
             program.fixed.push(param.clone());
-            if let Some(own) = hider.filter(|own| self.author(file_of(own)) == Author::User) {
+            if let Some(hider) = hider
+                && self.author(file_of(hider)) == Author::User
+            {
                 let file = self.loaded.sources.path(param.span.file).trim_end_matches(".kup");
-                found.push(Problem::HiddenSetting { name: &param.name, file }.at(own.span));
+                found.push(Problem::HiddenSetting { name: &param.name, file }.at(hider.span));
             }
         }
 
-        program.params.sort_by_key(|param| (!is_own(param), is_shipped(param)));
+        // The parameters of the playbook come first, and the shipped settings last.
+        program.params.sort_by_key(|param| (!is_of_playbook(param), is_shipped(param)));
         found.extend(self.name_conflicts(&program.params));
         found
     }

@@ -50,72 +50,75 @@ impl<'a> Checker<'a> {
         Ok(Step { result: None, task: TaskId(id), args, policy: Policy::default(), text, span: step.span })
     }
 
-    /// Finds the only task whose name and parameters fit a step. Returns it with its arguments.
+    /// Finds the only task whose name and parameters fit a step. Returns its ID with its arguments.
     fn resolve_verb(&mut self, frame: &Frame<'a>, step: &ast::Step) -> Fallible<(u32, Vec<Expr>)> {
-        let leading = step.args.iter().map_while(word).count();
-        let mut readings: Vec<(u32, Vec<Expr>)> = Vec::new();
+        let leading_words = step.args.iter().map_while(word).count();
+        let mut fitting: Vec<(u32, Vec<Expr>)> = Vec::new();
         // The errors for the longest verb: the one to return, and the others.
         let mut failure: Option<Diagnostic> = None;
-        let mut others: Vec<Diagnostic> = Vec::new();
-        let mut likely = None;
-        let begin = self.references.all.len();
+        let mut further_errors: Vec<Diagnostic> = Vec::new();
+        // The first task that did not fit, with the number of words in its name.
+        let mut first_failed = None;
+        let references_at_start = self.references.all.len();
 
         // Start with the longest verb, because its error is the one to report.
-        for words in (1..=leading.min(self.longest)).rev() {
-            let name = self.words(&step.args[..words]);
+        for verb_words in (1..=leading_words.min(self.longest)).rev() {
+            let name = self.words(&step.args[..verb_words]);
             let Some(ids) = self.scopes[frame.module].get(&*name) else { continue };
             for id in ids.clone() {
                 // Try this task, and keep its references and errors apart from the earlier ones.
-                let references = self.references.all.len();
-                let known = self.found.len();
-                let arguments = self.arguments(frame, id, &step.args[words..], step.span);
-                let found = self.found.split_off(known);
+                let references_before = self.references.all.len();
+                let errors_before = self.found.len();
+                let arguments = self.arguments(frame, id, &step.args[verb_words..], step.span);
+                let new_errors = self.found.split_off(errors_before);
 
                 match arguments {
                     Ok(args) => {
                         // Forget the references of the attempts that have failed.
-                        if readings.is_empty() {
-                            self.references.all.drain(begin..references);
+                        if fitting.is_empty() {
+                            self.references.all.drain(references_at_start..references_before);
                         }
-                        self.add_call(id, step, words);
-                        readings.push((id, args));
+                        self.add_call(id, step, verb_words);
+                        fitting.push((id, args));
                         continue;
                     }
                     Err(_) if self.broken_tasks.contains(&id) => {
+                        // The declaration of the task has an error, which is reported already.
                         failure = Some(Problem::Consequence.at(step.span));
-                        others = Vec::new();
+                        further_errors = Vec::new();
                     }
                     Err(why) if failure.is_none() => {
                         failure = Some(why);
-                        others = found;
+                        further_errors = new_errors;
                     }
                     Err(_) => {}
                 }
 
                 // If there is an error, editors show the step as the longest verb that matches.
-                if likely.is_some() || !readings.is_empty() {
-                    self.references.all.truncate(references);
+                if first_failed.is_some() || !fitting.is_empty() {
+                    self.references.all.truncate(references_before);
                 }
-                likely = likely.or(Some((id, words)));
+                first_failed = first_failed.or(Some((id, verb_words)));
             }
         }
 
-        if let [(first, _), (second, _), ..] = readings.as_slice() {
+        // Exactly one task must fit.
+        if let [(first, _), (second, _), ..] = fitting.as_slice() {
             let first = &name_with_module(&self.tasks[*first as usize]);
             let second = &name_with_module(&self.tasks[*second as usize]);
             return Err(Problem::Ambiguous { first, second }.at(step.span));
         }
-        if let Some(reading) = readings.pop() {
+        if let Some(reading) = fitting.pop() {
             return Ok(reading);
         }
 
         // No task fits.
-        if let Some((id, words)) = likely {
-            self.add_call(id, step, words);
+        if let Some((id, verb_words)) = first_failed {
+            self.add_call(id, step, verb_words);
         }
-        self.found.append(&mut others);
-        self.note_missing_modules(frame, &self.words(&step.args[..leading]));
-        Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading)))
+        self.found.append(&mut further_errors);
+        self.note_missing_modules(frame, &self.words(&step.args[..leading_words]));
+        Err(failure.unwrap_or_else(|| self.unknown_verb(frame, step, leading_words)))
     }
 
     /// Records the verb of a step and the parameters that it names.
@@ -167,12 +170,12 @@ impl<'a> Checker<'a> {
         Err(first)
     }
 
-    /// Checks the written arguments, and finds the parameter of each.
+    /// Checks the written arguments of a step that calls the task `id`, and finds the parameter of each.
     fn assign(&mut self, frame: &Frame<'a>, id: u32, args: &[Arg]) -> Assigned {
-        let count = self.tasks[id as usize].params.len();
-        let takes = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
-        let mut given: Vec<Option<Expr>> = vec![None; count];
-        let mut tried = vec![false; count];
+        let param_count = self.tasks[id as usize].params.len();
+        let positional_count = self.tasks[id as usize].params.iter().filter(|p| p.positional).count();
+        let mut given: Vec<Option<Expr>> = vec![None; param_count];
+        let mut tried = vec![false; param_count];
         let mut misplaced = false;
         let mut wrong: Vec<Diagnostic> = Vec::new();
 
@@ -180,9 +183,11 @@ impl<'a> Checker<'a> {
         let mut is_after_named = false;
         let mut args = args.iter().peekable();
         while let Some(arg) = args.next() {
+            // An error can span two arguments, as in `grace 2m` and `grace=10 minutes`.
             let next = args.peek().copied();
+
             // Find the parameter by the position or the name of the argument.
-            let (at, values) = match arg {
+            let (slot, values) = match arg {
                 Arg::Plain(values) => {
                     let span = values[0].span;
                     if is_after_named {
@@ -191,10 +196,11 @@ impl<'a> Checker<'a> {
                         misplaced = true;
                         break;
                     }
-                    if next_position >= takes {
+                    if next_position >= positional_count {
                         // After another error, this argument may be a part of it.
                         if wrong.is_empty() {
-                            let problem = || self.misplaced(frame, self.too_many(id, &given, takes, span));
+                            let problem =
+                                || self.misplaced(frame, self.too_many(id, &given, positional_count, span));
                             wrong.push(self.without_equals(id, arg, next).unwrap_or_else(problem));
                         }
                         misplaced = true;
@@ -206,30 +212,31 @@ impl<'a> Checker<'a> {
                 Arg::Named(name, values) => {
                     is_after_named = true;
                     let text = self.text(*name);
-                    let Some(at) = self.tasks[id as usize].slot_of(text) else {
+                    let Some(slot) = self.tasks[id as usize].slot_of(text) else {
                         wrong.push(self.unknown_task_argument(text, *name, &self.tasks[id as usize]));
                         misplaced = true;
                         continue;
                     };
-                    if tried[at] {
+                    if tried[slot] {
                         wrong.push(Problem::Duplicate { what: "argument", name: text }.at(*name));
                         continue;
                     }
                     if let Some(problem) = self.separate_unit(values, next) {
                         wrong.push(problem);
-                        tried[at] = true;
+                        tried[slot] = true;
                         // The next argument is the unit of this one.
                         args.next();
                         continue;
                     }
-                    (at, values)
+                    (slot, values)
                 }
             };
 
-            tried[at] = true;
-            let ty = self.tasks[id as usize].params[at].ty.clone();
+            // Check the value against the type of its parameter.
+            tried[slot] = true;
+            let ty = self.tasks[id as usize].params[slot].ty.clone();
             match self.joined(frame, values, &ty) {
-                Ok(value) => given[at] = Some(value),
+                Ok(value) => given[slot] = Some(value),
                 Err(why) => wrong.push(self.without_equals(id, arg, next).unwrap_or(why)),
             }
         }

@@ -28,11 +28,14 @@ impl<'a> Checker<'a> {
         }
     }
 
-    /// Declares the tasks of a module, and returns their IDs. Reports the items that it cannot have.
+    /// Declares the tasks of the module `m`, and returns their IDs. Reports the items that it cannot have. With `root_is_module`,
+    /// the root is not checked as a playbook.
     fn declare_module(&mut self, m: usize, root_is_module: bool) -> Vec<u32> {
         let module = &self.loaded.modules[m];
         let mut ids = Vec::new();
+        // A file with `playbook PATH` is based on that playbook, unless it is only loaded as a module.
         let is_based = self.loaded.chain.contains(&m) && module.ast.bases().next().is_some();
+        let is_playbook = m == self.loaded.playbook && !root_is_module && !is_based;
 
         for item in &module.ast.items {
             // An item that is allowed here continues the loop. The others are reported below.
@@ -49,8 +52,10 @@ impl<'a> Checker<'a> {
                 | ast::Item::Broken { .. }
                 | ast::Item::Test(_) => continue,
                 ast::Item::On { event, .. } if self.text(*event) != "failure" => continue,
+                // Only the first `playbook PATH` counts.
                 ast::Item::Base(path) if is_based && module.ast.bases().next() == Some(*path) => continue,
-                _ if m == self.loaded.playbook && !root_is_module && !is_based => continue,
+                _ if is_playbook => continue,
+                // An extension can name the playbook that it extends, but no other one.
                 ast::Item::Base(path) if !is_based => {
                     if !self.loaded.names_playbook(m, *path) {
                         let mut problem = Problem::NotInAModule("playbook").at(*path);
@@ -60,7 +65,9 @@ impl<'a> Checker<'a> {
                     }
                     continue;
                 }
-                ast::Item::Playbook { span, .. } => ("playbook", Span { end: span.start + 8, ..*span }),
+                ast::Item::Playbook { span, .. } => {
+                    ("playbook", Span { end: span.start + "playbook".len() as u32, ..*span })
+                }
                 ast::Item::Base(path) => ("playbook", *path),
                 ast::Item::Stage { name, .. } => ("stage", *name),
                 ast::Item::On { event, .. } => ("on failure", *event),
@@ -75,35 +82,37 @@ impl<'a> Checker<'a> {
         ids
     }
 
-    /// Returns the verbs that a module can call. `own` has the tasks of each module.
-    fn visible_verbs(&mut self, m: usize, own: &[Vec<u32>]) -> Verbs {
+    /// Returns the verbs that the module `m` can call. `tasks_of` has the tasks of each module.
+    fn visible_verbs(&mut self, m: usize, tasks_of: &[Vec<u32>]) -> Verbs {
+        // A module sees itself, the prelude, the modules that it uses, and the playbook on which it is based.
         let uses = self.loaded.modules[m].used().map(|(used, _)| used).chain(self.loaded.modules[m].base);
         let mut visible: Vec<usize> =
             std::iter::once(m).chain(self.loaded.prelude.iter().copied()).chain(uses).collect();
         visible.sort_unstable();
         visible.dedup();
 
+        // Group their tasks by name. Only two tasks of this module with one name are an error here.
         let is_own = |id: &u32| self.declarations[*id as usize].0 == m;
         let mut scope = Verbs::default();
-        for id in visible.into_iter().flat_map(|v| own[v].iter()) {
-            let same = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
-            if is_own(id) && same.iter().any(is_own) {
+        for id in visible.into_iter().flat_map(|v| tasks_of[v].iter()) {
+            let same_name = scope.entry(self.tasks[*id as usize].name.clone()).or_default();
+            if is_own(id) && same_name.iter().any(is_own) {
                 let Task { name, span, .. } = &self.tasks[*id as usize];
                 self.found.push(Problem::Duplicate { what: "task", name }.at(*span));
             } else {
-                same.push(*id);
+                same_name.push(*id);
             }
         }
 
         // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
-        for same in scope.values_mut() {
-            if same.iter().any(is_own) {
-                same.retain(is_own);
+        for same_name in scope.values_mut() {
+            if same_name.iter().any(is_own) {
+                same_name.retain(is_own);
             }
         }
 
         // A module that no `use` names only adds the verbs that are still missing.
-        for id in self.loaded.implied.iter().flat_map(|implied| &own[*implied]) {
+        for id in self.loaded.implied.iter().flat_map(|implied| &tasks_of[*implied]) {
             scope.entry(self.tasks[*id as usize].name.clone()).or_insert_with(|| vec![*id]);
         }
         scope
@@ -285,11 +294,12 @@ impl<'a> Checker<'a> {
         header
     }
 
+    /// Returns the effect that a task declares, such as `changes node`. Reports it if it is missing, unknown or repeated.
     fn effect(&mut self, id: usize, clauses: &[ast::Clause]) -> Effect {
         let mut effect = None;
         for clause in clauses {
             let ast::Clause::Effect(word, of) = clause else { continue };
-            let read = match (self.text(*word), of.map(|of| self.text(of))) {
+            let parsed = match (self.text(*word), of.map(|of| self.text(of))) {
                 ("reads", None) => Some(Effect::Reads),
                 ("decides", None) => Some(Effect::Decides),
                 ("changes", Some("node")) => Some(Effect::ChangesNode),
@@ -300,13 +310,13 @@ impl<'a> Checker<'a> {
             };
 
             let span = of.map_or(*word, |of| word.to(of));
-            if read.is_none() {
+            if parsed.is_none() {
                 self.report(Problem::UnknownEffect, span);
             } else if effect.is_some() {
                 self.duplicate("effect", span);
             }
             // An invalid effect was already reported, so do not report a missing one.
-            effect.get_or_insert(read.unwrap_or(Effect::Reads));
+            effect.get_or_insert(parsed.unwrap_or(Effect::Reads));
         }
 
         if effect.is_none() {
@@ -346,6 +356,7 @@ impl<'a> Checker<'a> {
 
         for clause in clauses {
             match clause {
+                // These were checked when the task was declared.
                 ast::Clause::Effect(..) | ast::Clause::Gives(..) | ast::Clause::Detail(..) => {}
                 ast::Clause::Flag(span) => match self.text(*span) {
                     "prepares" => header.prepares = true,

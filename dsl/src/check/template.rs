@@ -26,6 +26,7 @@ impl<'a> Checker<'a> {
         }
     }
 
+    /// Reports each `{{ name }}` in a string that names a variable, because kup would not replace it.
     fn templates_in(&mut self, frame: &Frame<'a>, string: Span) {
         let text = self.text(string);
         // A string with several lines has no `${ }`, so there is nothing to propose.
@@ -33,6 +34,7 @@ impl<'a> Checker<'a> {
             return;
         }
 
+        // Each piece follows a `{{`, which is at the offset `start`. `before` is the piece before it.
         let mut pieces = text.split("{{");
         let mut before = pieces.next().unwrap_or_default();
         let mut start = before.len();
@@ -41,7 +43,7 @@ impl<'a> Checker<'a> {
             let is_escaped = before.ends_with('$');
             if !is_escaped && let Some((inner, _)) = piece.split_once("}}") {
                 let name = inner.trim();
-                let place = string.range(start..start + inner.len() + 4);
+                let place = string.range(start..start + inner.len() + "{{}}".len());
                 let variable = self.variable(frame, name, place);
                 // Do not propose `${name}` for a secret, because a string cannot contain one.
                 if variable.is_some_and(|found| !found.ty.is_secret()) && !GO_WORDS.contains(&name) {

@@ -27,6 +27,7 @@ impl Checker<'_> {
                 }
                 Type::Record(fields)
             }
+            // One word is the name of a type. Several words are the members of a choice: `a | b`.
             ast::TypeKind::Words(words) if words.len() == 1 => {
                 let name = self.name(words[0], Meaning::Type);
                 self.keep(Type::named(name).ok_or_else(|| unknown_type(name, words[0])))?

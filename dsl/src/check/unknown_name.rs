@@ -15,6 +15,7 @@ impl<'a> Checker<'a> {
     /// Reports a name that is not defined at its position.
     pub(super) fn unknown_name(&self, frame: &Frame<'a>, span: Span, want: Option<&Type>) -> Diagnostic {
         let name = self.text(span);
+        // If one of some words is wanted, list them.
         if let Some(Type::Word(members)) = want.map(Type::element) {
             let choices = alternatives(&members.iter().map(|word| format!("`{word}`")).collect::<Vec<_>>());
             let problem =
@@ -42,6 +43,7 @@ impl<'a> Checker<'a> {
             known.extend(fact_names().map(|fact| -> &str { fact }));
         }
 
+        // The hint shows how to write a value of the wanted type. In a `where`, the word is probably a string.
         let hint = match want {
             Some(Type::Text | Type::Path) => format!("write strings in quotes: `\"{name}\"`"),
             _ if frame.it => format!("write strings in quotes: `\"{name}\"`"),

@@ -54,7 +54,10 @@ impl<'a> Checker<'a> {
         Problem::expected("a verb such as `drain`", found).at(span)
     }
 
+    /// Explains the first words of a step, which are no verb, and proposes what was probably meant. `spans` has the place of
+    /// each word.
     fn mistyped_verb(&self, frame: &Frame<'a>, typed: &[&str], spans: &[Span]) -> Diagnostic {
+        // Find the most similar verb. The search is left out if it would take too long.
         let scope = &self.scopes[frame.module];
         let is_compared = self.may_compare(scope.len());
         let verbs: Vec<&str> =
@@ -62,13 +65,15 @@ impl<'a> Checker<'a> {
         let near = nearest_verb(typed, &verbs);
 
         // Find the wrong word: the first one with which no verb continues.
-        let good = (1..=typed.len()).take_while(|n| !continuing(&typed[..*n], &verbs).is_empty()).count();
-        let words = near.map_or((good + 1).min(typed.len()), |near| width(typed, near));
-        let span = spans[good.min(words - 1)].to(spans[words - 1]);
+        let good_words =
+            (1..=typed.len()).take_while(|n| !continuing(&typed[..*n], &verbs).is_empty()).count();
+        // The message names the words that the similar verb would replace, or else all up to the wrong one.
+        let named_words = near.map_or((good_words + 1).min(typed.len()), |near| width(typed, near));
+        let span = spans[good_words.min(named_words - 1)].to(spans[named_words - 1]);
         let unknown = |words: usize, at| Problem::UnknownVerb(&typed[..words].join(" ")).at(at);
 
         // The line can be a command of a program, or the consequence of another error.
-        if good == 0
+        if good_words == 0
             && let Some(problem) = command_of_program(scope, typed)
         {
             return problem.at(spans[0]);
@@ -87,21 +92,28 @@ impl<'a> Checker<'a> {
         }
 
         // The start of several verbs does not say which one is meant.
-        let longer = continuing(&typed[..good], &verbs);
-        let near = near.filter(|near| good < typed.len() || longer.len() < 2 || !longer.contains(near));
-        if near.is_none() && !longer.is_empty() {
-            let hint = format!("verbs that begin with `{}`: {}", typed[..good].join(" "), name_list(longer));
-            return unknown(words, span).only_hint(hint);
+        let longer_verbs = continuing(&typed[..good_words], &verbs);
+        let starts_several = good_words >= typed.len() && longer_verbs.len() >= 2;
+        let near = near.filter(|near| !(starts_several && longer_verbs.contains(near)));
+        if near.is_none() && !longer_verbs.is_empty() {
+            let hint = format!(
+                "verbs that begin with `{}`: {}",
+                typed[..good_words].join(" "),
+                name_list(longer_verbs)
+            );
+            return unknown(named_words, span).only_hint(hint);
         }
+
+        // It can also be a line of a block or of a test, such as `timeout 5m`.
         if near.is_none()
             && let Some(line) = TEST_LINES.doc(typed[0])
         {
             return unknown(1, spans[0]).only_hint(format!("in a `test`, write for example `{line}`"));
         }
-
-        // It can also be a line of a block or of a test, such as `timeout 5m`.
         let lines = POLICIES.names().chain(TEST_LINES.names());
-        let problem = unknown(words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
+        let problem = unknown(named_words, span).or_did_you_mean(near.or_else(|| nearest(typed[0], lines)));
+
+        // Offer an automatic fix if only one verb is possible.
         if is_compared && let Some((verb, words)) = certain_verb(scope, typed) {
             return problem.fix(spans[0].to(spans[words - 1]), verb);
         }

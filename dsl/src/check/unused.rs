@@ -10,6 +10,7 @@ impl Checker<'_> {
     /// could be in a part that was not parsed.
     pub(super) fn unused(&mut self) {
         for param in &self.params {
+            // Module 0 is the root. A setting of another file is used if any file reads it.
             let used = if file_of(param) == 0 { &self.used_params } else { &self.read_params };
             if !used.contains(&param.id) && self.is_linted(file_of(param)) {
                 self.found.push(Problem::UnusedParam(&param.name).at(param.span));

@@ -135,6 +135,7 @@ impl<'t> Builder<'t> {
         text.split(',').map(|name| whole.of_part(text, name.trim())).collect()
     }
 
+    /// Builds an item at the top level of a file.
     fn item(&mut self, pair: Pair<'_, Rule>) -> Item {
         let span = self.span_of(&pair);
         let rule = pair.as_rule();
@@ -152,13 +153,15 @@ impl<'t> Builder<'t> {
             }
             Rule::at_item => {
                 let point = self.next_span(&mut inner);
-                let filter = (inner.len() > 1).then(|| self.expr(next(&mut inner)));
+                let has_filter = inner.len() > 1;
+                let filter = if has_filter { Some(self.expr(next(&mut inner))) } else { None };
                 Item::At(Box::new(At { point, filter, block: self.block(next(&mut inner)) }))
             }
             Rule::param_item => Item::Param(self.param(next(&mut inner))),
             Rule::stage_item => {
                 let name = self.next_span(&mut inner);
-                let after = (inner.len() > 1).then(|| self.stages(next(&mut inner)));
+                let has_after = inner.len() > 1;
+                let after = if has_after { Some(self.stages(next(&mut inner))) } else { None };
                 Item::Stage { name, after, block: self.block(next(&mut inner)) }
             }
             Rule::task_item | Rule::native_item => Item::Task(self.task(inner, span.start)),
@@ -223,6 +226,7 @@ impl<'t> Builder<'t> {
         Type { kind, optional: inner.next().is_some() }
     }
 
+    /// Builds a clause in the header of a task.
     fn clause(&mut self, pair: Pair<'_, Rule>) -> Clause {
         let span = self.span_of(&pair);
         let mut inner = pair.clone().into_inner();
@@ -237,6 +241,7 @@ impl<'t> Builder<'t> {
             Rule::claims => {
                 Clause::Claims(self.next_span(&mut inner), inner.map(|p| self.claim(p)).collect())
             }
+            // Only `undo` is left.
             _ => {
                 let what = next(&mut inner);
                 let undo = match what.as_rule() {
@@ -315,6 +320,7 @@ impl<'t> Builder<'t> {
         If { arms, other: inner.next().map(|other| self.block(other)) }
     }
 
+    /// Builds `each NAME in SET order by KEYS OPTIONS { }`.
     fn each(&mut self, pair: Pair<'_, Rule>) -> Each {
         let whole = self.span_of(&pair);
         let mut inner = pair.into_inner();
@@ -332,11 +338,13 @@ impl<'t> Builder<'t> {
                 options.push(self.named(pair));
                 continue;
             }
+            // This is `order by`. A key is a fact, or a step that is asked for the order.
             for key in pair.into_inner() {
                 if key.as_rule() == Rule::order_key {
                     let mut parts = key.into_inner();
                     let fact = self.next_span(&mut parts);
-                    order.push((fact, parts.next().is_some()));
+                    let has_last = parts.next().is_some();
+                    order.push((fact, has_last));
                 } else if key.as_rule() == Rule::asked {
                     asks = Some(Step { span: self.span_of(&key), ..self.step(key) });
                 }
@@ -377,8 +385,8 @@ impl<'t> Builder<'t> {
         // `words` is one pair, but usually two arguments.
         let mut args: Vec<Arg> = Vec::with_capacity(inner.len() + 1);
         let mut block = None;
-        let mut joined = false;
-        let mut facts = 0;
+        let mut is_after_comma = false;
+        let mut fact_count = 0;
 
         for pair in inner {
             let place = self.span_of(&pair);
@@ -392,15 +400,15 @@ impl<'t> Builder<'t> {
                     let word = |span| Arg::Plain(vec![Expr { kind: ExprKind::Word, span }]);
                     args.extend(text.split_terminator(' ').map(|part| word(place.of_part(text, part))));
                 }
-                Rule::join => joined = true,
+                Rule::join => is_after_comma = true,
                 Rule::named => {
                     let (name, values) = self.named(pair);
                     args.push(Arg::Named(name, values));
                 }
-                // A fact belongs to the value before it.
+                // A fact belongs to the value before it. The limit keeps the tree from getting too deep.
                 Rule::fact => {
-                    facts += 1;
-                    if facts <= MAX_PARTS
+                    fact_count += 1;
+                    if fact_count <= MAX_PARTS
                         && let Some(Arg::Plain(values)) = args.last_mut()
                         && let Some(of) = values.pop()
                     {
@@ -410,12 +418,13 @@ impl<'t> Builder<'t> {
                 _ => {
                     let value = self.atom(pair);
                     match args.last_mut() {
-                        Some(Arg::Plain(values)) if joined => values.push(value),
+                        Some(Arg::Plain(values)) if is_after_comma => values.push(value),
                         _ => args.push(Arg::Plain(vec![value])),
                     }
-                    joined = false;
+                    is_after_comma = false;
                 }
             }
+            // The span of a step ends before its block.
             span.end = place.end;
         }
         Step { args, block, span }
@@ -432,6 +441,7 @@ impl<'t> Builder<'t> {
         Expr { kind: ExprKind::Fact(Box::new(of), name), span }
     }
 
+    /// Builds an expression from its flat list of values and operators, by their precedence.
     fn expr(&mut self, pair: Pair<'_, Rule>) -> Expr {
         let place = self.span_of(&pair);
         let mut inner = pair.into_inner();
@@ -440,23 +450,23 @@ impl<'t> Builder<'t> {
         }
 
         // The limit counts the parts of the enclosing expressions too.
-        let around = self.parts;
-        if around + inner.len() > MAX_PARTS {
+        let outer_parts = self.parts;
+        if outer_parts + inner.len() > MAX_PARTS {
             return Expr { kind: ExprKind::Endless, span: place };
         }
         self.parts += inner.len();
 
-        // The closures cannot all borrow this builder.
-        let light = Builder::new(self.file, self.source, self.offset);
+        // Only one closure can borrow this builder. The others only compute spans, so a second one serves them.
+        let second_builder = Builder::new(self.file, self.source, self.offset);
         let expr = PRECEDENCE
             .map_primary(|pair| self.atom(pair))
             .map_prefix(|op, right: Expr| {
                 // The operator starts after the keyword `not`, which has three characters.
-                let op = light.span_of(&op);
+                let op = second_builder.span_of(&op);
                 let span = Span { start: op.start - 3, ..op.to(right.span) };
                 Expr { kind: ExprKind::Not(Box::new(right)), span }
             })
-            .map_postfix(|of, pair| light.fact(of, pair))
+            .map_postfix(|of, pair| second_builder.fact(of, pair))
             .map_infix(|left, op, right| {
                 let span = left.span.to(right.span);
                 let (left, right) = (Box::new(left), Box::new(right));
@@ -467,7 +477,7 @@ impl<'t> Builder<'t> {
                 Expr { kind, span }
             })
             .parse(inner);
-        self.parts = around;
+        self.parts = outer_parts;
         expr
     }
 
@@ -513,14 +523,16 @@ impl<'t> Builder<'t> {
     /// Resolves the escapes of a string and parses the expressions in `${ }`.
     fn text(&mut self, quoted: &str, span: Span) -> ExprKind {
         let body = &quoted[1..quoted.len() - 1];
-        let special = |from: usize| body.as_bytes()[from..].iter().position(|b| matches!(b, b'\\' | b'$'));
-        if special(0).is_none() {
+        let distance_to_special =
+            |from: usize| body.as_bytes()[from..].iter().position(|b| matches!(b, b'\\' | b'$'));
+        if distance_to_special(0).is_none() {
             return ExprKind::Text(body.to_string());
         }
 
+        // The offset of `body` in the parsed text.
         let base = span.start as usize + 1 - self.offset;
-        // Where the last template ends. This is searched once, and not for each `${{`.
-        let last_end = LazyCell::new(|| body.rfind("}}"));
+        // A template is `${{ name }}`, as in CI systems, and is an error. The last `}}` is searched once, and not for each `${{`.
+        let last_template_end = LazyCell::new(|| body.rfind("}}"));
 
         // `text` collects the plain text since `text_start`. Each `${ }` moves it to `parts`.
         let mut parts = Vec::new();
@@ -534,7 +546,7 @@ impl<'t> Builder<'t> {
                 text.extend(self.unescape(escaped, base + i));
                 i += 1 + escaped.len_utf8();
             } else if body[i..].starts_with("${{")
-                && *last_end > Some(i)
+                && *last_template_end > Some(i)
                 && let Some((name, width)) = template(&body[i..])
             {
                 self.report_template(name, self.span(base + i, base + i + width));
@@ -553,7 +565,7 @@ impl<'t> Builder<'t> {
                 text_start = i;
             } else {
                 // Copy all up to the next special character at once.
-                let end = special(i + width).map_or(body.len(), |length| i + width + length);
+                let end = distance_to_special(i + width).map_or(body.len(), |length| i + width + length);
                 text.push_str(&body[i..end]);
                 i = end;
             }
@@ -592,6 +604,7 @@ impl<'t> Builder<'t> {
 
     /// Parses a `${ }` of a string, which can lack its `}`. Returns its expression, or reports the error.
     fn interpolation(&mut self, written: &str, place: Span) -> Option<Expr> {
+        // `closed` is the text between the braces, if the `}` is there. A single name needs no parser.
         let closed = written[2..].strip_suffix('}');
         if closed.is_some_and(is_variable) {
             let span = Span { start: place.start + 2, end: place.end - 1, ..place };
@@ -599,6 +612,7 @@ impl<'t> Builder<'t> {
         }
 
         let inner = closed.unwrap_or(&written[2..]);
+        // Too many nested brackets would overflow the stack of the parser.
         if part_starts(self.file, inner).is_err() {
             self.found.push(Problem::TooDeep.at(place));
             return None;
@@ -613,15 +627,17 @@ impl<'t> Builder<'t> {
         let start = place.start as usize + 2;
         let foreign = match (closed, Grammar::parse(Rule::single_expr, inner)) {
             (Some(_), Ok(mut pairs)) => {
-                let offset = std::mem::replace(&mut self.offset, start);
+                // The positions of the pairs count from the start of `inner`.
+                let outer_offset = std::mem::replace(&mut self.offset, start);
                 let expr = self.expr(next(&mut next(&mut pairs).into_inner()));
-                self.offset = offset;
+                self.offset = outer_offset;
                 return Some(expr);
             }
             (Some(_), Err(error)) => in_interpolation(inner, syntax_error::position(&error)),
             (None, _) => None,
         };
 
+        // The syntax of another language has a better message.
         self.found.push(match foreign {
             Some(foreign) => foreign.diagnostic(Span { start: start as u32, ..place }),
             None => Problem::InvalidInterpolation(written).at(place),

@@ -24,6 +24,7 @@ pub(super) fn describe_rules(rules: &[Rule]) -> String {
     if names.is_empty() { OTHER.to_string() } else { alternatives(&Vec::from_iter(names)) }
 }
 
+/// Returns the words with which a syntax error names a rule that was expected.
 fn name(rule: Rule) -> &'static str {
     match rule {
         Rule::word | Rule::task_name => "a name",

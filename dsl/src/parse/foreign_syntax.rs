@@ -148,6 +148,7 @@ impl<'t> Place<'t> {
         is_yaml.then(|| self.report("this is YAML", instead, line.trim_end().len()))
     }
 
+    /// Recognizes a string that is not closed, that stands at a wrong place, or that has single quotes.
     fn quotes(&self) -> Option<ForeignSyntax> {
         let Self { rest, at, .. } = *self;
         if rest.starts_with('"') && first(rest, None).0 == Kind::OpenText {
@@ -279,8 +280,8 @@ impl<'t> Place<'t> {
         let Some(sign) = sign else {
             return self.space_after_equals();
         };
-        let start = self.after_blanks(at + sign.len());
-        let value = value_at(&self.text[start..]);
+        let value_start = self.after_blanks(at + sign.len());
+        let value = value_at(&self.text[value_start..]);
 
         // Records, conditions and parameters have their own signs.
         if sign != ":" && in_record(before) {
@@ -292,6 +293,7 @@ impl<'t> Place<'t> {
         if sign == "=" && is_condition {
             return Some(self.report("`=` is not a comparison", "write `==`", 1).fix("=="));
         }
+        // A sign without a word before it passes no value, and `==` is correct in a condition.
         if last.is_empty() || (sign == "==" && is_condition) {
             return None;
         }
@@ -303,10 +305,10 @@ impl<'t> Place<'t> {
             return Some(self.report("a parameter needs a type", instead, sign.len()));
         }
 
-        // What remains is an argument of a step.
-        let named = before[..before.len() - last.len()].trim_end();
-        if sign == "=" && named.ends_with(',') && named.contains('=') {
-            let comma = named.len() - 1;
+        // What remains is an argument of a step. In `a=1, b=2`, the mistake is the comma.
+        let earlier = before[..before.len() - last.len()].trim_end();
+        if sign == "=" && earlier.ends_with(',') && earlier.contains('=') {
+            let comma = earlier.len() - 1;
             let instead = format!("write a space: `... {last}=...`");
             let what = "arguments are not separated by commas";
             let found = ForeignSyntax::new(what, instead, comma..comma + 1);
@@ -316,7 +318,7 @@ impl<'t> Place<'t> {
         // If there is no text before the word, the word is the verb.
         let is_verb = before.trim_start() == last;
         if sign == ":" {
-            return self.colon_before_value(is_verb, start);
+            return self.colon_before_value(is_verb, value_start);
         }
         let found = self.wrong_sign(sign);
         // The verb itself cannot have a value.
@@ -409,8 +411,9 @@ impl<'t> Place<'t> {
         let word = first_word(self.rest);
         let end = self.at + word.len();
         let remove = |found: ForeignSyntax| Some(found.fix_at(self.at..self.after_blanks(end), ""));
-        let is_count = !self.last.is_empty() && self.last.bytes().all(|b| b.is_ascii_digit());
+        let follows_number = !self.last.is_empty() && self.last.bytes().all(|b| b.is_ascii_digit());
 
+        // The word at which parsing failed, and the first word of the line.
         match (word, first_word(self.text)) {
             ("then", "if") => remove(self.report("an `if` has no `then`", "write `if CONDITION { ... }`", 4)),
             ("do", "each") => {
@@ -424,10 +427,10 @@ impl<'t> Place<'t> {
                 let found = self.report(what, format!("write `{next}` on the next line"), next.len());
                 Some(found.fix_at(self.before.len()..self.at, "\n"))
             }
-            ("times", "retry") if is_count => {
+            ("times", "retry") if follows_number => {
                 remove(self.report("`retry` needs only a number", format!("write `retry {}`", self.last), 5))
             }
-            _ if is_count => self.unit_after_count(word),
+            _ if follows_number => self.unit_after_count(word),
             _ => None,
         }
     }

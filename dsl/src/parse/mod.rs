@@ -59,11 +59,12 @@ pub(crate) fn syntax_errors(file: FileId, text: &str) -> Vec<Diagnostic> {
 
 /// Parses the parts of a file at the same time. `keep` returns the necessary results of a part.
 fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagnostic>)) -> T) -> Vec<T> {
-    let (starts, quotes) = match part_starts(file, text) {
+    // Split the text between its items.
+    let (starts, quotes_to_hide) = match part_starts(file, text) {
         Ok(found) => found,
         Err(problem) => return vec![keep((ast::File::default(), vec![problem]))],
     };
-    let input = hide(text, &quotes);
+    let input = hide(text, &quotes_to_hide);
     let ends = starts.iter().skip(1).copied().chain([text.len()]);
     let parts: Vec<Range<usize>> = starts.iter().copied().zip(ends).map(|(start, end)| start..end).collect();
 
@@ -75,6 +76,7 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
         return parse(&parts);
     }
 
+    // Each thread gets a share of consecutive parts, so the results keep their order.
     let threads = thread::available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         let mut shares = parts.chunks(parts.len().div_ceil(threads));
@@ -89,9 +91,9 @@ fn parse_parts<T: Send>(file: FileId, text: &str, keep: fn((ast::File, Vec<Diagn
     })
 }
 
-/// Returns the places where the parts of a text start, and the quotes to hide from the parser. Returns an error if the
-/// text is rejected before it is parsed. pest does not limit its recursion, so this must accept each text that pest
-/// parses, or a longer text that contains it.
+/// Returns the places where the parts of a text start, and the quotes to hide from the parser. Fails if the text is too large,
+/// binary or nested too deeply. pest does not limit its recursion, so each text that it parses must pass this check first,
+/// alone or as a part of a longer text.
 fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Diagnostic> {
     if text.len() > LIMIT {
         return Err(Problem::TooLarge { bytes: text.len() as u64, limit: LIMIT as u64 }.of_file());
@@ -102,24 +104,25 @@ fn part_starts(file: FileId, text: &str) -> Result<(Vec<usize>, Vec<usize>), Dia
 
     // A `)` does not close a block, so braces are counted separately.
     let mut braces = 0usize;
-    let mut others = 0usize;
+    let mut other_brackets = 0usize;
     let mut starts = vec![0];
     let mut quotes = Vec::new();
     for (at, mark) in Marks::new(text) {
         match mark {
-            b'(' | b'[' | b'{' if braces + others == MAX_DEPTH => {
+            b'(' | b'[' | b'{' if braces + other_brackets == MAX_DEPTH => {
                 return Err(Problem::TooDeep.at(Span { file, start: at as u32, end: at as u32 + 1 }));
             }
             b'{' => braces += 1,
-            b'(' | b'[' => others += 1,
+            b'(' | b'[' => other_brackets += 1,
             b'"' => quotes.push(at),
+            // A closing bracket.
             _ => {
-                let open = if mark == b'}' { &mut braces } else { &mut others };
+                let open = if mark == b'}' { &mut braces } else { &mut other_brackets };
                 *open = open.saturating_sub(1);
 
                 // A part can end only between two items.
                 let part_size = at - starts[starts.len() - 1];
-                if braces + others == 0 && part_size > PART_SIZE {
+                if braces + other_brackets == 0 && part_size > PART_SIZE {
                     starts.extend(next_item(text, at + 1));
                 }
             }

@@ -17,6 +17,7 @@ impl Builder<'_> {
         test
     }
 
+    /// Adds a line to a test. A line that is not special to tests is one of its steps.
     fn test_line(&mut self, Test { lines, block, .. }: &mut Test, pair: Pair<'_, Rule>) {
         let at = self.span_of(&pair);
         let mut inner = pair.clone().into_inner();

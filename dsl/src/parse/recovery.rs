@@ -1,6 +1,7 @@
 //! Parses the blocks of broken statements and items, so that the errors in them are reported too.
 
 use pest::Parser;
+use pest::iterators::Pair;
 
 use super::ast_builder::Builder;
 use super::foreign_syntax::outside;
@@ -31,7 +32,8 @@ impl<'t> Builder<'t> {
         self.blocks(text, at).into_iter().map(|(head, block)| Item::Broken { head, block }).collect()
     }
 
-    /// Returns each block with the text before it.
+    /// Parses the blocks in a broken text, which begins at the offset `at` of the parsed text. Returns each block with the span of
+    /// the text before it.
     fn blocks(&mut self, text: &'t str, at: usize) -> Vec<(Span, Block)> {
         let mut blocks = Vec::new();
         let mut marks = Marks::new(text);
@@ -46,34 +48,49 @@ impl<'t> Builder<'t> {
                 break;
             };
 
-            // Without the text after the block, because the parser would search it for the end of a string.
+            // Parse the block without the text after it, which the parser would search for the end of a string.
             let written = &text[open..closing(&mut marks, open).unwrap_or(text.len())];
             let input = parser_input(written);
             let parsed = Grammar::parse(Rule::block, &input);
             let Some(pair) = parsed.ok().and_then(|mut pairs| pairs.next()) else { break };
+
             let head = self.span(at + start, at + open);
             let end = open + pair.as_str().len();
-
-            // Build the block as if it were the whole source.
-            let outer_source = self.source;
-            let offset = self.offset;
-            let missing = self.missing;
-            let known = self.found.len();
-            self.source = written;
-            self.offset = offset + at + open;
-            blocks.push((head, self.block(pair)));
-            self.source = outer_source;
-            self.offset = offset;
-
-            if !text[..end].ends_with('}') {
-                // The enclosing blocks miss the same `}` and report it.
-                let inner = self.found.split_off(known).into_iter().filter(|found| found.code != code::K0102);
-                self.found.extend(inner);
-                self.missing = missing;
-            }
+            let is_closed = text[..end].ends_with('}');
+            blocks.push((head, self.separate_block(pair, written, at + open, is_closed)));
             start = end;
         }
         blocks
+    }
+
+    /// Builds a block that was parsed separately from `written`, which begins at the offset `at` of the parsed text.
+    fn separate_block(
+        &mut self,
+        pair: Pair<'_, Rule>,
+        written: &'t str,
+        at: usize,
+        is_closed: bool,
+    ) -> Block {
+        let missing_before = self.missing;
+        let errors_before = self.found.len();
+
+        // The positions of the pairs count from the start of `written`.
+        let outer_source = self.source;
+        let outer_offset = self.offset;
+        self.source = written;
+        self.offset = outer_offset + at;
+        let block = self.block(pair);
+        self.source = outer_source;
+        self.offset = outer_offset;
+
+        // Forget the error for a missing `}`. The enclosing blocks miss the same one, and report it.
+        if !is_closed {
+            let others =
+                self.found.split_off(errors_before).into_iter().filter(|found| found.code != code::K0102);
+            self.found.extend(others);
+            self.missing = missing_before;
+        }
+        block
     }
 }
 

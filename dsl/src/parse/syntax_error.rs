@@ -67,9 +67,11 @@ pub(super) fn item(text: &str, span: Span) -> Diagnostic {
         let replacement = if is_certain { Some(item.as_str()) } else { None };
         return problem.did_you_mean(&item).replace(replacement);
     }
+    // Compare the word with the keywords by its spelling, and with those of other languages by its meaning.
     match (nearest(word, ITEMS), synonyms::ITEMS.translate(word)) {
         (None, Some("use")) => problem.did_you_mean("use").replace(Some("use")),
         (None, Some(item)) => problem.did_you_mean(item),
+        // A word before a colon is probably a key of YAML, and not a mistyped keyword.
         _ if line[word.len()..].starts_with(':') => problem,
         (None, None) if is_stmt(text) => Problem::StepAtTopLevel(word).at(span.range(0..word.len())),
         (Some(_) | None, _) => problem.suggest(word, ITEMS),
@@ -164,6 +166,7 @@ pub(super) fn position(error: &Error<Rule>) -> usize {
     at
 }
 
+/// Parses a broken text again with the rule that it should match, and reports where and why this fails.
 fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     let (at, expected) = match Grammar::parse(rule, &parser_input(text)) {
         Ok(pairs) => {
@@ -189,9 +192,9 @@ fn explain(rule: Rule, text: &str, span: Span) -> Diagnostic {
     }
 
     // At the end of a line, report the position after the last token.
-    let blank = is_line_end(text, at);
-    let start = if blank { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
-    let end = if blank { start } else { token(text, at) };
+    let is_at_line_end = is_line_end(text, at);
+    let start = if is_at_line_end { text[..at].trim_end_matches([' ', '\t']).len() } else { at };
+    let end = if is_at_line_end { start } else { token(text, at) };
     let problem = Problem::expected(describe_rules(&expected), found(text, at));
     let problem = problem.at(span.range(start..end));
     if follows_inner_quote(text, at) {
