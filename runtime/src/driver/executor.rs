@@ -227,6 +227,7 @@ impl Executor {
                 Box::pin(self.follow_work(step, attempt, calls, handle))
             }
             Operation::DrainAgain { step, attempt, drain } => Box::pin(async move {
+                // Unlike an undo, a step cannot continue while the API does not confirm the drain, so `is_drained` is false.
                 let drained =
                     async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
                 self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
@@ -243,13 +244,14 @@ impl Executor {
                 awaits_server,
             } => {
                 Box::pin(async move {
-                    // A node that has left the cluster has nothing to undo.
+                    // An unhealthy node stays cordoned, unless it has left the cluster: then there is nothing to undo.
                     if let Err(failure) = self.await_health(step, attempt, health).await
                         && !self.is_missing(self.plan.step(step).node.as_deref()).await
                     {
                         return self.send(Input::StaysCordoned(step, attempt, failure));
                     }
 
+                    // Wait for work that still runs, undo the step, and wait until the cluster has recovered.
                     let undone = async {
                         self.await_unfinished(step, attempt, unfinished).await?;
                         self.undo(step, attempt, calls, &before, drain, is_drained).await?;
@@ -453,34 +455,38 @@ impl Executor {
         }
     }
 
-    /// Removes what a step and the steps of its undo left on their nodes, within a time limit.
-    async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo: u32, calls: Calls) {
+    /// Removes what a step and the steps of its undo left on their nodes, within a time limit. `attempt` and `undo_attempt` are the
+    /// last attempts of each, or 0 if it left nothing.
+    async fn clean(self: Arc<Self>, step: StepId, attempt: u32, undo_attempt: u32, calls: Calls) {
         let Ok(calls) = calls else { return };
 
+        // Only `long` steps leave something. The first call is that of the step, and the others are those of its undo.
+        let long = true;
         let what = self.plan.step(step);
         let mut calls = calls.into_iter();
-        let mut left = Vec::new();
+        let mut to_clean = Vec::new();
         let own = calls.next().unwrap_or_default();
         if attempt > 0 {
-            left.push((&what.action, self.context(own, attempt, what.node.as_deref(), true)));
+            to_clean.push((&what.action, self.context(own, attempt, what.node.as_deref(), long)));
         }
-        if undo > 0 {
+        if undo_attempt > 0 {
             for (step, call) in what.undo.steps().iter().zip(calls) {
                 if step.long {
-                    left.push((&step.action, self.context(call, undo, step.node.as_deref(), true)));
+                    let cx = self.context(call, undo_attempt, step.node.as_deref(), long);
+                    to_clean.push((&step.action, cx));
                 }
             }
         }
 
-        let all = async {
-            for (name, cx) in left {
+        let clean_all = async {
+            for (name, cx) in to_clean {
                 // Scripts leave nothing. If this version of kup lacks a verb, it has not started it either.
                 if let Some(action) = self.actions.get(name) {
                     action.clean(&cx).await;
                 }
             }
         };
-        within(&*self.session.ports.clock, CLEANUP_TIMEOUT, all).await;
+        within(&*self.session.ports.clock, CLEANUP_TIMEOUT, clean_all).await;
     }
 
     pub(super) fn step(&self, id: StepId, attempt: u32, calls: Vec<Call>) -> Result<Job, Failure> {
@@ -516,6 +522,7 @@ impl Executor {
         })
     }
 
+    /// Returns the input of an action. It has no timeout and expects no result, unless the caller changes this.
     fn context(&self, call: Call, attempt: u32, node: Option<&str>, long: bool) -> Context {
         let Call {
             key,
@@ -596,7 +603,7 @@ impl Executor {
         }
     }
 
-    /// Polls the work until it ends, or until its node has left the cluster.
+    /// Polls the work until it ends, or until its node has left the cluster. `waiting` receives each new reason for the wait.
     pub(super) async fn follow(
         &self,
         job: &Job,
@@ -605,44 +612,46 @@ impl Executor {
     ) -> Result<Returned, Failure> {
         let Job { action, cx } = job;
         let clock = &cx.ports.clock;
-        let mut last = Reason::default();
+        let mut last_reason = Reason::default();
         let start = clock.now();
         let mut was_blocked = false;
-        let mut lasting = LastingProblem::default();
+        let mut lasting_problem = LastingProblem::default();
 
         loop {
             match guarded(action.poll(cx, &handle)).await? {
                 Progress::Done(value) => return Ok(value.into()),
                 Progress::Noted(note) => return Ok(note.into()),
-                Progress::Pending { handle: next, reason, again } => {
-                    // The wait for applications ends by itself, with a finding that a user can accept.
+                Progress::Pending { handle: next_handle, reason, again } => {
+                    // A problem that lasts ends the wait early. The wait for applications ends by itself, with a finding that a user
+                    // can accept.
                     if reason.awaited != Some(Awaited::Applications) {
-                        lasting.note(&reason, clock.now())?;
+                        lasting_problem.note(&reason, clock.now())?;
                     }
-                    if reason != last {
+                    if reason != last_reason {
                         waiting(reason.clone(), again);
-                        last = reason;
+                        last_reason = reason;
                     }
 
                     if let Some(node) = &cx.node {
                         // The scheduler also needs to know when a drain is no longer blocked.
-                        let by = action.blocked_by(&next);
+                        let by = action.blocked_by(&next_handle);
                         let is_blocked = !by.is_empty();
                         if is_blocked || was_blocked {
                             self.send(Input::DrainBlocked { node: node.name.clone(), by });
                         }
                         was_blocked = is_blocked;
 
-                        // Some verbs only ask the API, so they do not notice that the host is lost.
-                        let is_late = clock.now().saturating_sub(start) >= cx.timeout / 10 * 9;
-                        if (is_late || last.awaited == Some(Awaited::Host))
+                        // Look for the node if its host does not answer. Some verbs only ask the API and do not notice this, so also
+                        // look shortly before the timeout.
+                        let is_near_timeout = clock.now().saturating_sub(start) >= cx.timeout / 10 * 9;
+                        if (is_near_timeout || last_reason.awaited == Some(Awaited::Host))
                             && Box::pin(self.has_left(Some(&node.name))).await
                         {
                             return Err(Failure::transient(format!("{} has left the cluster", node.name)));
                         }
                     }
 
-                    handle = next;
+                    handle = next_handle;
                     clock.sleep(again).await;
                 }
             }

@@ -25,12 +25,13 @@ pub(super) fn reporting_scripts(plan: &Plan) -> Vec<String> {
 }
 
 impl Executor {
-    /// Runs a hook to its end.
+    /// Runs the steps of a hook in their order. `reason` is that of its event, and `output` that of the step that has triggered it.
     pub(super) async fn hook(&self, fired: Fired, reason: &str, output: &str) -> HookEnd {
         let hook = &self.plan.hooks[fired.hook as usize];
         let step = fired.step.map(|id| self.plan.step(id));
-        let of_lane = if hook.on == HookSubject::Node { self.plan.node_of(fired.scope) } else { None };
-        let node = of_lane.or_else(|| step?.node.as_deref());
+        // A hook about a node gets the node of its lane. Any other gets that of its step, if there is one.
+        let lane_node = if hook.on == HookSubject::Node { self.plan.node_of(fired.scope) } else { None };
+        let node = lane_node.or_else(|| step?.node.as_deref());
         let context = ScriptContext {
             scope: Some(fired.scope),
             step: fired.step,
@@ -41,8 +42,9 @@ impl Executor {
             output,
         };
 
+        // The arguments of the steps can contain these variables, which the plan could not know.
         let step_text = crate::address::mask_logins(step.map_or("", |step| step.text.as_str()));
-        let known = [
+        let variables = [
             ("node", node.unwrap_or("-")),
             ("reason", reason),
             ("stage", stage(&self.plan, fired.scope).unwrap_or_default()),
@@ -52,7 +54,7 @@ impl Executor {
         let mut messages = Vec::new();
         let mut failures = Vec::new();
         for (i, step) in hook.steps.iter().enumerate() {
-            let args = match self.fill_arguments(step, &known) {
+            let args = match self.fill_arguments(step, &variables) {
                 Ok(args) => Arc::new(args),
                 Err(why) => {
                     let text = format!("cannot build the arguments of `{}`: {why}", step.text);

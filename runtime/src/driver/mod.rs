@@ -146,6 +146,7 @@ struct Driver<'a> {
 }
 
 impl<'a> Driver<'a> {
+    /// Prepares a run: tells the scheduler what this process can do, and starts the watch of the applications.
     fn new(
         run: Run<'a>,
         inputs: mpsc::Receiver<Input>,
@@ -156,7 +157,8 @@ impl<'a> Driver<'a> {
         let time = RunTime { before: Duration::from_millis(journal.last_at()), start: clock.now(), clock };
 
         scheduler.set_inventory(&session.inventory);
-        if actions.node_presence.is_some() && session.ports.kube.is_some() {
+        let can_read_cluster = actions.node_presence.is_some() && session.ports.kube.is_some();
+        if can_read_cluster {
             scheduler.enforce_laws(&session.inventory);
         }
         scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
@@ -165,10 +167,13 @@ impl<'a> Driver<'a> {
         let (sender, results) = mpsc::unbounded_channel();
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
-        // In a large cluster, few of the next nodes share a small workload.
+        // The driver chooses the next node by its applications. That gains little in a large cluster, where few of the next
+        // nodes share a small workload.
         if executor.applications.is_some() && !is_large {
             scheduler.let_driver_choose_nodes();
         }
+
+        // The verbs ignore the nodes that a user has left out of the run.
         let executor = Arc::new(match scheduler.state().excluded_nodes.as_slice() {
             [] => executor,
             excluded => executor.without(excluded),
@@ -208,8 +213,11 @@ impl<'a> Driver<'a> {
         Ok(true)
     }
 
+    /// Takes all events from the scheduler. When the run ends or resumes, it also turns to the cluster, and adds events about it.
+    /// That can take a while, so the earlier events are written and shown first.
     async fn collect_events(&mut self) -> Result<(), JournalError> {
         while let Some(event) = self.scheduler.poll_event() {
+            // Before the run ends, name the nodes that have joined since the plan was made, because it no longer includes them.
             let ends = matches!(event, Event::RunFinished { outcome: Outcome::Done | Outcome::Paused });
             if ends && self.scheduler.is_past_its_nodes() {
                 self.record()?;
@@ -220,6 +228,7 @@ impl<'a> Driver<'a> {
                 }
             }
 
+            // Any failure can hide a server that is down, so name such servers before the run stops.
             let stops = matches!(event, Event::RunFinished { outcome: Outcome::Paused | Outcome::Failed });
             if stops && self.scheduler.is_stopped_by_a_problem() {
                 self.record()?;
@@ -229,6 +238,7 @@ impl<'a> Driver<'a> {
                 }
             }
 
+            // After a resume, cordon the broken nodes that the run leaves out. Otherwise each drain would send them more pods.
             let is_resumed = matches!(event, Event::RunResumed { .. });
             self.events.push((self.now, event));
             if is_resumed && !self.executor.session.inventory.excluded.is_empty() {
@@ -307,11 +317,12 @@ impl<'a> Driver<'a> {
 
     /// Waits until something happens, and returns its input if it has one. After a full round, it does not wait.
     async fn next_input(&mut self, is_full: bool) -> Result<Option<Input>, RunError> {
-        // The request had no effect, for example because the run is already over.
+        // A user has sent a request, but it had no effect, for example because the run is already over.
         if self.has_input && !self.scheduler.is_active() && self.inputs.is_empty() {
             return Err(RunError::Idle);
         }
 
+        // Without a user, a timer or a task, nothing could end the wait.
         let timeout = self.timeout();
         let awaits_task = !self.tasks.set.is_empty() || !self.results.is_empty();
         if !is_full && !self.inputs_open && timeout.is_none() && !awaits_task {

@@ -37,25 +37,27 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
     let secrets = &session.secrets;
     let clock = &*session.ports.clock;
     secrets.reveal_for_plan(plan).await;
+    // The probes return their answers directly, so nothing receives from this channel.
     let results = mpsc::unbounded_channel().0;
     let executor = Executor::new(plan.clone(), actions.clone(), session.for_probes(), results);
 
-    let overall = Semaphore::new(MAX_PROBES);
+    // Limit the probes that run at the same time, in all and on each node.
+    let overall_permits = Semaphore::new(MAX_PROBES);
     let asked: Vec<StepId> = plan.ids().filter(|id| can_be_asked(plan.step(*id))).collect();
-    let mut nodes: HashMap<&str, Semaphore> = HashMap::new();
+    let mut node_permits: HashMap<&str, Semaphore> = HashMap::new();
     for node in asked.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
-        nodes.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
+        node_permits.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
     }
 
     let ask = async |id: StepId| {
         let step = plan.step(id);
         // Acquire the permit of the node first. Otherwise, probes that wait for a busy node would block the
         // probes of other nodes. The semaphores are never closed, so `acquire` always succeeds.
-        let _node = match step.node.as_deref().and_then(|name| nodes.get(name)) {
-            Some(places) => places.acquire().await.ok(),
+        let _node_permit = match step.node.as_deref().and_then(|name| node_permits.get(name)) {
+            Some(permits) => permits.acquire().await.ok(),
             None => None,
         };
-        let _place = overall.acquire().await.ok();
+        let _overall_permit = overall_permits.acquire().await.ok();
 
         let answer = within(clock, step.timeout, probe_with_retries(&executor, id)).await;
         let answer =

@@ -38,28 +38,31 @@ pub async fn rebuild(
     events: &[(u64, Event)],
 ) -> Vec<(StepId, Failure)> {
     let clock = session.ports.clock.clone();
-    // The states in the journal need them. A missing one is reported by the step that uses it.
+    // The states in the journal need the secrets. A missing one is reported by the step that uses it.
     let _ = session.secrets.reveal_all(scheduler.plan()).await;
     let (mut executor, mut _watch) = start_executor(&scheduler, &actions, &session);
 
-    let at_once = failed_at_once(events);
-    let mut start = clock.now();
+    let not_to_repeat = failed_at_once(events);
+    let mut run_start = clock.now();
     let mut under_way = UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new() };
     let mut failed = Vec::new();
 
     for (at, event) in events {
+        // A resume means that the earlier process has ended. The time of the run continues from its last event.
         if let Event::RunResumed { .. } = event {
             under_way.end_process().await;
-            start = clock.now().saturating_sub(Duration::from_millis(under_way.at));
+            run_start = clock.now().saturating_sub(Duration::from_millis(under_way.at));
             // A new process knows about the applications only what the journal has.
             (executor, _watch) = start_executor(&scheduler, &actions, &session);
         }
 
-        let rest = (start + Duration::from_millis(*at)).saturating_sub(clock.now());
+        // Wait until the time of the event.
+        let rest = (run_start + Duration::from_millis(*at)).saturating_sub(clock.now());
         if !rest.is_zero() {
             clock.sleep(rest).await;
         }
 
+        // End the work that the event ends, and bring the scheduler and the applications up to date.
         under_way.at = *at;
         failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
@@ -79,12 +82,14 @@ pub async fn rebuild(
             executor = Arc::new(executor.without(&scheduler.state().excluded_nodes));
         }
         if let Event::NodeCordoned { node, .. } = event {
-            executor.cordon_if_broken(node, true).await;
+            let was_in_run = true;
+            executor.cordon_if_broken(node, was_in_run).await;
         }
 
+        // Start the work that followed the event in the original run.
         let operations = match event {
             Event::RunResumed { .. } => followed_work(&scheduler),
-            event => Vec::from_iter(operation_of(event, &scheduler, &at_once)),
+            event => Vec::from_iter(operation_of(event, &scheduler, &not_to_repeat)),
         };
         for operation in operations {
             let calls = executor.calls(&scheduler, &operation);
@@ -121,9 +126,9 @@ async fn end_work(
 ) -> Option<(StepId, Failure)> {
     match event {
         Event::StepDone { step, .. } | Event::UndoDone { step } => {
-            let ended = under_way.end(*step, executor.plan.step(*step).timeout).await;
+            let new_failure = under_way.end(*step, executor.plan.step(*step).timeout).await;
             // A check succeeds if a user has accepted all its findings.
-            let judged = ended.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
+            let judged = new_failure.map(|failure| failure.without(|finding| scheduler.acceptance(finding)));
             // If the node has left the cluster, there was nothing to undo in the original run either.
             if let Some(Err(failure)) = judged
                 && !executor.is_gone(*step).await
@@ -139,6 +144,7 @@ async fn end_work(
             let slack = if failure.message.starts_with("timed out after") { 0 } else { SLACK };
             under_way.stop(*step, slack).await;
         }
+        // The earlier work of the step is over. A change gets the time that it had, and other work only a moment.
         Event::WorkFound { step, .. } => match under_way.kind(*step) {
             Some(Kind::Change) => under_way.stop(*step, SLACK).await,
             Some(Kind::Probe | Kind::Cleanup) | None => drop(under_way.end(*step, MOMENT).await),

@@ -58,6 +58,7 @@ impl Script {
         Ok(verdict.map(|text| masked(&text)))
     }
 
+    /// Runs the script, and answers its requests until it has a verdict. Only a real run has an HTTP client.
     async fn run(&self, ports: &Ports) -> Result<Verdict, String> {
         // A script cannot wait. It ends with a request, and then runs again with all the answers so far.
         let mut answers: Vec<Answer> = Vec::new();
@@ -74,6 +75,7 @@ impl Script {
 
             match result.map_err(|_| "a bug in kup".to_string())? {
                 ScriptResult::Decided { verdict, said } => {
+                    // The text of the verdict begins with the messages that the script has printed.
                     return Ok(verdict.map(|last| {
                         let texts = said.into_iter().chain([last]).filter(|text| !text.is_empty());
                         texts.collect::<Vec<_>>().join("; ")
@@ -107,9 +109,10 @@ impl Script {
         headers: &[(String, String)],
         body: &str,
     ) -> Result<Answer, String> {
+        // The script knows only placeholders. Read the secrets that the request contains, and put them in.
         let texts = headers.iter().map(|(_, value)| value.as_str()).chain([url, body]);
-        let known = self.reveal(texts.collect()).await?;
-        let fill = |text: &str| self.placeholders.fill(text, |secret| known[secret].clone());
+        let revealed = self.reveal(texts.collect()).await?;
+        let fill = |text: &str| self.placeholders.fill(text, |secret| revealed[secret].clone());
 
         let address = fill(url);
         allowed(&address, &self.hosts, self.has_secret(url))?;
@@ -177,15 +180,19 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
         return Vec::new();
     }
 
+    // Each step of the plan and of its hooks: its verb, its arguments, and its text for the user.
     let of_hooks = plan.hooks.iter().flat_map(|hook| hook.steps.iter().map(move |step| (&hook.text, step)));
     let of_hooks = of_hooks.map(|(on, step)| (&step.action, &step.args, format!("on {on}: {}", step.text)));
     let of_steps = plan.steps.iter().map(|step| (&step.action, &step.args, step.text.clone()));
 
     let mut found = Vec::new();
     for (action, args, text) in of_hooks.chain(of_steps) {
-        if !plan.scripts.get(action).is_some_and(|script| script.as_str().contains("http_")) {
+        let sends_requests = plan.scripts.get(action).is_some_and(|script| script.as_str().contains("http_"));
+        if !sends_requests {
             continue;
         }
+
+        // Any text or secret among the arguments can be an address.
         for value in args.values() {
             let address = match value {
                 Value::Secret(Secret::Command(_)) => continue,
@@ -196,7 +203,8 @@ pub async fn unsendable(plan: &Plan, secrets: &Secrets) -> Vec<(String, String)>
             let why = match address {
                 Err(why) => why,
                 Ok(address) if address.starts_with("http://") || address.starts_with("https://") => {
-                    let Err(why) = allowed(&address, &plan.hosts, matches!(value, Value::Secret(_))) else {
+                    let is_secret = matches!(value, Value::Secret(_));
+                    let Err(why) = allowed(&address, &plan.hosts, is_secret) else {
                         continue;
                     };
                     why

@@ -22,7 +22,7 @@ const REPORT_INTERVAL: u64 = 10_000;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Executor {
-    /// Judges a node before the undo of its drain. Fails if it must stay cordoned.
+    /// Judges a node before the undo of its drain. Fails if it must stay cordoned. Without `health`, there is nothing to judge.
     pub(in crate::driver) async fn await_health(
         &self,
         drain: StepId,
@@ -34,7 +34,8 @@ impl Executor {
             None => return Ok(()),
             Some(Health::Wait(wait)) => wait,
             Some(Health::Unknown(cause)) => {
-                // Another run would not know this. If the API does not answer, the failure below still keeps the cordon.
+                // No wait can show this problem, so note it on the node for other runs. If the API does not answer, the failure
+                // below still keeps the cordon.
                 if let Some(quarantine) = &self.actions.quarantine {
                     quarantine.note_broken(&self.session, node, "pods did not run there").await.ok();
                 }
@@ -51,9 +52,9 @@ impl Executor {
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
-        let last = Mutex::new(Reason::default());
-        let last = || last.lock().unwrap_or_else(PoisonError::into_inner);
-        let on_wait = |reason, _| *last() = reason;
+        let shared_reason = Mutex::new(Reason::default());
+        let last_reason = || shared_reason.lock().unwrap_or_else(PoisonError::into_inner);
+        let on_wait = |reason, _| *last_reason() = reason;
         let mut work = pin!(self.run_to_end(&job, &on_wait));
         let mut result = None;
         for _ in 0..HEALTH_TIMEOUT / REPORT_INTERVAL {
@@ -61,16 +62,18 @@ impl Executor {
             if result.is_some() {
                 break;
             }
-            self.send(Input::Waiting(drain, attempt, last().clone()));
+            self.send(Input::Waiting(drain, attempt, last_reason().clone()));
         }
 
         let cause = match result {
             Some(Ok(_)) => {
+                // An empty reason means that the wait is over.
                 self.send(Input::Waiting(drain, attempt, Reason::default()));
                 return Ok(());
             }
             Some(Err(failure)) => failure.reason(),
-            None => last().clone(),
+            // The time is up.
+            None => last_reason().clone(),
         };
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
         Err(failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback")))

@@ -88,7 +88,7 @@ impl Executor {
         has_siblings: bool,
     ) -> Result<(), Failure> {
         let waiting = |mut reason: Reason, _| {
-            // The event names only the step that is undone.
+            // The event names only the step that is undone, so the reason says which step of the block waits.
             if has_siblings && !reason.is_empty() && reason.awaited.is_none() {
                 reason = Reason::from(format!("`{}`", undo.text)).because(reason);
             }
@@ -105,6 +105,7 @@ impl Executor {
 
         let mut check = job.check().await?;
         if let Some(node) = undo.drained_node() {
+            // A drain first waits until the applications can spare the pods of its node.
             check = self.await_turn(&job, check, (step, node), &|why| waiting(why, Duration::ZERO)).await?;
         }
         if let Check::Needs { undo_state, .. } = check {
@@ -136,7 +137,7 @@ impl Executor {
 
     /// Repeats the drain that a step or its undo needs, unless the node is still drained. The run, a person or another tool
     /// may have uncordoned it since. `call` is that of the drain, which `Scheduler::calls` returns first. With
-    /// `is_drained`, an API that does not answer proves nothing.
+    /// `is_drained`, the node counts as drained if the API does not answer.
     pub(super) async fn drain_again(
         &self,
         step: StepId,
@@ -156,6 +157,7 @@ impl Executor {
             // The undo may repair the API, so it cannot wait for it.
             Err(failure) if is_drained && failure.is_busy() => return Ok(()),
             Ok(check @ Check::Needs { .. }) => {
+                // Report each wait of the drain as a wait of the step that needs it.
                 let why = format!("another drain, because {node} is not drained any more");
                 let why = Reason::from(why).awaiting(Awaited::AnotherDrain);
                 self.send(Input::Waiting(step, attempt, why.clone()));
@@ -163,6 +165,8 @@ impl Executor {
                     let awaited = cause.awaited.unwrap_or(Awaited::AnotherDrain);
                     self.send(Input::Waiting(step, attempt, why.clone().because(cause).awaiting(awaited)));
                 };
+
+                // After the wait for its turn, the drain may have no work left.
                 match self.await_turn(&job, check, (drain, node), &waiting).await {
                     Ok(Check::Needs { undo_state, .. }) => {
                         self.announce(drain).await;
