@@ -143,6 +143,7 @@ impl Watch {
 
     /// Compares all workloads with their notes. Fails if one of them has stopped making progress. `remark` ends each reason.
     pub(crate) async fn judge_all(&self, cx: &Context, all: &[Reported], remark: &str) -> Result<Verdict> {
+        // Find the workloads with fewer ready pods than before.
         let mut short = Vec::new();
         for workload in all {
             let before = self.state().noted_pods(workload);
@@ -171,6 +172,7 @@ impl Watch {
             return Ok(Verdict::Passes(warnings));
         }
 
+        // Wait for this one, or fail if its time is over.
         let first = obstacles.remove(0);
         match self.explain(&cx.key, first).await {
             Ok(reason) => Ok(Verdict::Waits(reason)),
@@ -192,7 +194,10 @@ impl Watch {
         remark: &str,
     ) -> (Vec<Obstacle>, Vec<String>) {
         let mut state = self.state();
+        // These notes belong to no node, so its name is empty.
         self.count_accepted(&mut state, "");
+
+        // The `timeout` of the step replaces `recovery_timeout` if the playbook has set it.
         if let Some(wait) = state.waits.get_mut(&cx.key) {
             // A playbook without drains has no `recovery_timeout`.
             let has_own_limit = cx.timeout != DEFAULT_TIMEOUT || self.settings.recovery_timeout == 0;
@@ -207,6 +212,7 @@ impl Watch {
                 warnings.push(format!("{text}; {excuse}"));
                 continue;
             }
+            // Note the earlier size, or a later process would take the shortage as normal.
             if state.pods.workloads.get(&workload.name).is_some_and(|own| own.role == Role::Moves) {
                 self.count_once(&mut state, "", &workload.name, Count { ready: *before, ..workload.now });
             }

@@ -131,6 +131,7 @@ impl Watch {
                 }
             }
 
+            // Follow the changes since that version. Without the right to watch, each round makes a new list instead.
             if let Some(last) = &mut version {
                 let end = if may_watch { self.watch_pods(last).await } else { End::Forbidden };
                 match end {
@@ -141,6 +142,7 @@ impl Watch {
                             may_watch = false;
                             self.lose_right(NO_WATCH, Sight::Listed(began));
                         }
+                        // The next round lists all pods again, after a pause that grows with their number.
                         self.see(Sight::Listed(began));
                         version = None;
                         pause += PAUSE_PER_POD * self.state().pods.len() as u32;
@@ -189,7 +191,8 @@ impl Watch {
 
             let mut state = self.state();
             for pod in page.items.iter().flatten() {
-                state.pods.apply(pod, false, self.clocks());
+                let is_deleted = false;
+                state.pods.apply(pod, is_deleted, self.clocks());
                 listed.insert(pod.metadata.uid.to_string());
             }
 
@@ -199,6 +202,7 @@ impl Watch {
                 continue;
             }
 
+            // The list is complete, so all other pods are gone. The first list gives the numbers at the start.
             state.pods.keep_only(&listed);
             if !state.has_listed {
                 state.has_listed = true;
@@ -226,6 +230,7 @@ impl Watch {
             None => return End::Failed(api::silent(WHAT)),
         };
 
+        // Each line of the stream is one change.
         self.see(Sight::Watching);
         let follow = async {
             let mut line = String::new();
@@ -248,6 +253,7 @@ impl Watch {
             End::Continue
         };
 
+        // The server ends the watch before this limit, unless the connection has died.
         let limit = Duration::from_secs(u64::from(WATCH_SECONDS) + 5);
         tokio::time::timeout(limit, follow).await.unwrap_or(End::Continue)
     }

@@ -89,6 +89,7 @@ impl Operators {
         Ok(found)
     }
 
+    /// Returns the wanted objects of all active gates, each with its problems. `own` is the text of the user's file.
     async fn objects(
         &mut self,
         kube: &kube::Client,
@@ -108,6 +109,7 @@ impl Operators {
                     ["metadata.namespace", "kind", "metadata.name"].map(|field| text(object, field));
                 let name = format!("{namespace}/{kind}/{name}");
 
+                // Skip an object that is not wanted. Otherwise, the rules may need its node, and when this came back.
                 let (node, returned) = match wanted {
                     Wanted::All => (None, None),
                     Wanted::OfNode(node) if self.depends_on(kube, gate, object, node, now).await? => {
@@ -119,6 +121,7 @@ impl Operators {
                     Wanted::OfNode(_) | Wanted::Noted(..) => continue,
                 };
 
+                // Read what the rules need besides the object.
                 let pods = self.pods_for_rules(kube, gate, object, now).await?;
                 let live = match node {
                     Some(node) if gate.reads_taints() => api::find_live_node(kube, node).await?,
@@ -169,22 +172,28 @@ impl Operators {
         now: Duration,
     ) -> Result<bool> {
         let namespace = text(object, "metadata.namespace");
+
+        // The gate can select the pods of the object. One of them must be on the node.
         if let Some(selector) = gate.selector(object) {
             let params = ListParams::default().fields(&format!("spec.nodeName={node}"));
             let pods = self.list(kube, "/api/v1/pods", params, now).await?.unwrap_or_default();
-            let is_near = |pod: &&Json| namespace.is_empty() || pod["metadata"]["namespace"] == *namespace;
+            let is_in_namespace =
+                |pod: &&Json| namespace.is_empty() || pod["metadata"]["namespace"] == *namespace;
             let labels: Vec<(&str, &str)> =
                 selector.split(',').filter_map(|label| label.split_once('=')).collect();
             let is_own =
                 |pod: &Json| labels.iter().all(|(key, value)| pod["metadata"]["labels"][*key] == *value);
-            return Ok(pods.iter().filter(is_near).any(is_own));
+            return Ok(pods.iter().filter(is_in_namespace).any(is_own));
         }
 
+        // Or it names other objects that are parts of this one, each on a node.
         if let Some(parts) = &gate.parts {
             let name = text(object, "metadata.name");
             let is_own = |part: &Json| text(part, &parts.node) == node && text(part, &parts.owner) == name;
             return Ok(self.of_crd(kube, &parts.crd, now).await?.iter().any(is_own));
         }
+
+        // Or a field names the node. Without one, the object depends on all nodes. A gate without rules only gives advice.
         Ok(!gate.healthy.is_empty() && gate.node.as_ref().is_none_or(|field| text(object, field) == node))
     }
 
@@ -285,6 +294,7 @@ impl State {
                 if other == node || !note.objects.contains(&object.name) {
                     continue;
                 }
+                // A node still counts as away for a while after its return, because the operator needs time to notice a problem.
                 let is_away = self.back_since.get(other).is_none_or(|since| now < *since + HOLD);
                 if is_away {
                     let reason =
@@ -333,12 +343,13 @@ impl Watch {
         let returned = timestamp(self.session.ports.clock.wall().saturating_sub(back_for));
         let objects = self.read_objects(Wanted::Noted(node, note, returned)).await?;
 
+        // Compare the objects with their notes. The problems of new and of accepted objects are normal from now on.
         let mut state = self.state();
         let now = self.now();
         let worse = state.worse_object(&objects);
-        let accepted = state.objects_to_note(&objects);
-        if !accepted.is_empty() {
-            self.record(&mut state, Noted { node: node.to_string(), objects: accepted, ..Noted::default() });
+        let to_note = state.objects_to_note(&objects);
+        if !to_note.is_empty() {
+            self.record(&mut state, Noted { node: node.to_string(), objects: to_note, ..Noted::default() });
         }
 
         let wait = state.waits.entry(node.to_string()).or_default();
@@ -347,6 +358,7 @@ impl Watch {
             return Ok(worse);
         }
 
+        // No object is worse than before. This must last for a while.
         let since = *wait.healthy_since.get_or_insert(now);
         if now >= since + HOLD {
             return Ok(None);

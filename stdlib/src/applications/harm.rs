@@ -51,17 +51,19 @@ impl Watch {
             if subject == API { ("api_harm", self.settings.api_harm) } else { ("harm", self.settings.harm) };
         let mut budget = budget.map(Duration::from_millis);
 
-        let mut last = None;
+        // The journal gets only the changes of the reading.
+        let mut last_reading = None;
         let mut spent = Duration::ZERO;
-        let mut has_failed = false;
+        let mut has_last_failed = false;
         let mut record = |reading, ago| {
-            if last.replace(reading) != Some(reading) {
+            if last_reading.replace(reading) != Some(reading) {
                 self.record_reading(subject, reading, ago);
             }
         };
 
         self.await_work().await;
         loop {
+            // A simulation measures only while the run works.
             if self.is_simulated() && !*self.is_at_work.borrow() {
                 record(Reading::NotMeasured, Duration::ZERO);
                 self.await_work().await;
@@ -69,13 +71,14 @@ impl Watch {
 
             let sent = self.now();
             let answers = tokio::time::timeout(TIMEOUT, self.answers(subject)).await.unwrap_or(false);
-            if !answers && !has_failed {
+            if !answers && !has_last_failed {
                 working.fetch_sub(1, Ordering::Relaxed);
-            } else if answers && has_failed {
+            } else if answers && has_last_failed {
                 working.fetch_add(1, Ordering::Relaxed);
             }
-            has_failed = !answers;
+            has_last_failed = !answers;
 
+            // If nothing answers, not even a node, the fault is probably in the network of kup.
             let reading = if answers {
                 Reading::Ok
             } else if working.load(Ordering::Relaxed) == 0 && self.is_cut_off().await {
@@ -85,6 +88,7 @@ impl Watch {
             };
             record(reading, if answers { Duration::ZERO } else { self.now() - sent });
 
+            // Failures use up the budget. Its end is reported once, and pauses the run.
             if reading == Reading::Failed {
                 spent += INTERVAL.max(self.now() - sent);
                 if let Some(budget) = budget.take_if(|budget| spent >= *budget) {
@@ -160,12 +164,14 @@ impl Watch {
                 continue;
             }
 
+            // `record_lasting_shortages` looks at the short workloads again later.
             if state.pods.workloads[index].ready < state.pods_before(index) {
                 state.short.insert(index);
             } else {
                 state.short.remove(&index);
             }
-            if let Some(reading) = state.new_reading(index, false) {
+            let is_lasting = false;
+            if let Some(reading) = state.new_reading(index, is_lasting) {
                 self.record_reading(state.pods.name(index), reading, Duration::ZERO);
             }
         }
@@ -193,7 +199,8 @@ impl Watch {
             let mut state = self.state();
             for index in state.lasting_shortages(self.now()) {
                 state.short.remove(&index);
-                if let Some(reading) = state.new_reading(index, true) {
+                let is_lasting = true;
+                if let Some(reading) = state.new_reading(index, is_lasting) {
                     let ago = self.now() - state.pods.workloads[index].changed_at;
                     self.record_reading(state.pods.name(index), reading, ago);
                 }

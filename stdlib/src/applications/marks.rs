@@ -30,16 +30,19 @@ impl Watch {
 
         // Only the verbs set and remove marks. A command of the user would leave them on the node.
         let by_verb = |id: &StepId| plan.step(*id).can_change() && !plan.step(*id).is_custom();
-        let returned = || {
+        let returned_by_verb = || {
             plan.ids().filter(by_verb).filter_map(|id| returned_node(plan, id)).map(str::to_string).collect()
         };
         let is_ours = cordon::cordon_owner(node) != cordon::CordonOwner::Other;
-        if !is_ours || !by_verb(&step) || !cluster.returned.get_or_insert_with(returned).contains(&node.name)
+        if !is_ours
+            || !by_verb(&step)
+            || !cluster.returned.get_or_insert_with(returned_by_verb).contains(&node.name)
         {
             return Ok(Vec::new());
         }
 
         let mut wanted = Vec::new();
+        // Take the node out of the load balancers, unless a Service has no other node that stays.
         if self.is_mark_on(&node.name, "marks_for_balancers") {
             if cluster.balancers.is_none() {
                 cluster.balancers = Some(self.read_balancers().await?);
@@ -52,6 +55,7 @@ impl Watch {
             }
         }
 
+        // Keep autoscalers from deleting the node while it is empty.
         if self.is_mark_on(&node.name, "marks_for_autoscalers") {
             if cluster.has_autoscaler.is_none() {
                 cluster.has_autoscaler = Some(self.has_autoscaler().await?);

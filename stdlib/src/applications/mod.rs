@@ -99,6 +99,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
         return None;
     }
 
+    // A run that continues has notes already. The state is derived from them.
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
     let mut state = State { notes, ..State::default() };
     state.notes.left_out_nodes.extend(session.inventory.excluded.iter().cloned());

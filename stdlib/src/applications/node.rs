@@ -27,6 +27,7 @@ impl Watch {
             return Ok(None);
         }
 
+        // Find out whether a workload that the drain has moved has a pod that finds no node.
         let has_homeless = {
             let state = self.state();
             if let Some(unknown) = state.sight.problem(Duration::ZERO) {
@@ -36,6 +37,7 @@ impl Watch {
             workloads.any(|index| state.pods.unready(index).any(|pod| pod.is_homeless))
         };
 
+        // Look at the node itself, and then at its agents: the pods that stay on it.
         let mut obstacle = self.changed_node(node, &note);
         if obstacle.is_none() {
             // An agent can need a pod that only this node can take, such as that of the DNS. Then it is judged after the uncordon.
@@ -108,9 +110,10 @@ impl Watch {
         arguments.filter_map(Value::as_text).any(|text| text.contains(key))
     }
 
-    /// Returns the first pod that was Ready on a node before its drain, and has not been Ready for a time now.
+    /// Returns the first pod that was Ready on a node before its drain, and has not been Ready for the time `settle` now.
     async fn unready_agent(&self, node: &str, note: &NodeNote, settle: Duration) -> Result<Option<Obstacle>> {
         for name in &note.stay {
+            // Find the pod of this DaemonSet or static pod on the node. Of several, a Ready one counts.
             let pod: Option<Pod> = {
                 let state = self.state();
                 if state.notes.accepted.contains(name) {
@@ -133,6 +136,7 @@ impl Watch {
                 None => format!("{} has no pod on {node}, and had one before its drain", title(name)),
             };
 
+            // The playbook may have removed it on purpose.
             if self.is_wanted(name, pod.is_some()).await? {
                 let pod = pod.map(|pod| (pod.name.to_string(), Some(node.to_string())));
                 return Ok(Some(Obstacle { pod, ..Obstacle::other(name, reason) }));

@@ -283,6 +283,7 @@ impl Pods {
             return;
         }
 
+        // Replace the pod, which also updates the numbers of its workload.
         self.remove(&metadata.uid);
         for workload in old.iter().chain(&new).map(|pod| pod.workload) {
             self.changed.insert(workload);
@@ -293,6 +294,7 @@ impl Pods {
             let index = pod.workload;
             self.insert(Arc::from(&*metadata.uid), pod);
             let workload = &mut self.workloads[index];
+            // More pods than the controller wanted suggest a scale-up since kup read it.
             if old.is_none() && workload.wanted().is_some_and(|wanted| workload.living > wanted) {
                 workload.has_grown = true;
             }
@@ -304,6 +306,7 @@ impl Pods {
         let PodObject { metadata, spec, status } = object;
         let is_ending = metadata.deletion_timestamp.is_some();
 
+        // For a known pod, kup uses the time at which it has seen it become Ready. For a new one, it uses the age of the condition.
         let mut ready_since = None;
         if let Some(ready) = status.condition("Ready")
             && ready.status == "True"
@@ -348,6 +351,7 @@ impl Pods {
         }
     }
 
+    /// Adds a pod to its node, and to the numbers of its workload. `remove` does the opposite.
     fn insert(&mut self, uid: Arc<str>, pod: Pod) {
         let mut is_reserved = false;
         if let Some(node) = pod.node {
@@ -361,6 +365,7 @@ impl Pods {
         } else {
             workload.living += 1;
         }
+        // A ready pod is either leaving or available. An available one is also reserved if a drain is about to take it.
         match pod.ready_since {
             Some(_) if pod.is_leaving => workload.leaving += 1,
             Some(since) => {
@@ -375,6 +380,7 @@ impl Pods {
         self.by_uid.insert(uid, pod);
     }
 
+    /// Takes a pod from its node, and from the numbers of its workload. This is the opposite of `insert`.
     fn remove(&mut self, uid: &str) -> Option<Pod> {
         let pod = self.by_uid.remove(uid)?;
         let mut is_reserved = false;
@@ -393,6 +399,7 @@ impl Pods {
             Some(_) if pod.is_leaving => workload.leaving -= 1,
             Some(since) => {
                 workload.reserved -= u32::from(is_reserved);
+                // One pod less has been Ready since this time. The last one removes the entry.
                 if let Some(pods @ 2..) = workload.ready_since.remove(&since) {
                     workload.ready_since.insert(since, pods - 1);
                 }
@@ -449,6 +456,7 @@ impl Pods {
         let entry = self.workloads.entry(found.to_string());
         let index = WorkloadId(entry.index());
         let workload = entry.or_default();
+        // The workload is new, so its first pod describes it.
         if workload.api_version.is_empty() {
             workload.role = role;
             workload.needs_neighbours = spec.needs_neighbours();

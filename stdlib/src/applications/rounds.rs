@@ -59,7 +59,9 @@ impl State {
         self.pods.unready(index).any(|pod| !pod.is_homeless)
     }
 
-    fn decide(&mut self, uid: &str, setting: bool, now: Duration) -> Answer {
+    /// Collects the facts about a pod, and asks the rules whether a drain may evict it now. `surge_setting` is `surge` of the drain.
+    fn decide(&mut self, uid: &str, surge_setting: bool, now: Duration) -> Answer {
+        // An earlier decision about this pod does not count. A pod that is not Ready, or does not move, needs no protection.
         self.pods.set_leaving(uid, false);
         let Some(pod) = self.pods.get(uid) else { return Answer::Evict };
         let index = pod.workload;
@@ -73,12 +75,13 @@ impl State {
         let deployment = controller.filter(|_| kind == "Deployment");
         let counts = self.counts(index, now);
 
-        // A rollout stops an old pod by a count that can still have the evicted one. kubeadm starts one of CoreDNS just before a drain.
+        // Wait for a rollout that is about to begin: it can still count the evicted pod, and stop the only other one. kubeadm starts
+        // a rollout of CoreDNS just before a drain.
         if counts.available == 2 && counts.keeps_last_pod() && deployment.is_some_and(|own| own.is_behind) {
             return Answer::Rollout;
         }
 
-        let surges = workload.living == 1 && deployment.is_some_and(|own| own.surges(setting));
+        let surges = workload.living == 1 && deployment.is_some_and(|own| own.surges(surge_setting));
         let facts = PodFacts {
             is_steady: pod.is_steady(workload.settle(), now),
             surges,
@@ -113,20 +116,24 @@ impl State {
             }
         }
 
+        // Pods that their budget may never release go first. Otherwise the other workloads could lose their pods for nothing.
         let mut order = Order::default();
         let mut others = Vec::new();
-        for (index, own) in ready {
+        for (index, pods_here) in ready {
             let workload = &self.pods.workloads[index];
             if let Some(spare) = workload.spare
                 && !workload.needs_neighbours
-                && self.counts(index, now).goes_first(own.len() as u32, spare, || self.is_starting(index))
+                && self
+                    .counts(index, now)
+                    .goes_first(pods_here.len() as u32, spare, || self.is_starting(index))
             {
-                order.first.extend(own.into_iter().map(str::to_string));
+                order.first.extend(pods_here.into_iter().map(str::to_string));
             } else {
-                others.extend(own);
+                others.extend(pods_here);
             }
         }
 
+        // The others wait only if there is something to wait for.
         if !order.first.is_empty() {
             order.later.extend(others.into_iter().map(str::to_string));
         }
@@ -152,6 +159,7 @@ impl Watch {
 
     /// Decides about a pod on a node. `surges` is the setting of the drain. Fails if its workload has stopped making progress.
     pub(crate) async fn round(&self, node: &str, uid: &str, surges: bool) -> Result<Round> {
+        // Begin the wait of the node if it has none, and find the workload, unless the pods are not known.
         self.wait_of(node);
         let workload = {
             let state = self.state();
@@ -165,6 +173,7 @@ impl Watch {
             workload.filter(|index| state.pods.workloads[*index].role == Role::Moves)
         };
 
+        // The rules need its budget and its controller.
         if let Some(index) = workload {
             if self.state().pods.workloads[index].controller.is_none() {
                 self.read_budgets().await?;
@@ -177,6 +186,7 @@ impl Watch {
             let now = self.now();
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
+            // If kup only warns at this node, the drain does not wait, except for a new pod that kup itself asks for.
             let decision = match state.decide(uid, surges, now) {
                 Answer::Surge => Answer::Surge,
                 decision if is_replaced || !self.settings.only_warns_at(node) => decision,
@@ -189,6 +199,7 @@ impl Watch {
             decision
         };
 
+        // A wait gets its reason only now, because this needs requests.
         Ok(match decision {
             Answer::Evict => Round::Evict,
             Answer::Surge => Round::Surge,

@@ -133,6 +133,7 @@ impl Counts {
             return Decision::Surge;
         }
 
+        // The pod can leave if the workload needs no protection, or keeps enough steady pods without it.
         let others = self.steady.saturating_sub(u32::from(pod.is_steady));
         let is_kept = self.keeps_last_pod() || (pod.is_replaced && !self.may_stop);
         if (self.need < 2 && !is_kept) || others >= self.floor() {
@@ -144,6 +145,7 @@ impl Counts {
             return Decision::Delay;
         }
 
+        // Wait for pods that are starting or settling, because they will soon count.
         let is_last = self.available == 1;
         let is_settling = self.available > others + 1;
         // If no drain has taken the other pods, even one that finds no node is no reason to give this one up.
@@ -153,6 +155,8 @@ impl Counts {
             return Decision::Wait(None);
         }
 
+        // No new pod is on its way: it finds no node, or does not exist. The last pod then stays, unless its successor finds no node
+        // and a budget protects it anyway. Other pods leave, but first give the controller some time to create one.
         match (missing.is_homeless, is_last) {
             (true, true) if self.has_budget => Decision::Evict,
             (true, true) if missing.quiet < NO_NODE => Decision::Wait(Some(NO_NODE - missing.quiet)),

@@ -103,6 +103,7 @@ impl Watch {
     }
 
     /// Returns the groups of all Services, or `None` if kup lacks a right to find them.
+    /// A group has the nodes that can take the traffic of a Service.
     pub(super) async fn groups(&self, all: &Balancers) -> Result<Option<Vec<Group>>> {
         let mut groups = Vec::new();
         for service in &all.services {
@@ -114,6 +115,7 @@ impl Watch {
                 return Ok(None);
             }
 
+            // All nodes serve a Service, unless its traffic policy is `Local`: then only those with its endpoints do.
             let mut nodes = None;
             if balancers::is_local(service) {
                 nodes = balancers::endpoint_nodes(&self.kube, service).await?;
@@ -169,11 +171,12 @@ impl Watch {
         Ok(None)
     }
 
+    /// Returns whether a node of the group other than `node` gets traffic. `others` says which nodes count, and keeps the answers.
     async fn has_other_node(&self, group: &Group, node: &str, others: &mut Others) -> Result<bool> {
         for other in self.session.inventory.nodes.values() {
             let name = &other.name;
             let is_candidate = name != node && !other.outside_cluster && group.has(name);
-            // A drain of this run or an earlier one may have set the label. That of kubeadm stays.
+            // On a worker, the label in the inventory may be from a drain, and gone by now. That of kubeadm on the control plane stays.
             let is_excluded = other.control_plane && other.labels.contains_key(NO_TRAFFIC);
             if !is_candidate || is_excluded {
                 continue;
@@ -220,6 +223,7 @@ impl Watch {
         }
     }
 
+    /// Puts a leaving node back into the load balancers if no other node serves one of its Services. One call puts back at most one.
     async fn return_needed_node(&self) -> Result<()> {
         let mut leaving: Vec<String> = self.state().notes.nodes.keys().cloned().collect();
         leaving.retain(|node| self.is_leaving(node));

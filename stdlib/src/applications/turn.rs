@@ -94,7 +94,7 @@ impl State {
         best.1
     }
 
-    /// Adds the pods of a node to its note. Returns the workloads to count.
+    /// Adds the pods of a node to its note. Returns the sizes of the workloads whose note is missing or outdated.
     fn note_pods(&self, node: &str, note: &mut NodeNote, now: Duration) -> BTreeMap<String, Count> {
         let mut counts = BTreeMap::new();
         for (index, own) in self.workloads_on(node, now) {
@@ -105,21 +105,24 @@ impl State {
                 counts.insert(name.to_string(), count);
             }
 
+            // A repeated drain keeps the numbers of its first attempt.
             if note.takes.contains_key(name) {
                 continue;
             }
 
+            // Note how many pods the workload lacks for other reasons than drains.
             let reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
-            let there = workload.available() + self.taken_by_others(index, node, reserved);
+            let present_or_drained = workload.available() + self.taken_by_others(index, node, reserved);
             // A pod that is starting counts as taken, so that kup waits for the one that replaces it.
             let starting = u32::from(own.ready == 0 && workload.has_budget);
-            let lacked = self.need(index).saturating_sub(there + starting);
+            let lacked = self.need(index).saturating_sub(present_or_drained + starting);
             if lacked > 0 {
                 note.lacked.insert(name.to_string(), lacked);
             }
             note.takes.insert(name.to_string(), own.ready);
         }
 
+        // Note the pods that do not move: those that stay on the node, and those that end.
         for pod in self.pods.on(node) {
             let name = self.pods.name(pod.workload);
             let workload = &self.pods.workloads[pod.workload];
@@ -144,6 +147,7 @@ impl Watch {
             return Ok(look);
         }
 
+        // A first check needs no lock, so a node that must wait does not hold up other lanes.
         let workloads: Vec<WorkloadId> = self.state().workloads_on(node, self.now()).into_keys().collect();
         self.read_budgets().await?;
         self.read_controllers(&workloads, Moment::Look).await?;
@@ -178,6 +182,7 @@ impl Watch {
         note.marks.extend(marks);
         note.objects.extend(objects.iter().map(|object| object.name.clone()));
 
+        // Write to the journal only if something is new.
         let counts = state.note_pods(node, &mut note, self.now());
         let objects = state.objects_to_note(&objects);
         if known.as_ref() != Some(&note) || !counts.is_empty() || !objects.is_empty() {
@@ -218,6 +223,7 @@ impl Watch {
             budgets => budgets?,
         };
 
+        // Give each workload the number of pods that its strictest budget can spare.
         let index = BudgetIndex::new(&budgets);
         for (name, workload) in &mut self.state().pods.workloads {
             let labels = Some(&workload.labels);

@@ -159,6 +159,8 @@ impl Watch {
         let stalled = now.saturating_sub(obstacle.since.max(wait.began));
         let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
         let mut limit = self.time_limit(node, &wait, &obstacle);
+
+        // Keep a recent reason, because each new one is a record in the journal.
         if let Some((reason, at)) = wait.shown
             && now < at + SHOWN_FOR
         {
@@ -187,6 +189,7 @@ impl Watch {
             );
 
             if let Some(pod) = &pod {
+                // A pod gets at least the time that its startup probes allow.
                 let allowed = startup_allowance(pod).min(LONGEST);
                 limit = limit.max(allowed);
                 if let Some(index) = workload {
@@ -196,6 +199,7 @@ impl Watch {
             }
         }
 
+        // A lasting problem of one pod is no reason to give up if the workload can recover anyway.
         let mut reason = reason.blaming(culprit_of(&obstacle.place));
         if reason.is_lasting()
             && self.can_recover_anyway(node, &obstacle).await

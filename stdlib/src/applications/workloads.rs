@@ -116,20 +116,23 @@ impl State {
         let available = workload.available();
         let settle = workload.settle();
 
+        // Only a new highest number of steady pods is progress.
         if steady > workload.progress.0 {
             workload.progress = (steady, now);
         }
         let since = workload.progress.1;
 
-        let has_all_pods = workload.living >= if keeps_last_pod { size.max(need) } else { need };
+        let expected = if keeps_last_pod { size.max(need) } else { need };
+        let has_all_pods = workload.living >= expected;
         let is_ending = workload.ending > 0;
 
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
         let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
 
+        // Say what the workload waits for. `pod` is one that is not Ready, if there is any.
         let ready = count(available, "ready pod");
-        let has = if available >= need && size > 1 {
+        let numbers = if available >= need && size > 1 {
             format!("{} has {ready} of {size}", title(&name))
         } else {
             format!("{} has {ready}, {need} before", title(&name))
@@ -140,12 +143,12 @@ impl State {
                     .into()
             }
             None if !has_all_pods && !is_ending => {
-                Reason::from(has).because("its controller has not created a new pod")
+                Reason::from(numbers).because("its controller has not created a new pod")
             }
             Some(_) if available >= need && size < 2 => {
                 format!("{} starts a new pod first", title(&name)).into()
             }
-            _ => has.into(),
+            _ => numbers.into(),
         };
 
         Obstacle {

@@ -13,8 +13,8 @@ use crate::finding::BATCH_TOO_LARGE;
 /// The time between two drains that run one after the other, in milliseconds. All pods have started by then.
 const APART: u64 = 24 * 3600 * 1000;
 
-/// Returns a finding for each such application, with the key of a drain at which it stops. `planned` is the forecast of `turns`
-/// for this cluster.
+/// Returns a finding for each application that stops only because several of its nodes are drained together,
+/// with the key of a drain at which it stops. `planned` is the forecast of `turns` for this cluster.
 pub(crate) fn stopped_by_batches(
     cluster: &Cluster,
     turns: &[Turn],

@@ -229,7 +229,7 @@ impl BudgetState {
         })
     }
 
-    /// Returns how a person makes its change, or `None` if it stays as it is.
+    /// Returns the command with which a person makes the proposed change of the budget, or `None` if it stays as it is.
     pub(super) fn fix(&self) -> Option<String> {
         let BudgetState { namespace, name, change, .. } = self;
         if change.is_deleted {
@@ -238,13 +238,14 @@ impl BudgetState {
             return Some(self.manager.map_or_else(delete, |manager| manager.alone.clone()));
         }
 
+        // Keep `maxUnavailable` if the controller can count the pods. Otherwise use `minAvailable`: a budget cannot have both.
         let mut spec = Map::new();
         if let Some(needed) = change.needed {
-            let is_upper = self.spec.max_unavailable.is_some();
-            if is_upper && !self.is_uncounted {
+            let has_max_unavailable = self.spec.max_unavailable.is_some();
+            if has_max_unavailable && !self.is_uncounted {
                 spec.insert("maxUnavailable".to_string(), json!(self.expected - needed));
             } else {
-                if is_upper {
+                if has_max_unavailable {
                     spec.insert("maxUnavailable".to_string(), Value::Null);
                 }
                 spec.insert("minAvailable".to_string(), json!(needed));

@@ -40,6 +40,7 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         return drains;
     }
 
+    // Try the changes on a copy of the cluster.
     let mut trial = Trial {
         cluster: cluster.clone(),
         turns: seen.turns.clone(),
@@ -61,10 +62,11 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         trial.seen = trial.cluster.play(&trial.turns);
     }
 
+    // Mark each drain that was blocked in any of these tries.
     for pods in blocked {
         let forecast = &mut drains[pods.drain];
         if forecast.verdict != DrainVerdict::Blocked {
-            // They say why the drain is slow.
+            // The causes so far only say why the drain is slow.
             forecast.causes.clear();
         }
         forecast.verdict = DrainVerdict::Blocked;
@@ -226,6 +228,7 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
     let shared: BTreeSet<&[BudgetId]> =
         blocked.iter().map(|pods| pods.budgets.as_slice()).filter(|budgets| budgets.len() > 1).collect();
 
+    // Budgets that share a pod are rivals. Delete one after another, until none has a rival.
     let mut deleted = Vec::new();
     loop {
         let mut rivals: BTreeMap<BudgetId, BTreeSet<BudgetId>> = BTreeMap::new();
@@ -235,7 +238,8 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
             }
         }
 
-        // Few deletions are best. Then, the budget stays that releases pods, or else the one that protects more.
+        // Delete one that no operator manages, and that has the most rivals. Of equal ones, the budget stays that releases
+        // pods, or else the one that protects more.
         let rank = |(budget, rivals): &(&BudgetId, &BTreeSet<BudgetId>)| {
             let budget = &all[**budget];
             (!budget.is_managed(), rivals.len(), !budget.allows(true), Reverse(budget.size()))
@@ -245,12 +249,13 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
         deleted.push(worst);
     }
 
-    // A later deletion can make an earlier one unnecessary.
+    // A later deletion can make an earlier one unnecessary. So restore each budget, and delete it only if it then has a rival.
     for budget in deleted {
         all[budget].change.is_deleted = false;
         all[budget].change.is_deleted = shared.iter().any(|budgets| existing(all, budgets).len() > 1);
     }
 
+    // The status of the remaining budgets can be old, so their pods must be counted again.
     for budget in shared.iter().flat_map(|budgets| existing(all, budgets)).collect::<Vec<BudgetId>>() {
         all[budget].change.is_kept = true;
     }

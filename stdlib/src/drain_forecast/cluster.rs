@@ -151,9 +151,12 @@ impl Cluster {
         let owner = drained.owner.as_ref();
         let is_ending = drained.end.is_some();
         let node = spec.node_name.as_deref().and_then(|node| self.placement.node(node));
+
+        // A pod that is still starting will be Ready before the run.
         let is_young = !api::is_ready(pod) && node.is_some_and(|node| self.is_still_starting(pod, node));
         let is_ready = api::is_ready(pod) || is_young;
 
+        // Count it for its application and its budgets. No budget counts a pod that is ending.
         let app = self.app(&pod.metadata, drained);
         let (labels, mut budgets) = self.selection(app, &namespace, &pod.metadata);
         if is_ending {
@@ -165,13 +168,16 @@ impl Cluster {
         self.describe_app(app, pod, spec, !budgets.is_empty());
         self.apps[app].has_young_pod |= is_young;
 
+        // Find out which nodes it can use.
         let reachable = self.volumes.selectors(pod);
-        let is_alone = self.volumes.has_exclusive(pod);
+        let has_exclusive_volume = self.volumes.has_exclusive(pod);
         let demand = self.placement.demand(app, &namespace, &labels, spec, &reachable);
 
-        let verdict = |emptydir, unmanaged| {
-            verdict(drained, &self.daemon_sets, AllowedEvictions { emptydir, unmanaged })
-        };
+        // Ask what a drain does with it if all is allowed, and if one permission is missing.
+        let action = |allowed: AllowedEvictions| verdict(drained, &self.daemon_sets, allowed);
+        let without_emptydir = AllowedEvictions { emptydir: false, unmanaged: true };
+        let without_unmanaged = AllowedEvictions { emptydir: true, unmanaged: false };
+
         let phase = pod.status.as_ref().and_then(|status| status.phase.as_deref());
         self.pods.push(PodState {
             name: api::full_name(&pod.metadata),
@@ -185,9 +191,9 @@ impl Cluster {
             is_starting: false,
             is_free: is_ending || (phase == Some("Pending") && !is_young),
             is_replaced: owner.is_some() && !is_ending,
-            is_followed: is_alone || owner.is_some_and(|owner| owner.kind == "StatefulSet"),
-            stays: matches!(verdict(true, true), PodAction::Stay),
-            refusals: [verdict(false, true).refusal(), verdict(true, false).refusal()],
+            is_followed: has_exclusive_volume || owner.is_some_and(|owner| owner.kind == "StatefulSet"),
+            stays: matches!(action(AllowedEvictions::ALL), PodAction::Stay),
+            refusals: [action(without_emptydir).refusal(), action(without_unmanaged).refusal()],
             grace: spec.termination_grace_period_seconds.and_then(|s| u64::try_from(s).ok()).unwrap_or(30),
             migration: drained.migration.clone(),
         });
@@ -253,9 +259,10 @@ impl Cluster {
         self.placement.nodes[node].pods.iter().filter(|pod| !self.pods[**pod].stays).count()
     }
 
-    /// Returns the application of a pod.
+    /// Returns the application of a pod, and adds it if it is new.
     fn app(&mut self, metadata: &ObjectMeta, pod: &DrainedPod) -> AppId {
-        // The static pods of a node have the same owner, and a replaced pod can still have its ReplicaSet.
+        // A known owner gives the application at once. But the static pods of a node have the same owner, and a replaced pod can
+        // still have its ReplicaSet.
         let has_own_owner = !pod.is_static && pod.replaced.is_none();
         let owner = if has_own_owner { pod.owner.as_ref() } else { None };
         if let Some(app) = owner.and_then(|owner| self.owners.get(&owner.uid)) {
@@ -274,6 +281,7 @@ impl Cluster {
             ..App::default()
         });
 
+        // An older kup has named the application after the owner or the pod.
         let own_name = owner.map_or(&pod.target.name, |owner| &owner.name);
         if kind != "Deployment" && own_name != stable_name {
             app.former_names.push(format!("{namespace}/{own_name}"));
@@ -319,6 +327,7 @@ impl Cluster {
             budget.conclude(is_alone, self.webhook_names.as_deref());
         }
 
+        // Find the pods that answer each webhook.
         if !self.webhooks.is_empty() {
             let known: HashMap<&str, PodId> =
                 self.pods.iter().enumerate().map(|(place, pod)| (pod.name.as_str(), PodId(place))).collect();

@@ -94,6 +94,7 @@ impl Played<'_> {
         found
     }
 
+    /// Returns a danger for each application and cause at which the run pauses at some pace, or can pause with bad luck.
     fn pauses(&self) -> Vec<Danger> {
         let floors = self.cluster.floors();
         let mut nodes: BTreeMap<(AppId, Pause), BTreeSet<NodeId>> = BTreeMap::new();
@@ -129,6 +130,8 @@ impl Played<'_> {
         dangers
     }
 
+    /// Describes one pause, with its fix. It is certain if it occurs at each pace. `floor` is how many ready pods the application keeps.
+    /// Returns `None` if no drain has a timeout for the application.
     fn pause(
         &self,
         (index, cause): (AppId, Pause),
@@ -144,11 +147,12 @@ impl Played<'_> {
             Pause::Budget => {
                 let start = duration(app.start_ms());
                 // Each of its pods can go before the one for which a drain waits.
-                let all = (app.need as u64).div_ceil((app.need - floor).max(1) as u64) * slowest_move(app);
+                let at_once = (app.need - floor).max(1) as u64;
+                let time_for_all = (app.need as u64).div_ceil(at_once) * slowest_move(app);
                 let why = format!(
                     "its disruption budget holds a drain until new pods are ready. Each needs {start}, and a drain times out after {limit}"
                 );
-                (why, self.longer_drain(timeout, all + app.grace * 1000))
+                (why, self.longer_drain(timeout, time_for_all + app.grace * 1000))
             }
             Pause::SlowStop => {
                 let grace = duration(app.grace * 1000);

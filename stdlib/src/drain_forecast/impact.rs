@@ -77,26 +77,27 @@ pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
 }
 
 /// Returns the impact on one application, if it loses pods. `nodes` is the most nodes that are drained at the same time.
+/// `all` has a timeline for each pace, the usual one first. `floor` is how many ready pods it keeps as long as new ones find nodes.
 fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: usize) -> Option<Impact> {
     let app = &cluster.apps[index];
-    let own = all.iter().map(|seen| &seen.apps[index]);
-    let usual = own.clone().find(|seen| seen.first.is_some())?;
+    let at_each_pace = all.iter().map(|seen| &seen.apps[index]);
+    let usual = at_each_pace.clone().find(|seen| seen.first.is_some())?;
     let (at, node) = usual.first?;
 
     // With bad luck, all drained nodes have as many of its pods as can meet there.
-    let together = if app.is_awaited {
-        nodes * app.most_on_node(own.clone().map(|seen| seen.most_on_node).max()?)
+    let lost_together = if app.is_awaited {
+        nodes * app.most_on_node(at_each_pace.clone().map(|seen| seen.most_on_node).max()?)
     } else {
         // The run drains the next node while pods are still starting.
         app.need
     };
-    let lowest = own.clone().map(|seen| seen.lowest).min()?;
-    let at_worst = lowest.min(app.need.saturating_sub(together).max(floor));
+    let lowest = at_each_pace.clone().map(|seen| seen.lowest).min()?;
+    let at_worst = lowest.min(app.need.saturating_sub(lost_together).max(floor));
 
     // With good luck, it loses only pods that have not moved. Below the floor, it lacks nodes, and no luck helps.
-    let highest = own.map(|seen| seen.lowest).max()?;
-    let certain = app.need.saturating_sub(usual.most_unmoved).max(floor);
-    let at_best = if highest < floor { highest } else { highest.max(certain) };
+    let highest = at_each_pace.map(|seen| seen.lowest).max()?;
+    let after_certain_loss = app.need.saturating_sub(usual.most_unmoved).max(floor);
+    let at_best = if highest < floor { highest } else { highest.max(after_certain_loss) };
 
     Some(Impact {
         application: app.name.clone(),

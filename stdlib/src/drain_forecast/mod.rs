@@ -279,6 +279,7 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
 
+    // Some nodes do not return from their drain.
     if !replaced.is_empty() {
         let nodes = count(replaced.len(), "node");
         unknown.push(format!(
@@ -291,14 +292,17 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
         }
     }
 
+    // Tell the cluster for which applications and at which nodes the run waits.
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
     let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
-    let misread = expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
+    let of_annotations =
+        expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
     cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
 
     let gates = warnings::of_gates(kube, plan).await;
-    let warnings = [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, misread].concat();
+    let warnings =
+        [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, of_annotations].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
     let starting = starting.map(|app| app.name.clone()).collect();
 
@@ -360,6 +364,7 @@ pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
 }
 
 /// Reads a cluster, and adds an empty node for each of those that are replaced.
+/// Also returns a sentence for each part that kup could not read. `losses` gets the data that the drains delete.
 async fn read_with_new_nodes(
     ports: &Ports,
     replaced: &HashSet<&str>,
@@ -402,7 +407,8 @@ async fn add_pods(
     cluster: &mut Cluster,
     losses: &mut PlannedLosses,
 ) -> Result<Option<String>> {
-    // The pods of virtual machines need another request.
+    // The pods of virtual machines need another request, so they are added later. `losses.add` is false for a pod that ends before
+    // the evictions.
     let mut launchers: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
     api::each("list the pods", kube, |pod: Pod| {
         let mut drained = DrainedPod::from(&pod);

@@ -60,6 +60,7 @@ pub(super) fn better(
     let drained = planned.iter().map(|drain| drain.node.as_str()).filter(is_worker);
     let workers: Vec<&str> = drained.filter(|name| seen.insert(*name)).collect();
 
+    // Another order can help only if a drain is blocked, or leaves an application short of pods.
     let is_hard =
         |drain: &&DrainForecast| drain.verdict == DrainVerdict::Blocked || lasting_shortages(drain) > 0;
     let hard: HashSet<&str> = planned.iter().filter(is_hard).map(|drain| drain.node.as_str()).collect();
@@ -72,7 +73,7 @@ pub(super) fn better(
     first.sort_by_cached_key(|name| (hard.contains(name), cluster.leaving(name)));
     first.truncate(NAMED);
     let order = order_with(&first, &workers, inventory);
-    // The last nodes may come next anyway.
+    // Name as few nodes as possible: leave out the last ones if they come next anyway.
     while first.split_last().is_some_and(|(_, fewer)| order_with(fewer, &workers, inventory) == order) {
         first.pop();
     }
@@ -81,9 +82,9 @@ pub(super) fn better(
     }
 
     // Give the turn of each worker to the one that has its place in the new order.
-    let others: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
+    let replacements: HashMap<&str, &str> = workers.iter().copied().zip(order).collect();
     let moved = turns.iter().map(|turn| {
-        let node = others.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
+        let node = replacements.get(turn.node.as_str()).map_or(turn.node.clone(), |other| other.to_string());
         Turn { node, ..turn.clone() }
     });
 

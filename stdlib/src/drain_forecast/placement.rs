@@ -285,24 +285,26 @@ impl Placement {
     /// Returns which of these pods get a node if all of them move, one after another. Each has its index, its demand and its
     /// current node. Afterwards, all are where they were.
     pub(super) fn movable(&mut self, pods: &[(PodId, &Demand, Option<NodeId>)]) -> Vec<PodId> {
+        // Free the room that the pods have now.
         let placed = pods.iter().filter_map(|(pod, demand, node)| Some((*pod, *demand, (*node)?)));
         for (pod, demand, node) in placed.clone() {
             self.take(pod, demand, node);
         }
 
+        // Find a node for each one, in their order.
         let mut moved = Vec::new();
-        let mut full = HashSet::new();
+        let mut without_room = HashSet::new();
         for (pod, demand, _) in pods {
             // The next pods of the same application get no node either.
             let kind = (demand.app, demand.node_set);
-            if full.contains(&kind) {
+            if without_room.contains(&kind) {
                 continue;
             }
             if let Some(node) = self.find(demand) {
                 self.put(*pod, demand, node);
                 moved.push((*pod, *demand, node));
             } else {
-                full.insert(kind);
+                without_room.insert(kind);
             }
         }
 
@@ -440,11 +442,12 @@ impl Placement {
     }
 
     /// Returns the amount of each resource that a pod reserves.
+    /// A host port and the place of the pod itself also count as resources.
     fn resources_of(&mut self, pod: &PodSpec) -> Vec<(usize, i64)> {
         let mut amounts: BTreeMap<String, i64> = BTreeMap::from([(PODS.to_string(), ONE)]);
-        let stays = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
-        let setup = pod.init_containers.iter().flatten();
-        for container in pod.containers.iter().chain(setup.clone().filter(stays)) {
+        let is_sidecar = |container: &&Container| container.restart_policy.as_deref() == Some("Always");
+        let init_containers = pod.init_containers.iter().flatten();
+        for container in pod.containers.iter().chain(init_containers.clone().filter(is_sidecar)) {
             for (name, amount) in reserved(container.resources.as_ref()) {
                 *amounts.entry(name.to_string()).or_default() += amount;
             }
@@ -457,7 +460,7 @@ impl Placement {
         }
 
         // The other init containers end before the pod's containers start.
-        for container in setup.filter(|container| !stays(container)) {
+        for container in init_containers.filter(|container| !is_sidecar(container)) {
             for (name, amount) in reserved(container.resources.as_ref()) {
                 let most = amounts.entry(name.to_string()).or_default();
                 *most = amount.max(*most);

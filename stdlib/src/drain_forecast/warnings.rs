@@ -100,6 +100,7 @@ async fn last_replicas(kube: &kube::Client, drained: &BTreeSet<&str>) -> Result<
     let policy = settings.iter().find(|setting| setting["metadata"]["name"] == "node-drain-policy");
     let policy = policy.and_then(|setting| setting["value"].as_str()).unwrap_or(DEFAULT_POLICY);
 
+    // Find the nodes with a healthy replica of each volume.
     let mut nodes_of: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for spec in replicas.iter().map(|replica| &replica["spec"]) {
         let [volume, node, healthy, failed] = ["volumeName", "nodeID", "healthyAt", "failedAt"]

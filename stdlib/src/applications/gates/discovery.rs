@@ -10,28 +10,28 @@ pub(super) async fn resource(
     groups: &Json,
     crd: &str,
 ) -> Result<Option<(String, String)>> {
-    let (name, written) = crd.split_once('.').unwrap_or_default();
+    let (name, written_group) = crd.split_once('.').unwrap_or_default();
     for group in items(&groups["groups"]) {
-        let own = text(group, "name");
+        let group_name = text(group, "name");
         // The preferred version is first.
         for version in items(&group["versions"]) {
             let version = text(version, "version");
             // kubectl also accepts `NAME.VERSION.GROUP`.
-            if written != own && written != format!("{version}.{own}") {
+            if written_group != group_name && written_group != format!("{version}.{group_name}") {
                 continue;
             }
 
-            let path = format!("/apis/{own}/{version}");
+            let path = format!("/apis/{group_name}/{version}");
             let listed = api::unless(&[403, 404], &format!("list {path}"), api::get(kube, &path)).await?;
             let listed = listed.unwrap_or_default();
             if let Some(resource) = items(&listed["resources"]).find(|resource| has_name(resource, name)) {
-                return Ok(Some((format!("{}.{own}", text(resource, "name")), version)));
+                return Ok(Some((format!("{}.{group_name}", text(resource, "name")), version)));
             }
         }
     }
 
     // The CRD may be installed later, or kup may lack the right to see it.
-    let group = items(&groups["groups"]).find(|group| group["name"] == written);
+    let group = items(&groups["groups"]).find(|group| group["name"] == written_group);
     Ok(group.map(|group| (crd.to_string(), text(group, "preferredVersion.version"))))
 }
 

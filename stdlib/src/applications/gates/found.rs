@@ -29,6 +29,7 @@ impl Operators {
             found.warnings.push("the file in `gates` has no `[[gate]]`".to_string());
         }
 
+        // Only the gates of the user get warnings.
         let mut warn = |gate: &Gate, what: String| {
             if own.iter().any(|own| own.name == gate.name) {
                 found.warnings.push(format!("the gate `{}` {what}; correct the file in `gates`", gate.name));
@@ -38,6 +39,7 @@ impl Operators {
             warn(gate, format!("is not active, because the cluster has no resource `{}`", gate.crd));
         }
 
+        // Each gate with rules and objects gets a line that says on which nodes they depend.
         let mut lines = Vec::new();
         for gate in active.iter() {
             let all = self.of_crd(kube, &gate.crd, Duration::ZERO).await?;
@@ -79,6 +81,7 @@ impl Operators {
         objects: &[&Json],
     ) -> Result<BTreeSet<String>> {
         let mut nodes = BTreeSet::new();
+        // A gate finds the nodes by the pods of an object, by its parts, or in one of its fields.
         if gate.pods.is_some() {
             for object in objects {
                 let Some(selector) = gate.selector(object) else { continue };
@@ -102,6 +105,7 @@ impl Operators {
             nodes.extend(objects.iter().map(|object| text(object, field)));
         }
 
+        // A pod or an object without a node has given an empty name.
         nodes.remove("");
         Ok(nodes)
     }

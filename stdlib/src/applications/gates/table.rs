@@ -265,6 +265,8 @@ impl Rule {
             || !self.problems(Evidence { object, pods: &[], taints: &[], returned: None }).is_empty()
     }
 
+    /// Returns how an object breaks the rule: each problem with its size, of which a larger one is worse. The rule is about a taint of
+    /// the node, about the object itself, or about an annotation of its pods.
     fn problems(&self, evidence: Evidence<'_>) -> Vec<(String, u64)> {
         if let Some(key) = &self.no_taint {
             if evidence.taints.contains(key) {
@@ -275,6 +277,7 @@ impl Rule {
         let Some(annotation) = &self.pod_annotation else {
             return self.problems_in(evidence.object, evidence.returned);
         };
+
         let mut all = Problems::new();
         for pod in evidence.pods {
             let written = pod["metadata"]["annotations"][annotation].as_str().unwrap_or_default();
@@ -296,6 +299,8 @@ impl Rule {
         Vec::from_iter(all)
     }
 
+    /// Applies the comparisons of the rule to an object, or to the annotation of a pod. Returns each problem with its size. `returned` is
+    /// when the node came back.
     fn problems_in(&self, object: &Json, returned: Option<Timestamp>) -> Vec<(String, u64)> {
         let field = self.field.as_deref().unwrap_or_default();
         let (name, found) = self.read(object);
@@ -318,6 +323,7 @@ impl Rule {
             }
         }
 
+        // Each key is a problem of its own, so that a new key makes the object worse than its note.
         if self.no_new_keys {
             let keys = value(object, field).as_object().into_iter().flat_map(|fields| fields.keys());
             problems.extend(keys.map(|key| (format!("{name} has {key}"), 1)));

@@ -94,6 +94,7 @@ impl Timeline {
             self.pods_on(node).map(|id| (self.cluster.pods[id].app, id)).collect();
         pods.sort_unstable_by_key(|(app, _)| *app);
 
+        // Count the ready and the steady pods that each application has on the node.
         let mut all = Vec::with_capacity(pods.len());
         for of_app in pods.chunk_by(|(one, _), (other, _)| one == other) {
             let mut own = OwnPods::default();
@@ -106,6 +107,7 @@ impl Timeline {
             all.push((of_app[0].0, own));
         }
 
+        // Ask the rules. A task without a drain waits for the recovery of its node.
         let must_wait = move |(app, own): &(AppId, OwnPods)| {
             let state = &self.apps[*app];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
@@ -115,7 +117,9 @@ impl Timeline {
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
 
+    /// Lets a drain go as far as it can now: it waits for its turn, cordons the node, evicts pods, and waits for their end.
     fn continue_drain(&mut self, node: NodeId, drain: &mut Drain) -> Next {
+        // It has given way to another drain, whose node must be back first.
         if drain.follows.is_some() {
             return Next::Sleep;
         }
@@ -129,7 +133,8 @@ impl Timeline {
         }
 
         if !drain.is_cordoned {
-            let obstacle = self.obstacles_to_turn(node, false).next();
+            let is_last = false;
+            let obstacle = self.obstacles_to_turn(node, is_last).next();
             if let Some(app) = obstacle {
                 drain.wait = Some(Wait::Applications { since: self.now });
                 self.records[drain.record].awaited = Some(app);
@@ -153,6 +158,7 @@ impl Timeline {
         Next::End
     }
 
+    /// Takes a node out of service, and gives its drain the pods to evict.
     pub(super) fn cordon(&mut self, node: NodeId, drain: &mut Drain) {
         self.cluster.placement.nodes[node].is_out = true;
         self.stop_expecting(node);
@@ -162,11 +168,13 @@ impl Timeline {
 
         let record = &mut self.records[drain.record];
         record.forecast.pods += drain.pods.len();
+        // A drain that has given way cordons again, and has noted its refusals already.
         if record.forecast.rounds == 0 {
             record.note_refusals(&self.cluster, &drain.pods, &drain.options);
         }
         self.refuse_machines(drain);
 
+        // Each application keeps the shortest timeout of its drains.
         let timeout = Timeout { ms: drain.options.timeout, node };
         for app in drain.pods.iter().map(|pod| self.cluster.pods[*pod].app) {
             let known = &mut self.seen.apps[app].timeout;
@@ -232,6 +240,7 @@ impl Timeline {
 
     /// Evicts the pods that can leave now.
     fn evict_round(&mut self, node: NodeId, drain: &mut Drain) {
+        // A wait for a budget ends here, and may have taken longer than the timeout.
         let apps: Vec<AppId> = drain.pods.iter().map(|pod| self.cluster.pods[*pod].app).collect();
         for app in &apps {
             if self.apps[*app].held_on.remove(&node) {
@@ -262,6 +271,7 @@ impl Timeline {
             drain.pods.push(pod);
         }
 
+        // The first try is a round. A later one counts only if it evicts a pod, and time has passed.
         let has_evicted = drain.pods.len() < apps.len();
         if drain.last_round.is_none_or(|at| has_evicted && at < self.now) {
             drain.last_round = Some(self.now);
@@ -279,7 +289,8 @@ impl Timeline {
                 if state.held_on.is_empty() { None } else { state.held_since.or(Some(self.now)) };
         }
 
-        // With both kinds of waits, the pod that the drain reports decides whether its timeout runs.
+        // The timeout stops while kup itself keeps a pod. If a budget also holds one, it depends on the pod that the drain reports,
+        // so only the fast pace assumes that it stops.
         if has_round_wait && (!has_budget_wait || self.pace == Pace::Fast) {
             drain.timed_since = None;
         }
@@ -298,7 +309,9 @@ impl Timeline {
         }
     }
 
+    /// Evicts a pod if the rules and the API allow it. `answering` says for each webhook whether it answered before this round.
     fn try_to_evict(&mut self, pod: PodId, node: NodeId, drain: &mut Drain, answering: &[bool]) -> Attempt {
+        // Ask the rules. `successor` is the node of a new pod that starts before this one ends.
         let mut successor = None;
         match self.decide(pod, drain) {
             Decision::Evict => {}
@@ -306,6 +319,7 @@ impl Timeline {
                 successor = self.node_for_successor(pod, node, answering);
             }
             Decision::Surge => {}
+            // A wait would not help, because no drained node can run the new pod after its return.
             Decision::NoNode if !self.is_node_expected(pod, node) => {}
             Decision::Wait(Some(time)) => {
                 self.schedule(time.as_millis() as u64, Change::Look(node));
@@ -320,12 +334,16 @@ impl Timeline {
 
         // The rules let the pod go, but the API can still refuse.
         let state = &self.cluster.pods[pod];
-        if successor.is_none() && !self.cluster.allows(state, false) {
+        let is_lifted = false;
+        if successor.is_none() && !self.cluster.allows(state, is_lifted) {
             self.records[drain.record].kept_by.extend(&state.budgets);
+            // An operator may lift its budget.
             if !self.is_released(pod) {
                 return Attempt::Held;
             }
         }
+
+        // A virtual machine leaves only if it has a node to migrate to.
         if state.migration.is_some() {
             successor = self.node_for_successor(pod, node, answering);
             if successor.is_none() {
@@ -415,6 +433,7 @@ impl Timeline {
         of_others.sum::<usize>().saturating_sub(state.reserved) < missing
     }
 
+    /// Waits until the applications of a returned node have their pods again, and then ends its lane. `began` is the start of this wait.
     fn continue_recovery(&mut self, node: NodeId, began: u64) -> Next {
         let pods = self.drained.get(&node).into_iter().flatten();
         let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();

@@ -294,6 +294,7 @@ impl Timeline {
         true
     }
 
+    /// Adds the turn, the record and the task for the drain of a node. The next look at the node starts its work.
     fn begin_drain(&mut self, node: NodeId, options: DrainStep) {
         let name = self.cluster.placement.name(node).to_string();
         let turn = Turn { at: self.now, node: name.clone(), drain: Some(options.clone()), is_new: false };

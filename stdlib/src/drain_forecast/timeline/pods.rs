@@ -21,7 +21,7 @@ impl Timeline {
         let is_followed = state.is_followed;
         let migrates = state.migration.is_some();
         let grace = drain.options.grace.unwrap_or(state.grace);
-        let mut stop = self.pace.of_stop(grace * 1000);
+        let mut time_to_end = self.pace.of_stop(grace * 1000);
 
         // The new pod takes the place of the old one, which may itself be new.
         let eviction = Some(Eviction { at: self.now, record: drain.record });
@@ -38,7 +38,7 @@ impl Timeline {
             // The old pod serves until the new one counts.
             self.cluster.join(pod, other);
             let start = self.start_time(app) + self.cluster.apps[app].settle();
-            stop += start;
+            time_to_end += start;
             if !migrates {
                 self.seen.surged.insert(app);
                 drain.timed_since = Some(self.now + start);
@@ -47,17 +47,19 @@ impl Timeline {
             }
         } else {
             self.note_eviction(pod, drain.record);
+            // Some new pods, such as those of a StatefulSet, are created only after the old one has ended.
             if is_replaced && is_followed {
-                self.schedule(stop, Change::Created(pod));
+                self.schedule(time_to_end, Change::Created(pod));
             } else if is_replaced {
                 // A ReplicaSet creates the new pod while the old one still answers.
                 self.create(pod, answering);
             }
         }
 
+        // The drain lasts until its last pod has ended.
         self.apps[app].ending += 1;
-        self.schedule(stop, Change::Ended(app));
-        drain.last_end = drain.last_end.max(Some((self.now + stop, app)));
+        self.schedule(time_to_end, Change::Ended(app));
+        drain.last_end = drain.last_end.max(Some((self.now + time_to_end, app)));
         self.note_loss(app, node);
         self.app_changed(app);
     }
@@ -217,6 +219,7 @@ impl Timeline {
         self.app_changed(app);
     }
 
+    /// Ends the start of a new pod. If it is healthy, it counts after it has settled.
     fn become_ready(&mut self, pod: PodId) {
         let new = self.new_pods.entry(pod).or_default();
         // Another drain can have evicted it during its start.
@@ -232,6 +235,7 @@ impl Timeline {
             let settle = self.cluster.apps[app].settle();
             let is_cordoned = state.node.is_some_and(|node| self.cluster.placement.nodes[node].is_out);
             new.steady_at = Some(self.now + settle);
+            // The shortage that the eviction has caused ends now.
             if let Some(Eviction { at, record }) = new.eviction
                 && let Some(shortage) = self.records[record].short.get_mut(&app)
             {
@@ -240,6 +244,8 @@ impl Timeline {
 
             self.apps[app].reserved += usize::from(is_cordoned);
             self.apps[app].settling += 1;
+
+            // The application no longer has its lowest number of ready pods.
             self.seen.apps[app].lasts +=
                 self.apps[app].lowest_since.take().map_or(0, |since| self.now - since);
             self.schedule(settle, Change::Steady(pod));

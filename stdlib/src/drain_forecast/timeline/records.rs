@@ -81,6 +81,7 @@ impl Record {
             texts.push(format!("it waits for new pods of {}", cluster.apps[app].name));
         }
 
+        // Name each different reason for which new pods cannot start.
         let waiting = if self.comes_back {
             "some pods wait until the node is back"
         } else {

@@ -43,15 +43,20 @@ impl Timeline {
             return;
         }
 
+        // Nothing helps, so a real run would pause. Note why, and continue as if a person had removed the obstacle.
         let Some(node) = self.stalled_node() else { return };
         let Some(mut task) = self.tasks.remove(&node) else { return };
         match (&mut task.drain, task.awaited) {
+            // The drain cannot evict its remaining pods.
             (Some(drain), _) if drain.is_cordoned => self.remove_kept_pods(node, drain),
+            // It has given way to another drain, and now starts again.
             (Some(drain), _) if drain.follows.is_some() => drain.follows = None,
+            // It cannot begin, because it would take the last ready pod of an application.
             (Some(_), Some(app)) if self.cluster.apps[app].has_last_pod() => {
                 self.cluster.apps[app].may_stop = true;
                 self.note_pause(app, Pause::LastPod, node);
             }
+            // It cannot begin, because an application lacks pods.
             (Some(drain), awaited) => {
                 self.cordon(node, drain);
                 if let Some(app) = awaited {
@@ -59,6 +64,7 @@ impl Timeline {
                     self.note_pause(app, Pause::NoNode, node);
                 }
             }
+            // The node is back, but an application does not recover. Its current size becomes the normal one.
             (None, Some(app)) => {
                 self.cluster.apps[app].need = self.counts(app).steady as usize;
                 self.note_pause(app, Pause::NoNode, node);
@@ -104,6 +110,8 @@ impl Timeline {
     /// Records why a drain keeps its pods, and moves them to a node that no drain reaches.
     fn remove_kept_pods(&mut self, node: NodeId, drain: &mut Drain) {
         let stuck = self.stuck_pods(drain);
+
+        // A pod is stuck because of its budgets, as a virtual machine without a target, or because new pods find no node.
         let mut by_budgets: BTreeMap<Vec<BudgetId>, Vec<PodId>> = BTreeMap::new();
         let mut pauses = BTreeSet::new();
         for id in &stuck {
@@ -131,6 +139,7 @@ impl Timeline {
             self.records[drain.record].forecast.verdict = DrainVerdict::Blocked;
         }
 
+        // Continue as if a person had moved the pods.
         drain.pods.retain(|pod| !stuck.contains(pod));
         drain.timed_since = None;
         for pod in stuck {
@@ -146,11 +155,13 @@ impl Timeline {
 
     /// Describes the pods that some budgets keep on the node of a drain.
     fn blocked_pods(&mut self, drain: &Drain, budgets: Vec<BudgetId>, pods: &[PodId]) -> BlockedPods {
+        // A looser budget helps only if it is the only one of these pods.
         let loosening = match existing(&self.cluster.budgets, &budgets)[..] {
             [budget] => Some(self.loosening(budget, drain, pods)),
             _ => None,
         };
 
+        // Find out why the budgets lack pods: a new one finds no node, or a webhook refuses it.
         let cluster = &self.cluster;
         let is_own = |pod: &&PodId| cluster.pods[**pod].budgets.iter().any(|budget| budgets.contains(budget));
         let homeless = self.homeless.iter().find(is_own);
@@ -175,6 +186,7 @@ impl Timeline {
             format!("more than one disruption budget selects them: {}", names.join(", "))
         };
 
+        // `surge` can help if the pods would use it, and the drain does not have it yet.
         let could_surge =
             |pod: &PodId| cluster.surges(*pod, true) && !cluster.surges(*pod, drain.options.surge);
         BlockedPods {
@@ -211,6 +223,8 @@ impl Timeline {
     fn worst_case(&mut self, budget: BudgetId, drain: &Drain) -> (i32, bool) {
         let all = &self.cluster.pods;
         let record = &self.records[drain.record];
+
+        // Collect the pods of the budget that this drain and the other current ones must still evict.
         let others = self.tasks.values().filter_map(|task| task.drain.as_ref());
         let kept = drain.pods.iter().chain(others.flat_map(|other| &other.pods));
         let mut own: Vec<PodId> = kept.copied().filter(|pod| all[*pod].counts_for(budget)).collect();
@@ -230,7 +244,7 @@ impl Timeline {
             }
         }
 
-        // A waiting pod could have got the node of a moved one.
+        // A waiting pod could have got the node of a moved one, so it goes first. A pod that a webhook refuses gets no node.
         let mut order: Vec<PodId> = Vec::new();
         if !moved.is_empty() {
             order.extend(self.homeless.iter().copied().filter(|pod| !all[*pod].counts_for(budget)));
@@ -240,6 +254,7 @@ impl Timeline {
         let answering = self.cluster.answering();
         order.retain(|pod| self.cluster.silent_webhook(*pod, &answering).is_none());
 
+        // Place them all again. The budget loses those of its pods that find no node.
         let Cluster { placement, pods: all, budgets, .. } = &mut self.cluster;
         let order: Vec<_> = order.into_iter().map(|pod| (pod, &all[pod].demand, all[pod].node)).collect();
         let found = placement.movable(&order).into_iter().filter(|pod| all[*pod].counts_for(budget)).count();
@@ -248,6 +263,7 @@ impl Timeline {
 
     /// Uncordons the nodes whose drain keeps the first waiting drain from its end. Returns whether there were any.
     fn give_way(&mut self) -> bool {
+        // Find the drains that keep a pod because a new pod of its application finds no node.
         let mut kept = Vec::new();
         for (node, task) in &self.tasks {
             if let Some(drain) = &task.drain
@@ -259,10 +275,12 @@ impl Timeline {
             }
         }
 
+        // The first one continues. The others give way if their node can run its pod.
         let Some(((first, pod), others)) = kept.split_first() else { return false };
         let others = others.iter().map(|(node, _)| *node).filter(|node| self.could_take(*node, *pod));
         let others: Vec<NodeId> = others.collect();
 
+        // Undo their cordons. They start again when the first node is back.
         for node in &others {
             let Some(task) = self.tasks.get_mut(node) else { continue };
             let Some(drain) = &mut task.drain else { continue };

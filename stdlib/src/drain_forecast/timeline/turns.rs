@@ -54,15 +54,16 @@ impl Cluster {
     }
 
     /// Pairs each drain with the return of its node.
+    /// A lane `follows` as many lanes as have closed before it in `turns`. A return without a drain is a lane of its own.
     fn lanes<'t>(&self, turns: &'t [Turn]) -> VecDeque<Lane<'t>> {
         let mut lanes: VecDeque<Lane<'t>> = VecDeque::new();
-        let mut drained: HashMap<NodeId, usize> = HashMap::new();
+        let mut lane_of_drained: HashMap<NodeId, usize> = HashMap::new();
         let mut returned = 0;
         for turn in turns {
             let Some(node) = self.placement.node(&turn.node) else { continue };
             if turn.drain.is_some() {
-                drained.insert(node, lanes.len());
-            } else if let Some(lane) = drained.remove(&node) {
+                lane_of_drained.insert(node, lanes.len());
+            } else if let Some(lane) = lane_of_drained.remove(&node) {
                 lanes[lane].back = Some(turn);
                 returned += 1;
                 continue;
