@@ -78,6 +78,8 @@ fn missing_program(line: &str) -> Option<&str> {
     if prepares_itself(line) {
         return None;
     }
+
+    // A pipe inside quotes starts no program.
     let mut starts = vec![0];
     for (at, _) in line.match_indices("| ") {
         if ['\'', '"'].iter().all(|quote| line[..at].matches(*quote).count().is_multiple_of(2)) {
@@ -87,12 +89,13 @@ fn missing_program(line: &str) -> Option<&str> {
 
     for start in starts {
         let program = line[start..].split_whitespace().next()?;
+        // Only a plain name can be looked up, but no variable or assignment.
         if !program.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c)) {
             continue;
         }
-        let mut ask = Command::new("/bin/sh");
-        ask.args(["-c", "command -v \"$1\"", "sh", program]);
-        let status = ask.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
+        let mut lookup = Command::new("/bin/sh");
+        lookup.args(["-c", "command -v \"$1\"", "sh", program]);
+        let status = lookup.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).status();
         if status.is_ok_and(|status| !status.success()) {
             return Some(program);
         }

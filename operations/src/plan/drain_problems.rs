@@ -73,6 +73,7 @@ fn pauses(dangers: &[Danger]) -> Vec<Reason> {
         return all;
     }
 
+    // Too many possible pauses would hide the other warnings, so they become the entries of one.
     let mut entries = Vec::new();
     for Danger { application, text, fix, .. } in possible {
         entries.push(Entry {

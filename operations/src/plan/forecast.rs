@@ -21,6 +21,7 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     planned.drains = drains_of(planned, &planned.session.ports).await;
     play_through(planned, Durations::of_last_run(cx, args, ""));
 
+    // Each application that a batch stops is either accepted, or blocks the step with this key.
     for (key, finding) in &planned.drains.stopped {
         match planned.plan.accepted.iter().position(|accepted| accepted.finding == finding.name()) {
             Some(place) => Arc::make_mut(&mut planned.plan).accepted[place].found = true,
@@ -95,6 +96,7 @@ fn play_through(planned: &mut Planned, durations: Durations) {
     let seen: Vec<&Seen> = [&usual].into_iter().chain(&others).filter_map(|one| one.seen.as_ref()).collect();
     planned.drains.conclude(&planned.plan, &planned.session.inventory, &seen);
 
+    // Keep the waits for pods, for later estimates that have no timeline.
     let key = |id| planned.plan.step(id).key.as_str();
     planned.durations.delays = usual.delays.iter().map(|(id, time)| (key(*id).to_string(), *time)).collect();
     planned.times = Some(Timetable::new(planned, &usual, &others));

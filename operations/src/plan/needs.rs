@@ -14,15 +14,19 @@ type Failed = Vec<(StepId, Failure)>;
 
 /// Adds the findings that block the run, and the others as risks. An accepted finding is only a risk.
 pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Failed, risks: &mut Failed) {
-    let mut own = HashMap::new();
+    // Find out what each command of the user does.
+    let mut work_of_commands = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
         if step.kind == Kind::Command && step.work.is_wanted() {
-            own.insert(id, OwnCommands::of(step, &session.playbook_dir).work());
+            work_of_commands.insert(id, OwnCommands::of(step, &session.playbook_dir).work());
         }
     }
 
+    // `without` gives a note if the finding is accepted, and otherwise the failure that remains.
     let mut reported = Vec::new();
-    for Found { step, refuses, finding } in of_plan::check(plan, session.for_probes(), &own).await {
+    for Found { step, refuses, finding } in
+        of_plan::check(plan, session.for_probes(), &work_of_commands).await
+    {
         let failure = Failure::of(vec![finding]);
         let open = failure.without(|name| {
             reported.push(name.to_string());
@@ -34,6 +38,8 @@ pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Fai
             Err(failure) => risks.push((step, failure)),
         }
     }
+
+    // Mark the acceptances that a finding has used.
     for accepted in &mut plan.accepted {
         accepted.found |= reported.contains(&accepted.finding);
     }

@@ -46,6 +46,7 @@ pub fn open(planned: &Planned, given: &Given) -> Vec<OpenOffer> {
         return Vec::new();
     }
 
+    // Each blocker needs offers that settle it.
     let mut all = Vec::new();
     for (_, failure) in &planned.blockers {
         let Some(offers) = that_settle(planned, failure) else { return Vec::new() };
@@ -53,14 +54,17 @@ pub fn open(planned: &Planned, given: &Given) -> Vec<OpenOffer> {
             if !is_open(planned, given, &offer) {
                 return Vec::new();
             }
-            add(&mut all, planned, offer, true);
+            let is_needed = true;
+            add(&mut all, planned, offer, is_needed);
         }
     }
 
+    // The offers against warnings are optional.
     if planned.plan.has_work() {
         for offer in of_warnings(planned) {
             if is_open(planned, given, &offer) {
-                add(&mut all, planned, offer, false);
+                let is_needed = false;
+                add(&mut all, planned, offer, is_needed);
             }
         }
     }

@@ -28,10 +28,11 @@ pub(crate) fn warnings(plan: &Plan, playbook_dir: &Path) -> Vec<String> {
 fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, String)> {
     let lane = plan.lane_of(step.scope)?;
     let each = plan.lanes(plan.each_of(lane)?)?;
-    let all = each.lanes.len();
-    let most = each.batches.iter().copied().max()?.min(all);
+    let nodes = each.lanes.len();
+    let at_once = each.batches.iter().copied().max()?.min(nodes);
     let node = step.node.as_deref().or(plan.node_of(lane)).unwrap_or_default();
-    if most < 2 || plan.ensures(&format!("drained({node})")) {
+    // One node at a time needs no warning, and neither does a node that the plan drains.
+    if at_once < 2 || plan.ensures(&format!("drained({node})")) {
         return None;
     }
 
@@ -44,7 +45,7 @@ fn warning(plan: &Plan, step: &Step, playbook_dir: &Path) -> Option<(Answer, Str
         Answer::Yes => ". If they have the replicas of one service",
     };
     let text = format!(
-        "`{}` runs on {most} of {all} nodes at the same time{danger}, it can be down: use `batch=1`, and `wait until` it \
+        "`{}` runs on {at_once} of {nodes} nodes at the same time{danger}, it can be down: use `batch=1`, and `wait until` it \
          works again",
         step.text
     );

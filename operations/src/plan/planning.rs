@@ -168,9 +168,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let is_other_change = |step: &Step| step.touches_cluster() && step.kind != Kind::Release;
     let only_releases =
         program.releases() && !plan.ids().any(|id| is_other_change(plan.step(id)) && !plan.is_attached(id));
-    let (lost, needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
+    let (lost, lost_but_needed): (Vec<UnreachableNode>, Vec<UnreachableNode>) =
         lost.into_iter().partition(|lost| only_releases || can_run_without(&plan, &inventory, &lost.node));
-    stdlib::inventory::check_lost(&inventory, needed, &|fact| plan.ensures(fact))
+    stdlib::inventory::check_lost(&inventory, lost_but_needed, &|fact| plan.ensures(fact))
         .map_err(Refusal::Inventory)?;
 
     // Add what a later process needs to continue the run.
@@ -182,9 +182,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     plan.files.tables = stdlib::tables::Tables::in_use().texts();
 
     if needs_sudo {
-        let closed = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
-        if !closed.is_empty() {
-            return Err(Refusal::Sudo(closed));
+        let without_root = stdlib::sudo::nodes_without_root(ports, &plan, &inventory, needs_root).await;
+        if !without_root.is_empty() {
+            return Err(Refusal::Sudo(without_root));
         }
     }
 

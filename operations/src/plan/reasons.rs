@@ -135,6 +135,7 @@ pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
 /// Splits ranked reasons into those for a short text, and the others. Each kind gets a place, and repeats only get the places that
 /// are left. Each check is a kind of its own.
 pub fn most_urgent(reasons: &[Reason], places: usize) -> (Vec<&Reason>, Vec<&Reason>) {
+    // Mark the first reason of each kind. For `Check` and `Other`, the subject is part of the kind.
     let mut kinds = HashSet::new();
     let mut is_first = Vec::new();
     for reason in reasons {
@@ -142,7 +143,7 @@ pub fn most_urgent(reasons: &[Reason], places: usize) -> (Vec<&Reason>, Vec<&Rea
         is_first.push(kinds.insert((reason.topic, check)));
     }
 
-    let mut left = places.saturating_sub(kinds.len());
+    let mut places_for_repeats = places.saturating_sub(kinds.len());
     let mut shown = Vec::new();
     let mut others = Vec::new();
     for (place, (reason, is_first)) in reasons.iter().zip(is_first).enumerate() {
@@ -150,8 +151,8 @@ pub fn most_urgent(reasons: &[Reason], places: usize) -> (Vec<&Reason>, Vec<&Rea
         let is_urgent = reason.topic == Topic::Pause && place < places;
         if is_first {
             shown.push(reason);
-        } else if left > 0 || is_urgent {
-            left = left.saturating_sub(1);
+        } else if places_for_repeats > 0 || is_urgent {
+            places_for_repeats = places_for_repeats.saturating_sub(1);
             shown.push(reason);
         } else {
             others.push(reason);

@@ -58,6 +58,7 @@ impl RunRequest {
         cx.report(Notice::Tables(&stdlib::tables::Tables::in_use()));
         cx.report(Notice::Diagnostics { sources: &checked.sources, found: &checked.diagnostics });
         let Some(program) = checked.program else {
+            // Without a program, the file is an extension, a module, or has mistakes that are reported above.
             let name = file.display();
             if checked.tried.is_some() {
                 let hint = format!(

@@ -125,6 +125,7 @@ impl Timetable {
         for (stage, nodes) in nodes_of_stages(plan) {
             let (from, to) = estimate.scopes.get(&stage).copied().unwrap_or_default();
             let time = to - from;
+            // A stage with such a verb still gets a time if the whole run has one, and its known steps take at least a minute.
             let is_known = !uncertain_stages.contains(&stage) || (is_complete && time >= 60_000);
             stages.push(StageTime {
                 name: names::stage(plan, stage).unwrap_or_default().to_string(),

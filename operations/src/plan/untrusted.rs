@@ -21,6 +21,7 @@ pub fn refuse_own_commands(cx: &Context, args: &RunOptions, request: &RunRequest
 
 /// Finds a command that runs for the plan, and explains it. `unless` runs as root on the nodes, and the command of a
 /// secret runs on this machine.
+/// `set` has the `NAME=VALUE` pairs of `--set`.
 fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
     let names = set.iter().filter_map(|pair| pair.split_once('=')).map(|(name, _)| name.trim());
     for name in names {
@@ -63,6 +64,7 @@ fn own_command(program: &Program, set: &[String]) -> Option<(String, Span)> {
         }
     }
 
+    // A value that calls `command(...)` anywhere is such a secret.
     let secret = values
         .into_iter()
         .find(|value| value.any(&mut |part| matches!(part.kind, ExprKind::Call(Func::Command, _))))?;

@@ -78,6 +78,7 @@ pub struct Afterwards<'a> {
 
 impl Afterwards<'_> {
     /// Returns the phases of the run, in their order.
+    /// Each is a period with its own way back.
     pub fn phases(&self) -> Vec<Phase> {
         let Planned { plan, times, .. } = self.planned;
         let ends = plan.ends_of_way_back();
@@ -85,10 +86,11 @@ impl Afterwards<'_> {
         let whole = times.as_ref().map_or("unknown".to_string(), |times| times.whole.text());
         let has_windows = times.as_ref().is_some_and(|times| times.in_windows.is_some());
 
-        // A window of some workers comes after the point of no return.
+        // Say when the point of no return comes. Only a window before it delays it, but not a later one for some workers.
         let mut before_end = plan.ids().take_while(|id| ends.first().is_none_or(|(end, _)| id <= end));
-        let waits = has_windows && before_end.any(|id| plan.window_at(plan::Gate::Step(id)).is_some());
-        let start = if waits { "after the window opens" } else { "after the start" };
+        let waits_for_window =
+            has_windows && before_end.any(|id| plan.window_at(plan::Gate::Step(id)).is_some());
+        let start = if waits_for_window { "after the window opens" } else { "after the start" };
         let at = no_return.map_or(String::new(), |at| format!(" ({} {start})", about(at)));
 
         // `kup rollback` works until the point of no return.
@@ -215,11 +217,12 @@ impl LaterRuns<'_> {
     /// Returns the phases after the point of no return. `whole` is the time of the upgrade.
     fn ways_back(&self, whole: &str) -> Vec<Phase> {
         let mut phases = Vec::new();
+        // Each hop is a pair of an old and a new version. The workers alone can go back from the last one.
         let hops = self.hops();
         if let Some((old, _)) = hops.last().filter(|_| self.upgrades_workers()) {
-            let (command, lacks) = self.way_back(WORKERS_BACK, old);
+            let (command, remark) = self.way_back(WORKERS_BACK, old);
             phases.push(Phase {
-                when: format!("{LATER}for the workers only{lacks}"),
+                when: format!("{LATER}for the workers only{remark}"),
                 command: Some(command),
                 is_new_run: true,
                 takes: "about as long as the upgrade of these workers".to_string(),
@@ -227,11 +230,12 @@ impl LaterRuns<'_> {
             });
         }
 
+        // The whole cluster goes back one hop at a time.
         for (old, new) in &hops {
             let from = if hops.len() > 1 { format!(" while it has {new}") } else { String::new() };
-            let (command, lacks) = self.way_back(CLUSTER_BACK, old);
+            let (command, remark) = self.way_back(CLUSTER_BACK, old);
             phases.push(Phase {
-                when: format!("{LATER}for the whole cluster{from}{lacks}"),
+                when: format!("{LATER}for the whole cluster{from}{remark}"),
                 command: Some(command),
                 is_new_run: true,
                 takes: format!("up to the time of the upgrade, which is {whole}"),
@@ -270,25 +274,26 @@ impl LaterRuns<'_> {
     /// a remark about the attachments of the run that it lacks.
     fn way_back(&self, playbook: &str, to: &Version) -> (String, String) {
         let set = [format!("to={to}")];
-        let own = files_with_attachments(self.plan);
+        let files_of_run = files_with_attachments(self.plan);
         // A playbook can also load an extension with `use`.
         let candidates: IndexSet<PathBuf> =
-            self.args.with.iter().cloned().chain(own.iter().map(PathBuf::from)).collect();
+            self.args.with.iter().cloned().chain(files_of_run.iter().map(PathBuf::from)).collect();
 
+        // Add each extension with which the playbook still has a plan, unless an earlier one has loaded it.
         let mut with = Vec::new();
         let mut attached: IndexSet<String> = IndexSet::new();
         for extension in candidates {
             if attached.contains(extension.to_string_lossy().trim_start_matches("./")) {
                 continue;
             }
-            let more = [with.clone(), vec![extension]].concat();
-            if let Some(plan) = self.plan_of(playbook, &set, &more) {
+            let with_this = [with.clone(), vec![extension]].concat();
+            if let Some(plan) = self.plan_of(playbook, &set, &with_this) {
                 attached = files_with_attachments(&plan);
-                with = more;
+                with = with_this;
             }
         }
 
-        let lacks: Vec<&str> = own.difference(&attached).map(String::as_str).collect();
+        let lacks: Vec<&str> = files_of_run.difference(&attached).map(String::as_str).collect();
         let remark = match lacks.as_slice() {
             [] => String::new(),
             files => format!(" (without the attachments of {}, which do not fit it)", files.join(", ")),

@@ -62,18 +62,21 @@ pub fn notes(planned: &Planned, is_real: bool) -> Vec<String> {
                 early.push(id);
             }
         }
-        let free = stage_list(plan, "starts now", &early) + &stage_list(plan, "does not wait either", &late);
 
-        let some = if free.is_empty() { "steps with changes" } else { "the steps in it" };
-        let (word, what) = if standing.open {
+        // Write the sentence. It ends with the stages that ignore the window.
+        let exceptions =
+            stage_list(plan, "starts now", &early) + &stage_list(plan, "does not wait either", &late);
+        let waiting_steps = if exceptions.is_empty() { "steps with changes" } else { "the steps in it" };
+        let (next_change, effect) = if standing.open {
             ("closes", "steps that have not started by then wait until it opens again".to_string())
         } else {
-            ("opens", format!("{some} wait until then"))
+            ("opens", format!("{waiting_steps} wait until then"))
         };
         let until = window.local_time(standing.until);
         let simulated = if is_real { "" } else { ", in simulated time" };
-        notes.push(format!("the window {text} {word} {until}{simulated}: {what}{free}"));
+        notes.push(format!("the window {text} {next_change} {until}{simulated}: {effect}{exceptions}"));
 
+        // A snapshot that is taken long before the changes lacks all that happens until then.
         let saves_early =
             early.iter().any(|id| plan.step(*id).ensures.iter().any(|fact| *fact == "snapshot(cluster)"));
         if saves_early && !standing.open {
@@ -108,8 +111,8 @@ pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
     let window = Window::parse(&text).ok()?;
 
     // Propose the smallest change with which the run fits.
-    let next = Duration::from_secs(window.at(closes).until.unsigned_abs());
-    let help = if window.at(seconds(now)).open && planned.closes_early(plan, next).is_none() {
+    let reopens = Duration::from_secs(window.at(closes).until.unsigned_abs());
+    let help = if window.at(seconds(now)).open && planned.closes_early(plan, reopens).is_none() {
         "it fits if you start the run after that time".to_string()
     } else if let Some(batch) = planned.batch_that_fits(program, now) {
         format!("it fits with `--set batch={batch}`")
@@ -122,7 +125,7 @@ pub(super) fn overrun(program: &Program, planned: &Planned) -> Option<Overrun> {
         text: format!(
             "it closes {} before the changes are done, and nodes that have not started wait until {}; {help}",
             window.local_time(closes),
-            window.local_time(seconds(next))
+            window.local_time(seconds(reopens))
         ),
         window: text,
     })
@@ -145,6 +148,7 @@ impl Estimate {
         // For each window in use: when it closes, and when its last change has ended.
         let mut used: BTreeMap<&String, (i64, u64)> = BTreeMap::new();
         for (from, to, text) in work {
+            // Work belongs to the same opening of its window as the work before it, unless a long soak is between them.
             let closes = match used.get(text) {
                 Some((closes, last)) if from < last + LONG_SOAK => *closes,
                 _ => match Window::parse(text).ok()?.at(clock(from)) {

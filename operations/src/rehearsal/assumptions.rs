@@ -127,6 +127,7 @@ impl Assumptions {
 
     /// Changes the plan of a rehearsal, and returns the actions for it.
     pub(super) fn apply(&self, plan: &mut Plan, cluster: &Cluster) -> Actions {
+        // Remove the hooks and the questions about the order of lanes that have stopped an earlier pass.
         plan.hooks.retain(|hook| !self.hooks.contains(&hook.text));
         if self.ignores_order {
             for scope in &mut plan.scopes {
@@ -139,6 +140,7 @@ impl Assumptions {
         // Mark the steps and undos that need a remedy, and remember their verbs.
         let mut helped: HashSet<String> = HashSet::new();
         for step in &mut plan.steps {
+            // A law is lifted for one line, or for all.
             let lifted = self.laws.iter().filter(|(_, line)| line.is_none_or(|line| line == step.span));
             step.allow.extend(lifted.map(|(law, _)| (law.name().to_string(), String::new())));
 
@@ -147,6 +149,7 @@ impl Assumptions {
                 let result = step.gives.as_ref().map_or(Value::None, example);
                 mark(&mut step.args, &mut step.timeout, *remedy, result);
                 helped.insert(step.action.clone());
+                // To ignore the failure of a script, an empty one replaces it.
                 if *remedy == Remedy::IgnoreFailure && plan.scripts.contains_key(&step.action) {
                     step.action = EMPTY_SCRIPT.to_string();
                     plan.scripts.insert(step.action.clone(), String::new());

@@ -60,6 +60,7 @@ pub(super) fn choices(plan: &Plan) -> Choices {
     // The branches of all lanes with the same conditions share one entry.
     let mut branches: IndexMap<Test, Vec<ScopeId>> = IndexMap::new();
     for scope in plan.scope_ids() {
+        // Only a scope that is itself a branch counts, and only if the plan does not know its result.
         let is_open = |(id, branch): (ScopeId, &Branch)| id == scope && branch.known().is_none();
         if plan.whens(scope).next().is_some_and(is_open) {
             branches.entry(subjects.test_of_branch(plan, scope)).or_default().push(scope);
@@ -78,6 +79,7 @@ pub(super) fn choices(plan: &Plan) -> Choices {
     let ways: Vec<&Vec<bool>> =
         if ways.len() <= MAX_WAYS { ways.iter().collect() } else { covering_pairs(&ways) };
 
+    // Turn each way into a choice for the single branches.
     let mut all = Vec::new();
     for way in &ways {
         let mut choice = Choice::new();
@@ -87,7 +89,7 @@ pub(super) fn choices(plan: &Plan) -> Choices {
         all.push(choice);
     }
 
-    // If all combinations were tried, a branch that no way takes can never run.
+    // Find the branches that no way takes. If all combinations were tried, they can never run, and so are not missed.
     let mut missed = Vec::new();
     for (index, scopes) in branches.values().enumerate() {
         if !is_complete && !ways.iter().any(|way| way[index]) {

@@ -51,16 +51,19 @@ impl Claims {
     /// Believes or checks the claims of a step that is done.
     pub(super) fn step_done(&mut self, plan: &Plan, id: StepId, world: &mut World) {
         let step = plan.step(id);
+
+        // The simulation lacks the effects of a step that has only been assumed to succeed, or that has run an unknown program.
         let is_assumed = self.assumed.contains(&id) && step.effect != Effect::Reads;
-        let has_gap = step.kind == Kind::Command && self.read_gaps(id, step, world);
-        if is_assumed || has_gap {
+        let has_unknown_program = step.kind == Kind::Command && self.read_gaps(id, step, world);
+        if is_assumed || has_unknown_program {
             self.unknown_scopes.extend(plan.around(step.scope));
         }
-        if has_gap && step.node.as_ref().is_some_and(|node| !is_drained(world, node)) {
+        if has_unknown_program && step.node.as_ref().is_some_and(|node| !is_drained(world, node)) {
             self.unknown_on_full_nodes.push(id);
         }
 
         // If the simulation has not seen the work, it believes the claims, and changes the cluster to fit them.
+        // `holds` is true for a fact that the step ensures, and false for one that it ends.
         let ensures = step.ensures.iter().map(|claim| (claim, true));
         for (claim, holds) in ensures.chain(step.ends.iter().map(|claim| (claim, false))) {
             let node = claim.subject();

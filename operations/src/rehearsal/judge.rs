@@ -114,6 +114,7 @@ struct Judge<'p> {
     unjudged: IndexMap<Span, (StepId, String)>,
 }
 
+/// Rehearses a plan on a small model of its cluster. Returns the broken laws and the remarks, or why there is no rehearsal.
 fn rehearse(
     planned: &Planned,
     program: &Program,
@@ -161,6 +162,7 @@ impl Judge<'_> {
     /// Rehearses the way that the model takes by itself, and then the other ones. Returns the plan for the model.
     fn rehearse_all_ways(&mut self) -> Result<Arc<Plan>, String> {
         let first = self.rehearse_way(None)?;
+        // Without commands or scripts of the user, the first way is enough.
         if !self.has_own_lines {
             if !first.unreached.is_empty() && self.violations.is_empty() {
                 let note = format!(
@@ -172,6 +174,7 @@ impl Judge<'_> {
             return Ok(first.plan);
         }
 
+        // Try the other sides of the `when` blocks, until a law is broken. After too many passes, only note them as not judged.
         let choices = branches::choices(&first.plan);
         if choices.all.is_empty() {
             self.note_unreached(&first);
@@ -257,6 +260,7 @@ impl Judge<'_> {
                 assumptions.add_law(Law::Budget, Some(pass.plan.step(*id).span))
             }
             Some(Stop::Law(law, ..)) => assumptions.add_law(*law, None),
+            // Nothing has failed, so only the questions about the order of lanes can have held the run.
             None => !way.rolls_back && assumptions.add_order(&pass.plan),
         }
     }

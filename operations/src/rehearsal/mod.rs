@@ -243,6 +243,7 @@ impl Rehearsals<'_> {
         let Start { seed, faults, cluster, availability, runtime } = start;
         runtime.block_on(async move {
             let mut broken = Vec::new();
+            // A plan that is refused or blocked does not run.
             let planned = match planned {
                 Ok(planned) => obstacle(&planned).map_or(Ok(planned), Err),
                 Err(refusal) => Err(of_refusal(refusal)),
@@ -250,14 +251,16 @@ impl Rehearsals<'_> {
             let (end, reason, time) = match planned {
                 Err(reason) => (End::Blocked, reason, 0),
                 Ok(Planned { plan, session, .. }) => {
+                    // The witness collects the broken laws. The run gets all approvals in advance.
                     let mut witness = Witness::start(&cluster, &plan, &[]);
                     let approvals = plan.approvals.keys().copied().collect();
-                    let ended = self.build.run(&mut witness, session, seed, approvals, &mut |_| {}).await;
+                    let (end, reason, time) =
+                        self.build.run(&mut witness, session, seed, approvals, &mut |_| {}).await;
                     broken.extend(witness.breaches().iter().map(Breach::to_string));
-                    if matches!(ended.0, End::Finished | End::RolledBack) {
+                    if matches!(end, End::Finished | End::RolledBack) {
                         broken.extend(witness.leftovers());
                     }
-                    ended
+                    (end, reason, time)
                 }
             };
 
@@ -345,7 +348,7 @@ impl Build {
 
         let mut records = given_in_advance(approvals);
         let mut journal = Journal::forgotten(Keys::new(&plan));
-        let may_continue = can_crash || self.rolls_back;
+        let has_later_process = can_crash || self.rolls_back;
         let mut is_rollback = false;
 
         // Each round is one process of kup: the first one, one after a crash, or the rollback.
@@ -358,16 +361,17 @@ impl Build {
                 session: Session { run_id: SIMULATED.to_string(), ..session.clone() },
             };
             let mut sink = |at: u64, event: &Event| {
-                if may_continue {
+                if has_later_process {
                     records.push((at, event.clone()));
                 }
                 witness.event(event);
                 read(at, event);
             };
 
-            if !may_continue {
+            if !has_later_process {
                 return driver::drive(run, inputs, &mut sink).await;
             }
+            // A crash drops the driver at any point, as a killed process would.
             tokio::select! {
                 biased;
                 ended = driver::drive(run, inputs, &mut sink) => match ended {
@@ -439,20 +443,20 @@ pub fn side_by_side(
     let next = AtomicU64::new(*seeds.start());
     let results = Mutex::new(Vec::new());
     let threads = thread::available_parallelism().map_or(1, usize::from);
-    let take = || next.fetch_add(1, Ordering::Relaxed);
+    let next_seed = || next.fetch_add(1, Ordering::Relaxed);
     let work = |mut seed: u64| {
         while seeds.contains(&seed) {
             let result = rehearse(seed);
             results.lock().unwrap_or_else(PoisonError::into_inner).push(result);
-            seed = take();
+            seed = next_seed();
         }
     };
 
     thread::scope(|scope| {
         // The first cluster may exist already, and its memory belongs to this thread.
-        let first = take();
+        let first = next_seed();
         for _ in 1..threads {
-            scope.spawn(|| work(take()));
+            scope.spawn(|| work(next_seed()));
         }
         work(first);
     });

@@ -209,6 +209,7 @@ impl<'p> Model<'p> {
             host.name.clone_from(name);
         }
 
+        // Read the inventory from the simulated cluster, as a plan does.
         let ports = cluster.ports();
         let read = stdlib::inventory::read_with_lost(&ports, Some(&hosts), &[]).await;
         let mut inventory = read.map_err(|e| e.to_string())?.0;
@@ -223,7 +224,7 @@ impl<'p> Model<'p> {
             ..self.real.clone()
         };
 
-        // The checks have asked the real cluster already.
+        // Ask the steps for their work. Then skip those outside of the model, and the checks, which have asked the real cluster.
         let is_skipped = |step: &mut Step| std::mem::take(&mut step.preflight) || !self.has(step);
         let skipped: Vec<bool> = plan.steps.iter_mut().map(is_skipped).collect();
         let actions = crate::library::actions();
@@ -259,20 +260,27 @@ impl<'p> Model<'p> {
         let built = plan::build(program, &Inventory { only, ..real.clone() }, &values);
         let mut plan =
             built.map_err(|found| found.into_iter().map(|d| d.message).collect::<Vec<_>>().join("; "))?;
+
+        // Adapt the steps to the simulation.
         shorten_waits(&mut plan);
         for step in &mut plan.steps {
             fit_to_simulated_nodes(Arc::make_mut(&mut step.args));
         }
+
+        // Scale the batches and the canary of each `each` down to the lanes of the model.
         let lanes_by_key = |id| Some((self.plan.scope(id).key.as_str(), self.plan.lanes(id)?));
-        let eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
+        let real_eaches: HashMap<&str, &Lanes> = self.plan.scope_ids().filter_map(lanes_by_key).collect();
         for scope in &mut plan.scopes {
-            if let ScopeKind::Each(some) = &mut scope.kind
-                && let Some(all) = eaches.get(scope.key.as_str())
+            if let ScopeKind::Each(in_model) = &mut scope.kind
+                && let Some(in_real) = real_eaches.get(scope.key.as_str())
             {
                 // A batch leaves a lane closed here if it does so in the real plan.
-                let most = |size: usize| some.lanes.len().saturating_sub(usize::from(size < all.lanes.len()));
-                some.batches = all.batches.iter().map(|size| (*size).min(most(*size)).max(1)).collect();
-                some.canary = all.canary.min(most(all.canary).max(1)).min(some.lanes.len());
+                let most = |size: usize| {
+                    in_model.lanes.len().saturating_sub(usize::from(size < in_real.lanes.len()))
+                };
+                in_model.batches =
+                    in_real.batches.iter().map(|size| (*size).min(most(*size)).max(1)).collect();
+                in_model.canary = in_real.canary.min(most(in_real.canary).max(1)).min(in_model.lanes.len());
             }
         }
         Ok(plan)

@@ -95,6 +95,7 @@ impl Pass {
             }
             let plan = Arc::new(plan);
 
+            // Run it. The witness judges the laws, and the trace notes how far the run gets.
             let mut witness = Witness::start(&cluster, &plan, &[]);
             witness.unknown_laws.extend(model.unknown_laws());
             witness.claims.assumed = assumed;
@@ -115,6 +116,7 @@ impl Pass {
                 violations.push(witness.held(*law, *step, why));
             }
 
+            // The simulator has not followed these commands, so their text must show whether they stop an undrained node.
             let mut hidden_shutdowns = std::mem::take(&mut witness.claims.unknown_on_full_nodes);
             hidden_shutdowns.retain(|id| {
                 let step = plan.step(*id);
@@ -145,6 +147,7 @@ impl Pass {
 }
 
 impl Trace {
+    /// Notes what an event shows about the progress of the run, and about the cause of its stop.
     fn read(&mut self, event: &Event, plan: &Plan, inventory: &Inventory, cluster: &Cluster) {
         let mut stop = None;
         match event {
@@ -172,6 +175,7 @@ impl Trace {
                 stop = Some(Stop::Hook(plan.hooks[fired.hook as usize].text.clone()));
             }
             Event::Stopping { by, .. } => {
+                // If a law stops the run, it holds the first step that waits with a reason.
                 let law = Law::ALL.into_iter().find(|law| *by == law.as_stopper());
                 let held = self.held.iter().find_map(|(step, why)| Some((*step, why.clone()?)));
                 stop = law.zip(held).map(|(law, (step, why))| Stop::Law(law, step, why));

@@ -284,8 +284,8 @@ impl TestRun {
                 Some(format!("nothing failed; {}", self.summary()))
             }
             Condition::Failure(_) => Some(self.failures.join("\n")),
-            Condition::RunOutcome(end, said) => {
-                let is_said = match said {
+            Condition::RunOutcome(end, message) => {
+                let has_message = match message {
                     ExpectedMessage::Anything => true,
                     ExpectedMessage::Text(text) => self.messages.iter().any(|s| s.contains(text)),
                     ExpectedMessage::Code(_) if *end != RunOutcome::Refused => {
@@ -293,12 +293,12 @@ impl TestRun {
                     }
                     ExpectedMessage::Code(code) => self.codes.contains(&code.as_str()),
                 };
-                (self.outcome != Some(*end) || !is_said).then(|| self.summary())
+                (self.outcome != Some(*end) || !has_message).then(|| self.summary())
             }
             Condition::Planned(steps) => self.require(steps).err(),
             Condition::NoStep(steps, outcome) => self.unwanted_steps(steps, *outcome),
             Condition::StepOutcome(steps, outcome) => match self.require(steps) {
-                Err(none) => Some(none),
+                Err(no_such_step) => Some(no_such_step),
                 Ok((plan, found)) => {
                     let other = found.iter().find(|id| !self.has_outcome(**id, *outcome))?;
                     let name = step_name(plan, *other);

@@ -38,7 +38,7 @@ pub fn prune(cx: &Context, keep: usize) -> Result<Vec<(RunDir, String)>> {
     }
     over.truncate(over.len().saturating_sub(keep));
 
-    // kup needs all runs on a simulated cluster to rebuild it.
+    // kup needs all runs on a simulated cluster to rebuild it, so a run stays as long as another one on its cluster does.
     let old: HashSet<String> = over.iter().map(|(folder, _)| folder.run().to_string()).collect();
     let stays = |run: &String| !old.contains(run) && store.get(run).is_some();
     over.retain(|(folder, _)| !runs_on_cluster(folder).iter().any(stays));

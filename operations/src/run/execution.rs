@@ -60,6 +60,8 @@ impl Execution<'_> {
         let (inputs, receiver) = mpsc::channel(first.len() + 64);
         // This cannot fail, because the new channel has enough capacity.
         first.into_iter().for_each(|input| drop(inputs.try_send(input)));
+
+        // Start all that sends inputs to the run, or reads its events.
         let attendance = self.operator.attend(&self.saved, &self.session.inventory, inputs.clone());
         let has_stopped = Arc::new(AtomicBool::new(false));
         let control = self.listen(&inputs, &has_stopped);
@@ -67,6 +69,7 @@ impl Execution<'_> {
         let witness = self.witness();
         let mut readers = Readers { attendance, followers, witness, has_stopped, has_begun: false };
 
+        // Drive the run while the guard watches the lock. The note on the cluster first has the planned changes, and then the real ones.
         self.leave_note(&lock, |saved| ChangingRun::as_planned(saved, system_time())).await;
         let guard = guard_lock(self.cx, &lock, &inputs);
         let outcome = tokio::select! {
@@ -78,6 +81,7 @@ impl Execution<'_> {
         self.leave_note(&lock, ChangingRun::so_far).await;
         lock.release().await;
 
+        // Only a simulated run has a witness that judges the laws.
         let broken = match readers.witness {
             Some(witness) => witness.verdict(exit != Exit::Paused).await,
             None => Vec::new(),
@@ -90,27 +94,29 @@ impl Execution<'_> {
                 Err(error.hint("correct the playbook before you run it on a real cluster"))
             }
             Ok(outcome) => {
+                // A run that is over reports what it has left behind, and a rollback also the nodes that are still broken.
                 let leftovers = match outcome {
                     Outcome::Done | Outcome::Compensated => {
                         stdlib::leftovers::remaining(self.saved.plan(), &self.session).await
                     }
                     Outcome::Paused | Outcome::Failed => Vec::new(),
                 };
-                let mut nodes = Vec::new();
+                let mut broken_nodes = Vec::new();
                 if outcome == Outcome::Compensated {
-                    nodes =
+                    broken_nodes =
                         stdlib::leftovers::broken_nodes(&self.saved.stored.inventory, &self.session).await;
                 }
 
                 readers.attendance.ended(&self.saved, outcome, is_rollback);
-                if !nodes.is_empty() {
-                    self.cx.report(Notice::Leftovers { lines: &nodes, command: None });
+                if !broken_nodes.is_empty() {
+                    self.cx.report(Notice::Leftovers { lines: &broken_nodes, command: None });
                 }
                 self.report_leftovers(&leftovers);
                 Ok(exit)
             }
             Err(error) => Err(self.error(error, readers.has_begun)),
         };
+
         readers.followers.finish().await;
         if let Some(control) = control {
             control.close().await;
@@ -145,6 +151,7 @@ impl Execution<'_> {
         inputs: mpsc::Receiver<Input>,
         readers: &mut Readers,
     ) -> Result<Outcome, RunError> {
+        // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
         if self.claim == (Claim::Key { stays: true }) {
             scheduler.set_staying();

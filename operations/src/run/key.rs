@@ -68,6 +68,7 @@ impl RunKey {
             TryLockError::Error(e) => failed(e),
         })?;
 
+        // With `--journal`, the run is also stored in the Secrets of a namespace.
         let namespace = cx.global.journal.as_deref();
         let is_in_pod = std::env::var_os("KUBERNETES_SERVICE_HOST").is_some();
         if namespace.is_some() && is_in_pod && pod::uid().is_none() {
@@ -76,6 +77,7 @@ impl RunKey {
         }
         let secrets = namespace.map(|namespace| SecretStore::connect(cx, namespace)).transpose()?;
 
+        // `me` names this process to others that want the key.
         let owner = lock_owner();
         let me =
             format!("{}@{}, process {} ({})", owner.user, owner.host, std::process::id(), random_code(6)?);
@@ -189,13 +191,13 @@ impl RunKey {
 /// Describes a request, so that a later one with the same key can be compared with it.
 fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Result<KeyedRequest> {
     let args = request.args.clone();
-    let value = |(name, given): (String, GivenValue)| {
+    let param_as_text = |(name, given): (String, GivenValue)| {
         let param = request.program.params.iter().find(|param| param.name == name);
         // An invalid value is reported with the plan.
         let value = param.and_then(|param| given.value(&param.ty).ok());
         (name, value.map_or_else(|| format!("{:?}", given.written), |value| value.to_string()))
     };
-    let names = |mut nodes: Vec<String>| {
+    let sorted = |mut nodes: Vec<String>| {
         nodes.sort();
         nodes.join(", ")
     };
@@ -211,8 +213,8 @@ fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Resu
 
     let options = [
         ("--with", shipped.join(", ")),
-        ("--without", names(args.without)),
-        ("--only", names(args.only)),
+        ("--without", sorted(args.without)),
+        ("--only", sorted(args.only)),
         ("--ssh", args.ssh.unwrap_or_default()),
         ("--hosts", hosts.unwrap_or_default()),
         ("--sim", args.sim.unwrap_or_default()),
@@ -228,7 +230,7 @@ fn keyed_request(key: &str, request: &RunRequest, journal: Option<&str>) -> Resu
         key: key.to_string(),
         playbook: args.file.map(|file| file.to_string_lossy().into_owned()).unwrap_or_default(),
         text: own_digest(&request.sources),
-        params: request.given()?.into_iter().map(value).collect(),
+        params: request.given()?.into_iter().map(param_as_text).collect(),
         options: options.map(|(name, value)| (name.to_string(), value)).collect(),
     })
 }

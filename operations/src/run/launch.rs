@@ -57,6 +57,8 @@ pub async fn start(
     let on_conflict = if key.is_some() { OnConflict::Wait } else { OnConflict::Fail };
     let cluster = &session.inventory.cluster;
     let lock = async |dir: &Path| take_lock(cx, &session.ports, dir, cluster, &id, on_conflict).await;
+
+    // All runs on a real cluster share a lock in the store. A simulated run has its own, in its folder.
     let (lock, folder) = if environment.is_real() {
         (lock(store.root()).await?, store.create(&id)?)
     } else {
@@ -65,6 +67,7 @@ pub async fn start(
         (lock(folder.path()).await.inspect_err(|_| drop(store.remove(&folder)))?, folder)
     };
 
+    // Store all that a later process needs to continue the run.
     durations.save(&folder);
     let stored = StoredPlan {
         digest,
@@ -109,6 +112,7 @@ fn header(
     now: Duration,
 ) -> Header {
     let who = who();
+    // Only the names of the options for the access to the cluster are recorded, not their values.
     let options = if environment.is_real() {
         cx.global.access_options().into_iter().map(|(name, _)| name.to_string()).collect()
     } else {
@@ -169,6 +173,7 @@ fn begin(
         journal.set_time_source(|_| system_time());
     }
 
+    // Read the new run back. With a key, this process then publishes it, and owns it.
     let recorded = folder.read(&stored)?;
     let saved = RunRecord::new(cx, folder.clone(), stored, recorded);
     let Some(key) = key else { return Ok((saved, journal)) };
@@ -262,8 +267,9 @@ pub fn resume_if_reachable(
     required: &Required,
 ) -> Result<Exit> {
     crate::package::tables::use_those_of_run(cx, &saved.stored);
-    let local = LaterRuns::of(cx, &saved);
-    local.must_allow(direction(&local, &inputs))?;
+    // Later runs on this machine can forbid that this one continues, or goes back.
+    let later_runs = LaterRuns::of(cx, &saved);
+    later_runs.must_allow(direction(&later_runs, &inputs))?;
 
     let environment = Environment::of(&saved)?;
     cx.report(Notice::Reconnecting { cluster: &saved.cluster().with_size(&saved.stored.inventory) });
@@ -276,6 +282,7 @@ pub fn resume_if_reachable(
         let ports = environment.reconnect(&access.cx, &saved, &inputs, required).await;
         let ports = ports.map_err(|error| access.explain(error))?;
 
+        // Take the lock. Only then is it certain whether another run has overtaken this one.
         let on_conflict = claim.on_conflict(&saved.place);
         let store = cx.store()?;
         let inventory = Arc::new(saved.stored.inventory.clone());
@@ -287,6 +294,7 @@ pub fn resume_if_reachable(
             return Err(error);
         }
 
+        // A takeover of the lock is the first thing that the journal gets.
         if let Some(from) = lock.taken_from() {
             let why = claim.reason_for_takeover().to_string();
             inputs.insert(0, Input::LockTaken { by: whoami(), from: from.to_string(), why });

@@ -21,6 +21,7 @@ pub fn read(saved: &RunRecord, pairs: &[String], why: &str) -> Result<Option<New
         Error::new(Exit::Blocked, message)
     };
 
+    // kup needs the playbook to see what the new values change in the plan.
     let Some(playbook) = stored_playbook::read(saved) else {
         let reason = "an older kup has planned it, and its playbook has changed or is not on this machine";
         return Err(with_new_run(refuse(reason), saved, pairs));

@@ -32,17 +32,25 @@ pub fn answers(
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(cannot)?;
 
     runtime.block_on(async {
+        // Answers come from other commands on this machine, and for a run with an owner also from other machines.
         let (sender, mut receiver) = mpsc::channel(64);
-        let _control = control_socket::listen(saved, sender.clone(), true)
+        let is_paused = true;
+        let _control = control_socket::listen(saved, sender.clone(), is_paused)
             .inspect_err(|why| cx.report(Notice::NoSocketForPause { why }))
             .ok();
         if let Place::Owned(owner) = &saved.place {
-            owner.listen(saved.scheduler().plan().clone(), sender.clone(), true, std::sync::Arc::default());
+            owner.listen(
+                saved.scheduler().plan().clone(),
+                sender.clone(),
+                is_paused,
+                std::sync::Arc::default(),
+            );
         }
 
         let mut ended = std::pin::pin!(interruption);
         let mut given: Vec<Input> = Vec::new();
-        // kup carries out such a decision at once, so that the next command finds the new state of the run.
+        // Collect answers until no more follow. kup carries out a pause, a rollback or an abort at once, so that the next command
+        // finds the new state of the run.
         while !given.last().is_some_and(replaces_earlier) {
             let pause = if given.is_empty() { OWNER_CHECK_INTERVAL } else { MORE_ANSWERS };
             tokio::select! {
@@ -55,6 +63,7 @@ pub fn answers(
                 }
                 () = tokio::time::sleep(pause) => match &saved.place {
                     _ if !given.is_empty() => break,
+                    // Another process may have taken the run over.
                     Place::Owned(owner) => owner.must_own()?,
                     Place::Here | Place::Copy { .. } | Place::Elsewhere(_) => {}
                 },
@@ -100,28 +109,31 @@ pub fn carry_out(
     let mut pause = None;
     // Writes a decision to the journal without continuing the run.
     let mut record = |input: Input| report(saved.append(input, "it is too late for this decision"));
-    let mut rest: Vec<Input> = Vec::new();
+    let mut for_run: Vec<Input> = Vec::new();
 
+    // Record the decisions that need no running run. The others go to the run when it continues.
     for input in inputs {
         if replaces_earlier(&input) {
-            rest.retain(|earlier| !continues(earlier));
+            for_run.retain(|earlier| !continues(earlier));
         }
         match input {
             Input::Skip { .. } | Input::ExcludeNode { .. } | Input::ChangeSettings(_) => record(input)?,
             // The run does not continue, but the approvals before this decision stay valid.
             Input::Pause { .. } => {
-                rest.drain(..).try_for_each(&mut record)?;
+                for_run.drain(..).try_for_each(&mut record)?;
                 pause = Some(input);
             }
-            Input::Abort { .. } => rest.drain(..).chain([input]).try_for_each(&mut record)?,
-            input => rest.push(input),
+            Input::Abort { .. } => for_run.drain(..).chain([input]).try_for_each(&mut record)?,
+            input => for_run.push(input),
         }
     }
 
     // `kup resume` also retries these steps. After it, the scheduler would ignore the retries, because the steps are running.
-    if rest.iter().any(|input| matches!(input, Input::StartRun { .. })) {
-        rest.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(&mut record)?;
+    if for_run.iter().any(|input| matches!(input, Input::StartRun { .. })) {
+        for_run.extract_if(.., |input| matches!(input, Input::Retry { .. })).try_for_each(&mut record)?;
     }
+
+    // A run that already waits for a person needs no pause.
     if let Some(pause) = pause
         && !is_waiting
     {
@@ -129,7 +141,7 @@ pub fn carry_out(
     }
 
     // The person has already got an answer, so the rollback must not be lost if kup ends before it has reached the nodes.
-    for input in &rest {
+    for input in &for_run {
         if let Input::Rollback { by, why } = input {
             saved.append_if_new(Input::RollbackLater { by: by.clone(), why: why.clone() })?;
         } else if let Input::RollbackNode { .. } = input {
@@ -137,10 +149,10 @@ pub fn carry_out(
         }
     }
 
-    let rest = with_continuation(rest, &saved);
-    if !rest.is_empty() {
+    let for_run = with_continuation(for_run, &saved);
+    if !for_run.is_empty() {
         let saved = key.saved(cx)?.with_repaired_files();
-        report(launch::resume(cx, operator, saved, rest, key.claim()).map(drop))?;
+        report(launch::resume(cx, operator, saved, for_run, key.claim()).map(drop))?;
     }
     Ok(final_exit(&key.saved(cx)?).unwrap_or(Exit::Paused))
 }

@@ -148,6 +148,7 @@ impl Estimator<'_> {
         self.prepare(&plan, time_of_day.is_some());
         let mut windows = Windows::of(&plan);
 
+        // Run the real scheduler in virtual time, and answer its operations until the run ends.
         let mut course = Course { now: self.now, ..Course::default() };
         course.inputs.push_back(Input::StartRun { by: String::new(), why: String::new() });
         while course.now - self.now < MAX_DURATION {
@@ -175,6 +176,7 @@ impl Estimator<'_> {
             let next = [answer, self.next_change_of_pods(&course), self.scheduler.poll_timeout(), window];
             course.pass_until(next.into_iter().flatten().min()?.max(course.now));
 
+            // Give the scheduler the next answer that is due, or else only the new time.
             self.release_held_steps(&mut course);
             let answer = course.answers.first_entry().filter(|entry| entry.key().0 <= course.now);
             course.inputs.push_back(answer.map_or(Input::Tick, |entry| entry.remove()));
@@ -260,6 +262,7 @@ impl Estimator<'_> {
             ));
         }
 
+        // A held step answers only when the timeline releases it.
         if is_held {
             course.held.insert(id, (course.now, answer));
             return;

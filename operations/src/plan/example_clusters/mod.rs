@@ -101,17 +101,18 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
         clusters.push((&shapes[middle], true));
     }
 
+    // Plan the playbook for each cluster, until the plans together have too many steps.
     let mut found: Vec<Diagnostic> = Vec::new();
     let mut steps: usize = 0;
     // The lines that also fit hosts outside of Kubernetes.
     let mut on_hosts = HashSet::new();
-    for (i, (shape, has_named)) in clusters.into_iter().enumerate() {
+    for (i, (shape, has_named_nodes)) in clusters.into_iter().enumerate() {
         if steps > MAX_STEPS {
             break;
         }
 
         let mut inventory = shape.inventory(&versions);
-        if has_named {
+        if has_named_nodes {
             selection.add_nodes(&mut inventory);
         }
         let reused = if i == middle { middle_plan.take() } else { None };
@@ -129,16 +130,19 @@ pub fn judge(program: &Program) -> Vec<Diagnostic> {
 
         for violation in law::violations(&plan, &inventory) {
             // A playbook that names nodes can name all of them. The other nodes of the example then keep their versions.
-            if has_named && !OUTAGE_LAWS.contains(&violation.law) {
+            if has_named_nodes && !OUTAGE_LAWS.contains(&violation.law) {
                 continue;
             }
             let mut broken = laws::diagnostic(&plan, &violation);
+
+            // Only the first cluster that shows a mistake reports it.
             if !found.iter().any(|known| (known.code, known.span) == (broken.code, broken.span)) {
-                let more = if has_named { ", and the nodes that the playbook names" } else { "" };
+                let named_nodes =
+                    if has_named_nodes { ", and the nodes that the playbook names" } else { "" };
                 if !OUTAGE_LAWS.contains(&violation.law) {
                     broken.hints.extend(assumption(&plan, &versions));
                 }
-                broken.hints.push(format!("{}{more}", shape.describe(&versions)));
+                broken.hints.push(format!("{}{named_nodes}", shape.describe(&versions)));
                 found.push(broken);
             }
         }
@@ -253,8 +257,9 @@ fn example_nodes(inventory: &Inventory) -> impl Iterator<Item = &str> {
 }
 
 /// Returns a plausible value for a parameter without a default, as after `--set NAME=`.
+/// `nodes` has the names that are still free for a node, and `target` is the value for a version.
 fn example(ty: &Type, nodes: &mut dyn Iterator<Item = &str>, target: &Version) -> String {
-    let mut of = |ty: &Type| example(ty, nodes, target);
+    let mut example_of = |ty: &Type| example(ty, nodes, target);
     match ty {
         Type::Bool => "false".to_string(),
         Type::Number | Type::Batch => "1".to_string(),
@@ -268,13 +273,13 @@ fn example(ty: &Type, nodes: &mut dyn Iterator<Item = &str>, target: &Version) -
         Type::Word(words) => words.first().cloned().unwrap_or_default(),
         Type::Node | Type::Nodes => nodes.next().unwrap_or_default().to_string(),
         Type::Secret => "env(EXAMPLE)".to_string(),
-        Type::List(item) if matches!(**item, Type::Record(_)) => format!("[{}]", of(item)),
-        Type::List(item) | Type::Optional(item) => of(item),
+        Type::List(item) if matches!(**item, Type::Record(_)) => format!("[{}]", example_of(item)),
+        Type::List(item) | Type::Optional(item) => example_of(item),
         Type::Record(fields) => {
             let mut value = |ty: &Type| match ty {
                 // Inside braces, a path must be quoted.
-                Type::Path => format!("{:?}", of(ty)),
-                ty => of(ty),
+                Type::Path => format!("{:?}", example_of(ty)),
+                ty => example_of(ty),
             };
             let fields: Vec<String> =
                 fields.iter().map(|(name, ty)| format!("{name}: {}", value(ty))).collect();
@@ -329,12 +334,13 @@ impl Versions {
         let undo_args = undos.flat_map(|undo| undo.args.values());
         let target = first_version(plan.steps.iter()).or_else(|| lowest(undo_args)).unwrap_or(TARGET);
 
+        // A playbook that goes back needs a cluster that is newer than its target.
         if goes_back(program, plan) {
             let newer = other_minor(&target, 1);
             return Versions { control_plane: newer.clone(), workers: newer, target };
         }
 
-        // Such a playbook refuses an upgrade to another minor version, or cannot get its packages.
+        // Stay in the minor version if the playbook refuses another one, or cannot get its packages.
         if has_word(plan, "within", "patch") || keeps_repository(plan) {
             let older = Version { patch: target.patch.saturating_sub(1), ..target.clone() };
             return Versions { control_plane: older.clone(), workers: older, target };
@@ -446,11 +452,11 @@ impl Shape {
             names("gpu", self.gpu_workers).map(|name| Node { gpu: 8, ..node(name, Some(&versions.workers)) });
 
         let nodes = control_plane.chain(etcd).chain(workers).chain(gpu_workers);
-        let next = (0..=10).map(|by| other_minor(&versions.control_plane, by).release());
+        let minors = (0..=10).map(|by| other_minor(&versions.control_plane, by).release());
         Inventory {
             cluster: "example".to_string(),
             version: Some(versions.control_plane.clone()),
-            releases: ReleaseTable { releases: next.collect(), kubelet_skew: 3, kubelet_stops: Vec::new() },
+            releases: ReleaseTable { releases: minors.collect(), kubelet_skew: 3, kubelet_stops: Vec::new() },
             nodes: nodes.map(|node| (node.name.clone(), node)).collect(),
             ..Inventory::default()
         }

@@ -78,16 +78,17 @@ impl Selection {
             {
                 values.entry(key).or_default().extend(texts(program, other));
             }
-            false
+            false // visit all parts
         });
         values.retain(|_, texts| !texts.is_empty());
+        // Any condition other than a list of names needs the facts of a cluster.
         self.has_roles |= values.is_empty() || values.keys().any(|key| key != NAME);
 
-        // Each text must occur in at least one node.
+        // Each text must occur in at least one node: node `i` gets text `i` of each key, and shorter lists repeat.
         let has_set = |wanted: Set| set.any(&mut |part| part.kind == ExprKind::Set(wanted));
         for i in 0..values.values().map(Vec::len).max().unwrap_or(0) {
-            let own = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
-            let (mut names, labels): (Vec<_>, Vec<_>) = own.partition(|(key, _)| key == NAME);
+            let facts = values.iter().map(|(key, texts)| (key.clone(), texts[i % texts.len()].clone()));
+            let (mut names, labels): (Vec<_>, Vec<_>) = facts.partition(|(key, _)| key == NAME);
             let name = names.pop().map(|(_, name)| name);
             let control_plane = has_set(Set::ControlPlane)
                 || has_set(Set::Etcd)

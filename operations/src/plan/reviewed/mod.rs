@@ -52,6 +52,8 @@ impl Reviewed {
         Some(Reviewed { minutes, ..Reviewed::of_risks(risks(&planned.drains)) })
     }
 
+    /// Summarizes risks. To keep the value short, many risks of a kind get only one name: that of the largest. The others share one size
+    /// and a checksum.
     fn of_risks(mut all: Vec<Risk>) -> Reviewed {
         all.sort_by_key(|risk| (risk.kind, Reverse(risk.allowed)));
         let mut reviewed = Reviewed::default();
@@ -59,8 +61,8 @@ impl Reviewed {
 
         for of_kind in all.chunk_by(|a, b| a.kind == b.kind) {
             // The size of the others needs as much room as a second name.
-            let named = if all.len() <= ALL_NAMED || of_kind.len() <= 2 { of_kind.len() } else { 1 };
-            let (named, rest) = of_kind.split_at(named);
+            let with_name = if all.len() <= ALL_NAMED || of_kind.len() <= 2 { of_kind.len() } else { 1 };
+            let (named, rest) = of_kind.split_at(with_name);
             for risk in named {
                 reviewed.allow(risk.name(), risk.allowed);
             }
@@ -86,6 +88,7 @@ impl Reviewed {
     /// Fails if the forecast of a plan is worse than this one. `plan_command` shows the plan.
     pub fn must_cover(&self, planned: &Planned, plan_command: &str) -> Result<()> {
         let mut all = risks(&planned.drains);
+        // A review of kup 0.4.0 can have other names for the same risks.
         if self.is_old
             && let Some(cluster) = &planned.drains.cluster
         {
@@ -118,23 +121,27 @@ impl Reviewed {
     /// Describes the risks that are new or larger.
     fn worse(&self, all: &[Risk]) -> Vec<String> {
         let mut worse = Vec::new();
-        let mut others = Vec::new();
+        let mut unnamed = Vec::new();
 
+        // Compare each risk with the size that was reviewed under its name, or else with that of the unnamed ones of its kind.
         for risk in all {
+            // kup 0.4.0 did not know this kind.
             let was_not_reviewed = self.is_old && risk.kind == Kind::Work;
-            if was_not_reviewed || risk.part_of().is_some_and(|name| self.sizes.contains_key(&name)) {
+            let is_covered_by_worse = || risk.part_of().is_some_and(|name| self.sizes.contains_key(&name));
+            if was_not_reviewed || is_covered_by_worse() {
                 continue;
             }
-            let own = risk.names().iter().filter_map(|name| self.sizes.get(name)).max().copied();
-            let allowed = own.or_else(|| self.allowed_for_others(risk.kind));
+            let by_name = risk.names().iter().filter_map(|name| self.sizes.get(name)).max().copied();
+            let allowed = by_name.or_else(|| self.allowed_for_others(risk.kind));
             if risk.size > allowed.unwrap_or(0) {
                 worse.push(risk.text.clone());
-            } else if own.is_none() && allowed.is_some() && risk.size > 0 {
-                others.push(risk);
+            } else if by_name.is_none() && allowed.is_some() && risk.size > 0 {
+                unnamed.push(risk);
             }
         }
 
-        match self.others.as_ref().and_then(|sum| sum.new_among(&others)) {
+        // The checksum shows whether an unnamed risk is new, but not always which one.
+        match self.others.as_ref().and_then(|sum| sum.new_among(&unnamed)) {
             Some(new) if new.is_empty() => {
                 worse.push(
                     "it has an outage, a pause or a loss of data that the review did not have".to_string(),

@@ -56,6 +56,7 @@ pub fn hide_names(shape: &mut Shape) {
 
 /// Replaces the names of nodes, pools, zones and taints. Returns the new name of each node by its old one.
 fn hide_nodes(shape: &mut Shape, names: &mut Names) -> HashMap<String, String> {
+    // Without a list of names, the control plane nodes are `cp1`, `cp2`, and so on.
     let planes = shape.control_plane_names();
     for node in &mut shape.unlabelled {
         let place = planes.iter().position(|plane| plane == node).unwrap_or_default();

@@ -197,26 +197,27 @@ fn names(nodes: &[&Node], prefix: &str) -> Vec<String> {
     if is_default { Vec::new() } else { nodes.iter().map(|node| node.name.clone()).collect() }
 }
 
+/// Returns a pool for each group of workers that are alike. `version` is that of the cluster.
 fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Differences) -> Vec<Pool> {
     let mut pools: Vec<Pool> = Vec::new();
     for (kind, nodes) in by_kind(version, workers, objects) {
         // Nodes of one pool can be different, for example in the middle of an upgrade.
-        let same = pools.iter().filter(|pool| pool.name.starts_with(&kind.name)).count();
-        if same > 0 {
+        let namesakes = pools.iter().filter(|pool| pool.name.starts_with(&kind.name)).count();
+        if namesakes > 0 {
             differences.add("the nodes of these pools are not alike, so the copy has more pools", &kind.name);
         }
-        let name = if same == 0 { kind.name } else { format!("{}-{}-", kind.name, same + 1) };
+        let name = if namesakes == 0 { kind.name } else { format!("{}-{}-", kind.name, namesakes + 1) };
 
         // A pool names only the resources that differ from the usual ones.
         let memory =
             nodes.iter().map(|node| allocatable(objects, node, "memory") / MIB).min().unwrap_or_default();
-        let (cpu, usual_memory, pods) = USUAL_RESOURCES;
+        let (usual_cpu, usual_memory, usual_pods) = USUAL_RESOURCES;
         let pool = Pool {
             count: nodes.len(),
             nodes: names(&nodes, &name).into(),
-            cpu: (kind.cpu != cpu && kind.cpu > 0).then(|| cpu_text(kind.cpu)),
+            cpu: (kind.cpu != usual_cpu && kind.cpu > 0).then(|| cpu_text(kind.cpu)),
             memory: (memory != usual_memory && memory > 0).then(|| memory_text(memory)),
-            pods: (kind.pods != pods && kind.pods > 0).then_some(kind.pods),
+            pods: (kind.pods != usual_pods && kind.pods > 0).then_some(kind.pods),
             labels: common_labels(&nodes).collect(),
             taints: kind.taints,
             gpu: kind.gpu,

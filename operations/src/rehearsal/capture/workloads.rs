@@ -50,7 +50,9 @@ impl Pods {
         Pods { workloads: BTreeMap::new(), budgets, budget_index, volumes, etcd_servers: BTreeSet::new() }
     }
 
+    /// Counts a pod for its workload and its budgets.
     pub(super) fn add(&mut self, pod: Pod, nodes: &Nodes, differences: &mut Differences) {
+        // Static pods only show where etcd is. Pods that end are not copied.
         if pod.annotations().contains_key("kubernetes.io/config.mirror") {
             self.etcd_servers.extend(etcd_servers(&pod));
             return;
@@ -60,17 +62,21 @@ impl Pods {
             return;
         }
         let Some(key) = owner(&pod, differences) else { return };
+        let (namespace, _, kind) = &key;
+
         let labels = pod.metadata.labels.as_ref();
-        for number in self.budget_index.candidates(&key.0, labels) {
+        for number in self.budget_index.candidates(namespace, labels) {
             let (budget, pods) = &mut self.budgets[number];
             let selector = budget.spec.as_ref().and_then(|spec| spec.selector.as_ref());
             if selector.is_some_and(|selector| selects(selector, labels)) {
                 *pods.entry(key.clone()).or_default() += 1;
             }
         }
+
+        // A pod is pinned if no other node can run it, for example because of a local volume.
         let node = pod.spec.as_ref().and_then(|spec| spec.node_name.clone());
         let can_run = |other: &Node| may_take(other, &pod) && self.volumes.reach(&pod, other);
-        let is_pinned = key.2 != WorkloadKind::DaemonSet
+        let is_pinned = *kind != WorkloadKind::DaemonSet
             && !nodes.iter().any(|(name, other)| Some(name) != node.as_ref() && can_run(other));
 
         let group = self.workloads.entry(key);
@@ -123,6 +129,7 @@ impl Pods {
         shape.workloads = Some(workloads.into_values().collect());
     }
 
+    /// Returns the workloads for the copy, without those that each simulated cluster has anyway.
     fn copy_workloads(
         &self,
         shape: &Shape,

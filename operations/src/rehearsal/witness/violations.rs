@@ -51,19 +51,22 @@ impl Witness {
             is_own(&self.actions, &step(&cause).action)
         };
 
-        // A node that goes down with its pods also breaks their disruption budgets.
-        let also = match law {
+        // The playbook can allow the law itself, or one whose breach leads to this one. For example, a node that goes down with its
+        // pods also breaks their disruption budgets.
+        let implying_law = match law {
             Law::NoSkew => Law::ControlPlaneFirst,
             Law::Budget if breach.node.is_empty() => Law::DrainFirst,
             law => law,
         };
+        // The law about drains is about one node, so only the changes on this node count for it.
         let is_related = |change: &&Change| law != Law::DrainFirst || is_here(change);
-        let allows = |change: &Change| step(change).allows(law) || step(change).allows(also);
+        let allows = |change: &Change| step(change).allows(law) || step(change).allows(implying_law);
         // With `batch=100%`, the user has said that kup's own verbs may take all workers out of service.
         if before.iter().filter(is_related).any(allows) || (law == Law::Budget && !is_command) {
             return None;
         }
 
+        // Show the changes that have led to the breach.
         let schedule = self.schedule(before[..=last].iter().filter(is_related));
         let text =
             format!("in a simulated {}, {}", if cause.is_undo { "rollback" } else { "run" }, breach.reason);

@@ -95,6 +95,7 @@ impl Owners {
 
 #[async_trait]
 impl Announcer for Owners {
+    /// Tells the owners of the namespaces with pods on a node that `step` drains it. Each namespace gets one message in a run.
     async fn announce(&self, ports: &Ports, plan: &Plan, step: StepId) {
         let Some(http) = &ports.http else { return };
         let Some(node) = drained_node(plan, step) else { return };
@@ -110,14 +111,14 @@ impl Announcer for Owners {
         };
         // Several nodes can be drained at the same time.
         moved.retain(|namespace| self.namespaces().settled.insert(namespace.name.clone()));
-        let wanted: Vec<_> = moved.iter().filter_map(|one| Some((one, self.address(one)?))).collect();
-        if wanted.is_empty() {
+        let recipients: Vec<_> = moved.iter().filter_map(|one| Some((one, self.address(one)?))).collect();
+        if recipients.is_empty() {
             return;
         }
 
         let time = timeout(TIMEOUT, drain_time(ports, plan, step)).await.ok().flatten();
         let time = time.map_or(String::new(), |ms| format!(" This takes {}.", about(ms)));
-        let sent = wanted.into_iter().map(|(MovedNamespace { name, pods, .. }, address)| {
+        let sent = recipients.into_iter().map(|(MovedNamespace { name, pods, .. }, address)| {
             let text = format!(
                 "kup drains node {node} now, which moves {} of namespace {name} to other nodes.{time} Later, the run can \
                  drain other nodes with pods of this namespace. Run {}: {}",

@@ -90,6 +90,7 @@ async fn keep(
         let returned: Vec<&String> = silenced.difference(&nodes).collect();
         join_all(returned.iter().map(|node| server.remove(node))).await;
 
+        // Create or renew the other silences. A node that keeps failing is reported only once.
         failed.retain(|node| nodes.contains(node));
         let renewed = join_all(nodes.iter().map(|node| server.renew(node))).await;
         for (node, renewed) in nodes.iter().zip(renewed) {

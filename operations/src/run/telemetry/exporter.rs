@@ -174,6 +174,7 @@ impl Worker {
 
     /// Sends a request, and repeats it after a temporary error. Returns how many items the server has refused, which its answer
     /// has in the field `counter`, or `None` if the request has failed. Source: <https://opentelemetry.io/docs/specs/otlp/#failures>
+    /// `pauses` has the wait before each attempt.
     fn send(&self, pauses: &[Duration], endpoint: &Endpoint, body: &Json, counter: &str) -> Option<usize> {
         let body = runtime::address::mask_logins(&body.to_string()).into_owned();
         for pause in pauses {
@@ -197,6 +198,7 @@ impl Worker {
                 0 => *why = answer.error,
                 status => {
                     *why = format!("the status is {status}");
+                    // Only these statuses are temporary.
                     if !matches!(status, 429 | 502 | 503 | 504) {
                         return None;
                     }

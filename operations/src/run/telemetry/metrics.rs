@@ -77,6 +77,7 @@ impl Metrics {
     }
 
     /// Adds an event.
+    /// An ended step lowers the number of changes that are left on its node, and an undo raises it again.
     pub(super) fn add(&mut self, plan: &Plan, at: u64, event: &Event) {
         self.last = Some((at, Instant::now()));
         self.out_of_service.add(plan, at, event);
@@ -180,10 +181,12 @@ impl Metrics {
 
     /// Returns the metrics as the protocol has them.
     pub(super) fn json(&self) -> Json {
+        // `at` is the time since the start of the run. A real run also gets older between its events.
         let (last, heard) = self.last.unwrap_or_else(|| (0, Instant::now()));
         let waited = if self.is_simulated { 0 } else { heard.elapsed().as_millis() as u64 };
         let at = last + waited;
-        // The server would refuse other times. That of the run is virtual in a simulation, and stops while a computer sleeps.
+        // The points get the real time, because the server would refuse others. The time of the run is virtual in a simulation, and
+        // stops while a computer sleeps.
         let now = jiff::Timestamp::now().as_millisecond().unsigned_abs().max(self.begin);
 
         // Each point has the same times. Its value is a whole number, or seconds.
@@ -208,8 +211,9 @@ impl Metrics {
             .durations
             .iter()
             .map(|(verb, histogram)| histogram.fill(point(&[attribute("kup.verb", verb.as_str())])));
-        let out = self.out_of_service.times(at);
-        let out = out.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
+        let out_of_service = self.out_of_service.times(at);
+        let out_of_service =
+            out_of_service.map(|(node, time)| seconds(time, &[attribute("k8s.node.name", node)])).collect();
         let mut failed = Vec::new();
         let mut not_measured = Vec::new();
         for (name, outages) in self.harm.outages() {
@@ -236,7 +240,7 @@ impl Metrics {
             gauge(&catalog::NODES_LEFT, vec![number(self.nodes.len() as u64 - nodes_done)]),
             gauge(&catalog::RUN_DURATION, vec![seconds(at, &[])]),
             gauge(&catalog::RUN_WAITS_FOR_PERSON, vec![number(u64::from(waits))]),
-            gauge(&catalog::NODE_OUT_OF_SERVICE, out),
+            gauge(&catalog::NODE_OUT_OF_SERVICE, out_of_service),
             gauge(&catalog::ADDRESS_FAILED, failed),
             gauge(&catalog::ADDRESS_NOT_MEASURED, not_measured),
             gauge(&catalog::WORKLOAD_LOWEST_READY, lowest.collect()),

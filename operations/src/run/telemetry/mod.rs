@@ -49,10 +49,11 @@ impl Telemetry {
         let folder = &run.folder;
         let plan = run.plan();
         let earlier = &run.recorded.events;
-        let start = run.summary().end;
+        // `elapsed` is the time of the run at which this process takes over. `begin` is the Unix time of its time 0, counted back from now.
+        let elapsed = run.summary().end;
         let cluster = run.stored.inventory.cluster.as_str();
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let begin = u64::try_from(now.as_millis()).unwrap_or_default().saturating_sub(start);
+        let begin = u64::try_from(now.as_millis()).unwrap_or_default().saturating_sub(elapsed);
 
         // A run with a parent belongs to its trace, and is sampled only if the parent is.
         let parent = parent(folder, earlier.is_empty());
@@ -76,7 +77,7 @@ impl Telemetry {
         // Each process has its own spans, so their IDs differ.
         let seed = format!("{trace} {}", now.as_nanos());
         let spans = if settings.traces.is_some() {
-            Some(Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (start, earlier)))
+            Some(Spans::new(plan, run.id(), parent.as_ref(), seed, !cluster.is_empty(), (elapsed, earlier)))
         } else {
             None
         };
@@ -85,7 +86,7 @@ impl Telemetry {
         let metrics = Arc::new(Mutex::new(Metrics::new(plan, earlier, started, run.is_simulated())));
         let source = Source { trace, begin, metrics: metrics.clone() };
         let exporter = Exporter::start(settings, source).map_err(|e| e.to_string())?;
-        Ok(Some(Telemetry { spans, metrics, exporter, last: start }))
+        Ok(Some(Telemetry { spans, metrics, exporter, last: elapsed }))
     }
 
     /// Adds an event of the run.
