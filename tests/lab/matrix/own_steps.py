@@ -254,6 +254,8 @@ def remove_lasting_list(trial: "Trial", problems: Problems) -> None:
             break
         assert time.monotonic() < limit, f"the API server of {node} does not start with the list"
         time.sleep(2)
+    # The kubelet reports through its own API server, so this restart can make the node NotReady for a moment.
+    cluster.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=2m")
     in_system(cluster, "wait", "--for=condition=Ready", "pod", "--selector=tier=control-plane", "--timeout=2m")
 
     # systemd gives a unit a new ID with each start.
