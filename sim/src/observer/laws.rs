@@ -16,6 +16,7 @@ use crate::object::{self, pod};
 use crate::release::Release;
 use crate::store::{Change, ChangeKind};
 use crate::world::etcd::Data;
+use crate::world::unit::UnitState;
 use crate::world::{Node, StaticPods, World, emulation, lock};
 
 /// How many minor versions a kubelet or kube-proxy can be older than an API server.
@@ -156,6 +157,13 @@ impl Findings {
         findings.check_changes(world, true);
         findings.before = std::mem::take(&mut findings.broken).into_keys().collect();
         findings.idle = findings.out.clone();
+
+        // A command that outlives a killed kup continues the turn of its node, and does not take down another one.
+        let is_at_work = |node: &&Node| node.units.values().any(|unit| unit.state == UnitState::Running);
+        if let Some(node) = world.nodes.values().filter(|node| node.control_plane && node.up).find(is_at_work)
+        {
+            findings.changed = node.name.clone();
+        }
         findings
     }
 
@@ -451,6 +459,7 @@ mod tests {
 
     use super::*;
     use crate::node::power::power_off;
+    use crate::world::unit::TransientUnit;
     use crate::{Shape, runtime};
 
     /// Changes a healthy cluster several times, and returns the observer some time later.
@@ -567,6 +576,29 @@ mod tests {
         assert_eq!(observed(&[both]).broken(), [""; 0], "the run did not know that cp3 would fail");
         let observer = observed(&[lost, |world| stop_server(world, "cp1")]);
         assert_eq!(laws(&observer), ["one-control-plane-at-a-time"]);
+    }
+
+    #[test]
+    fn a_command_from_before_the_start_can_restart_its_own_node() {
+        let with_unit = |state: UnitState| {
+            runtime().block_on(async {
+                let cluster = Cluster::start(Shape::parse("3+2@v1.33.4").unwrap(), 7, Vec::new());
+                {
+                    let mut world = lock(&cluster.world);
+                    let task = tokio::spawn(async {}).abort_handle();
+                    world.nodes["cp3"].units.insert("kubeadm".to_string(), TransientUnit { state, task });
+                    power_off(&mut world, "cp2");
+                }
+                let observer = Observer::start(&cluster);
+
+                stop_server(&mut lock(&cluster.world), "cp3");
+                lock(&cluster.world).nodes_changed();
+                tokio::time::sleep(Duration::from_secs(30)).await;
+                laws(&observer)
+            })
+        };
+        assert_eq!(with_unit(UnitState::Running), [""; 0]);
+        assert_eq!(with_unit(UnitState::Exited), ["one-control-plane-at-a-time"]);
     }
 
     #[test]
