@@ -114,6 +114,26 @@ fn a_control_plane_goes_back_by_one_minor_version_after_its_kubelets() {
 }
 
 #[test]
+fn the_api_servers_wait_for_a_running_worker_that_was_left_out() {
+    let kup = kup();
+    kup.run(&format!("{BACK} --sim one.toml --fault F51@w1")).exits(3);
+    let run = run_id(&kup);
+    let blocked = kup.run(&format!("approve {run}")).exits(3);
+    assert!(!blocked.stderr.contains("--without w1"), "{}", blocked.stderr);
+
+    kup.run(&format!("runs repair w1 {run}")).exits(0);
+    let back = format!("run std/rollback-worker --set to=v1.33.4 --set which=w1 --sim run:{run}");
+    kup.run(&format!("resume {run} --without w1 --yes"))
+        .exits(3)
+        .says("w1 is left out, but its kubelet v1.34.2 would be newer than the apiservers")
+        .says(&format!("next: kup {back}\nnext: kup resume {run}\n"));
+
+    kup.run(&format!("{back} --yes")).exits(0).says(&format!("is not finished\nnext: kup resume {run}\n"));
+    let ran = kup.run(&format!("resume {run} --yes")).exits(0);
+    assert!(!ran.stderr.contains("broken law"), "{}", ran.stderr);
+}
+
+#[test]
 fn an_impossible_downgrade_is_refused_before_any_change() {
     let kup = kup();
     let ran = kup.run("plan std/rollback-control-plane --sim new.toml --set to=v1.33.4").exits(4);

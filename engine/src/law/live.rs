@@ -14,7 +14,7 @@ use super::versions::{own_version, server_version};
 use crate::claim::Name;
 use crate::component::{Kind, components};
 use crate::culprit::Culprit;
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
 use crate::reason::Reason;
@@ -289,7 +289,11 @@ pub(super) fn depends_on_cluster(step: &Step) -> bool {
 /// check has found them.
 pub(crate) fn conflict(step: &Step, found: (&str, &str), cluster: &LiveCluster) -> Option<Conflict> {
     let outage = taken_away(step).and_then(|node| outage(step, node, cluster, &|_| false));
-    outage.or_else(|| forward_skew(step, found, cluster))
+    outage.or_else(|| forward_skew(step, found, cluster)).or_else(|| {
+        let from = minor(found.0)?;
+        let to = minor(found.1).filter(|to| *to < from)?;
+        newer_kubelet(step, to, cluster)
+    })
 }
 
 /// Returns the minor version that a verb restores when it undoes its own step, if it is another one. `before` is the minor version
@@ -313,7 +317,7 @@ pub(crate) fn undo_block_conflict(step: &Step, cluster: &LiveCluster) -> Option<
     conflict(step, ("", ""), cluster).or_else(|| newer_kubelet(step, own_version(step)?, cluster))
 }
 
-/// Returns the conflict of an undo that takes an API server back to a version that is older than the kubelet of a worker.
+/// Returns the conflict of a step or an undo that takes an API server back to a version that is older than the kubelet of a worker.
 fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict> {
     let server = Name::ApiServer.subject_in(&step.ensures).filter(|_| !step.allows(Law::NoSkew))?;
     let (worker, kubelet) = cluster.newest_kubelet.as_ref().filter(|(_, kubelet)| *kubelet > to)?;
@@ -321,7 +325,24 @@ fn newer_kubelet(step: &Step, to: u32, cluster: &LiveCluster) -> Option<Conflict
         "{} would get v1.{to}, but the kubelet of {worker} runs v1.{kubelet}",
         Kind::ApiServer.describe(server)
     );
-    Some(Conflict::new(Law::NoSkew, reason, format!("take {worker} back to v1.{to} first")))
+    let fix = format!("take {worker} back to v1.{to} with std/rollback-worker, then: kup resume");
+    Some(Conflict::new(Law::NoSkew, reason, fix))
+}
+
+/// Returns whether the kubelet of a worker must still go back, because a plan gives the API servers an older version.
+/// `has_ended` returns whether a step is done or had no work.
+pub fn must_go_back(plan: &Plan, worker: &Node, has_ended: &dyn Fn(StepId) -> bool) -> bool {
+    let Some(kubelet) = &worker.kubelet else { return false };
+    let lowers_server = |step: &Step| {
+        let is_older = own_version(step).is_some_and(|to| to < kubelet.minor);
+        is_older && step.changes() && Name::ApiServer.is_in(&step.ensures) && !step.allows(Law::NoSkew)
+    };
+    let is_open = |id: StepId| {
+        let step = plan.step(id);
+        let is_own = step.ensures.iter().any(|claim| claim.is(Name::Kubelet, &worker.name));
+        is_own && step.changes() && !has_ended(id)
+    };
+    plan.steps.iter().any(lowers_server) && plan.ids().any(is_open)
 }
 
 /// Returns the conflict of a step with the versions of the API servers. Its check has found the states before and after it.

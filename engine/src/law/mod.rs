@@ -30,7 +30,7 @@ pub(crate) use self::live::{
     Conflict, Guard, Places, conflict, drains, full_batch, is_repeatable, minor, own_undo_conflict,
     restored_minor, undo_block_conflict, undo_needs_drained,
 };
-pub use self::live::{LiveCluster, LiveServer, held_without, needs_drained};
+pub use self::live::{LiveCluster, LiveServer, held_without, must_go_back, needs_drained};
 use self::order::Order;
 pub use self::out_of_service::OutOfService;
 use self::outages::Outages;

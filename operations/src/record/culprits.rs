@@ -4,11 +4,11 @@
 use dsl::value::Value;
 use engine::culprit::{Culprit, Kind};
 use engine::event::{Failure, Outcome};
-use engine::law::is_server;
+use engine::law::{is_server, must_go_back};
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 
-use crate::options::hint::{self, Proposal};
+use crate::options::hint::{self, Hint, Part, Proposal};
 use crate::record::run_record::RunRecord;
 use crate::record::summary::Attempt;
 use crate::shell_word;
@@ -127,6 +127,13 @@ pub(super) fn workers_to_leave_out(saved: &RunRecord) -> Vec<String> {
         }
     }
 
+    // The API servers cannot go back while a newer kubelet runs, so only a dead worker can keep one.
+    let has_ended = |id: StepId| matches!(saved.state().step(id).state, StepState::Done | StepState::Skipped);
+    broken.retain(|name| {
+        let is_down = blames.iter().any(|blame| blame.culprit.is_down && blame.culprit.name == *name);
+        is_down || !inventory.nodes.get(*name).is_some_and(|node| must_go_back(plan, node, &has_ended))
+    });
+
     // A check of the cluster that fails for all workers needs a repair: without them, it checks nothing.
     let stays = |name: &String| {
         !broken.contains(&name.as_str()) && is_active_worker(name) && inventory.is_chosen(name)
@@ -162,6 +169,28 @@ pub(super) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
     // A rollback needs an answer from its node.
     nodes.retain(|node| !saved.summary().lost_servers.contains(node));
     nodes
+}
+
+/// Returns the command that takes back a left-out worker, if a check has found that its kubelet keeps the API servers from
+/// going back.
+pub(super) fn worker_downgrade(saved: &RunRecord) -> Option<Proposal> {
+    for (_, failed) in saved.unsolved_failures() {
+        for part in Hint::parse(&failed.failure.hint).parts {
+            if let Part::Command(command) = part
+                && let Some(node) = downgraded_worker(&command)
+            {
+                let line = saved.options.complete_in_hint(&command);
+                return Some(Proposal::of_line(command.kind, line).to(format!("take {node} back first")));
+            }
+        }
+    }
+    None
+}
+
+/// Returns the worker that a command takes back to an older version, if it names one.
+pub(super) fn downgraded_worker(command: &Proposal) -> Option<&str> {
+    let options = command.line.strip_prefix("kup run std/rollback-worker ")?;
+    options.split(' ').find_map(|word| word.strip_prefix("which="))
 }
 
 /// Returns the command that replaces a lost control plane node, if the others can do this.

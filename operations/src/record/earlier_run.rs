@@ -11,9 +11,11 @@ const LOOKED_AT: usize = 4;
 /// Returns the last run on the same cluster that still waits for a person, if a run that has changed this cluster is over.
 pub fn unfinished_before(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
     let cluster = &saved.stored.inventory.cluster;
-    if cluster.is_empty() || !saved.is_over() || ChangingRun::so_far(saved)?.has_changed_versions() {
+    if cluster.is_empty() || !saved.is_over() {
         return None;
     }
+    let changes = ChangingRun::so_far(saved)?;
+    let workers = changes.only_workers()?;
 
     let store = cx.store().ok()?;
     let runs = store.begun().ok()?;
@@ -23,6 +25,14 @@ pub fn unfinished_before(cx: &Context, saved: &RunRecord) -> Option<RunRecord> {
         let Ok(other) = RunRecord::load(cx, folder) else { continue };
         if other.stored.inventory.cluster != *cluster || other.has_ended() {
             continue;
+        }
+
+        // A new version is a repair only on a node that the other run has left out.
+        let is_left_out = |node: &String| {
+            other.state().excluded_nodes.contains(node) || other.stored.inventory.excluded.contains(node)
+        };
+        if !workers.iter().all(is_left_out) {
+            return None;
         }
 
         // Another run has done its work, or has taken it back.

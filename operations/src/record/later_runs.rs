@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::options::hint::{Kind, Proposal};
 use crate::options::sim::first_run;
+use crate::record::culprits::downgraded_worker;
 use crate::record::run_record::{RunRecord, millis};
 use crate::wording::{first_of, utc_time};
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
@@ -104,6 +105,11 @@ impl ChangingRun {
     /// Returns whether it has changed the version of any component.
     pub(crate) fn has_changed_versions(&self) -> bool {
         self.control_plane || !self.workers.is_empty()
+    }
+
+    /// Returns the workers whose versions it has changed. Returns `None` if it has changed more than these.
+    pub(super) fn only_workers(&self) -> Option<&[String]> {
+        (!self.control_plane && !self.has_more_workers).then_some(self.workers.as_slice())
     }
 
     /// Says which run has changed what.
@@ -217,6 +223,10 @@ impl<'r> LaterRuns<'r> {
             let node = command.line.split_once(" --node ").map(|(_, node)| node);
             command.kind != Some(Kind::Rollback) || self.overtaken_by(Direction::Back(node)).is_none()
         });
+        // A later run has taken this worker back already.
+        for worker in self.all.iter().flat_map(|later| &later.workers) {
+            commands.retain(|command| downgraded_worker(command) != Some(worker.as_str()));
+        }
         // The node of this name is a new machine now.
         for node in self.all.iter().flat_map(|later| &later.deleted_servers) {
             let replacement = format!("std/node-replace --set {} ", shell_word(&format!("old={node}")));

@@ -114,6 +114,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             }
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
+            commands.extend(culprits::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
             commands.extend(node_rollbacks(saved));
             commands.extend(rollback);

@@ -97,6 +97,21 @@ fn an_undo_restores_no_api_server_that_is_older_than_a_kubelet() {
 }
 
 #[test]
+fn no_api_server_goes_back_while_a_worker_has_a_newer_kubelet() {
+    let plan =
+        planned(&cluster(OLD, OLD), &each("control_plane", &["kubeadm upgrade apply to=v1.34.2"]), &[]);
+    let step = plan.steps.iter().find(|step| step.action == "kubeadm upgrade apply").unwrap();
+    let law = |found, minor| {
+        let cluster = LiveCluster { newest_kubelet: Some(("w2".into(), minor)), ..live([NEW; 3], "") };
+        conflict(step, found, &cluster).map(|conflict| conflict.law)
+    };
+
+    assert_eq!(law((NEW, OLD), 34), Some(Law::NoSkew));
+    assert_eq!(law((NEW, OLD), 33), None);
+    assert_eq!(law((OLD, NEW), 35), None, "an upgrade reduces the skew");
+}
+
+#[test]
 fn an_api_server_skips_no_minor_version_that_another_tool_has_brought() {
     let upgrade = |live: &LiveCluster| {
         let steps = ["kubeadm upgrade apply to=v1.34.2"];
