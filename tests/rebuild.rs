@@ -213,3 +213,33 @@ fn a_race_ends_as_in_the_run() {
     kup.run(&format!("runs repair w2 {run}")).exits(0);
     id(&kup.run(&format!("resume {run} --yes")).exits(0));
 }
+
+#[test]
+fn an_abort_after_a_kill_keeps_the_work_that_had_started() {
+    let kup = Kup::new();
+    let patch = "run std/kubeadm-patch --set target=v1.36.8 --sim 1+3@v1.36.2 --seed 1 --yes";
+    let run = id(&kup.run(patch).exits(0));
+
+    // kup is killed just after it has restarted the kubelet of w1.
+    let path = kup.state().join(format!("runs/{run}/journal.jsonl"));
+    let journal = std::fs::read_to_string(&path).unwrap();
+    let records: Vec<&str> = journal.split_inclusive('\n').collect();
+    let is_restart = |record: &&str| record.contains("work_began") && record.contains("w1/restart-kubelet");
+    let last = records.iter().position(is_restart).unwrap();
+    std::fs::write(&path, records[..=last].concat()).unwrap();
+
+    kup.run(&format!("abort {run} --why enough --yes")).exits(0);
+    let ran = kup.run(&format!("rollback {run} --node w1 --yes")).exits(0).says("Some steps were undone.");
+    assert!(!ran.stderr.contains("timed out"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_folder_of_the_patches_stays_after_a_repair() {
+    let kup = Kup::new();
+    let patched = "--set patches=/etc/kubernetes/patches --fault F62@cp1";
+    kup.run(&format!("{UPGRADE} --sim 1+1@v1.33.4 {patched} --fault F09@w1")).exits(3);
+
+    kup.run("runs repair cp1").exits(0);
+    kup.run("runs repair w1").exits(0);
+    kup.run("resume --yes").exits(0);
+}

@@ -6,7 +6,7 @@ use dsl::program::OnFailure;
 use dsl::value::Version;
 use engine::event::Outcome;
 use engine::plan::USUAL_ADVICE;
-use engine::scheduler::Mode;
+use engine::scheduler::{Mode, StepState};
 use operations::one_line;
 use operations::plan::estimate::about;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
@@ -38,7 +38,9 @@ pub(crate) fn headline(run: &Snapshot<'_>, left: Option<u64>) -> String {
             (RED, "The rollback has failed, and some changes remain.".to_string())
         }
         Mode::Finished(Outcome::Failed) if saved.state().aborted => {
-            (RED, format!("Ended for good after {time}. Nothing was undone."))
+            let has_undone = saved.plan().ids().any(|id| saved.state().step(id).state == StepState::Undone);
+            let undone = if has_undone { "Some steps were undone." } else { "Nothing was undone." };
+            (RED, format!("Ended for good after {time}. {undone}"))
         }
         Mode::Finished(Outcome::Failed) => (RED, format!("Failed after {time}, and some changes remain.")),
         Mode::Finished(Outcome::Paused) | Mode::Paused => (YELLOW, format!("Paused after {time}.")),

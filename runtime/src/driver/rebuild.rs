@@ -288,6 +288,16 @@ struct Work {
     has_handle: bool,
 }
 
+impl Work {
+    /// Lets the action's `start` return, if it has done so in the original run. A later process only follows such work, and
+    /// would wait for a command that has never started.
+    async fn await_start(&mut self, clock: &dyn Clock) {
+        if self.has_handle {
+            within(clock, SLACK, &mut self.starting).await;
+        }
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Kind {
     Probe,
@@ -333,7 +343,9 @@ impl UnderWay {
 
     /// Ends a step when it has had as much time as in the original run, and `slack` milliseconds more.
     async fn stop(&mut self, step: StepId, slack: u64) {
-        let Some(work) = self.work.get(&step) else { return };
+        let Some(work) = self.work.get_mut(&step) else { return };
+        work.await_start(&*self.clock).await;
+
         let due = work.began + Duration::from_millis(self.at.saturating_sub(work.at) + slack);
         let rest = millis(due.saturating_sub(self.clock.now()));
         self.end(step, rest.max(MOMENT)).await;
@@ -359,11 +371,8 @@ impl UnderWay {
         }
         self.clock.sleep(due - self.clock.now() + Duration::from_millis(MOMENT)).await;
 
-        for work in std::mem::take(&mut self.work).into_values() {
-            // The next process only follows such work, and would wait for a command that has never started.
-            if work.has_handle {
-                within(&*self.clock, SLACK, work.starting).await;
-            }
+        for mut work in std::mem::take(&mut self.work).into_values() {
+            work.await_start(&*self.clock).await;
             work.task.abort();
         }
     }

@@ -8,6 +8,7 @@ use crate::node::symptoms::{dpkg_lock, operator_budget, swap};
 use crate::node::{self, keyring};
 use crate::object;
 use crate::world::deletion::{delete_pod, remove_if_free};
+use crate::world::files::folder_of;
 use crate::world::manifests::manifest_path;
 use crate::world::node::{COPIED_KUBELET, CRICTL, OTHER_KUBEADM, UNKNOWN_PLUGIN};
 use crate::world::{FaultKind, Node, Shared, UnitState, World, lock};
@@ -81,6 +82,8 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::SlowMirror => kill_download(node),
         FaultKind::PatchedFlag => {
             node.files.remove_files(&[PATCH_FILE]);
+            // The folder stays, as on a real node. A run may pass it to kubeadm.
+            node.files.make_folder(folder_of(PATCH_FILE));
             remove_from_file(node, &manifest_path("kube-apiserver"), PATCHED_FLAG);
         }
         FaultKind::Cordoned => world.cordon(name, false),
