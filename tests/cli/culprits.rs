@@ -86,6 +86,19 @@ fn the_only_control_plane_node_cannot_be_replaced() {
 }
 
 #[test]
+fn the_only_control_plane_node_is_blamed_if_its_etcd_does_not_start_after_a_reboot() {
+    let kup = Kup::new();
+    let reboot = "run std/node-reboot --set always=true --sim 1+1@v1.36.8 --fault F19@cp1 --yes";
+    for command in [reboot, "resume --yes"] {
+        kup.run(command).exits(3).says("of cp1 is not ready");
+        assert_eq!(status(&kup)["culprits"][0]["name"], "cp1", "{command}");
+    }
+
+    kup.run("runs repair cp1").exits(0);
+    kup.run("resume --yes").exits(0);
+}
+
+#[test]
 fn a_pod_that_was_stuck_before_the_run_is_still_the_cause_of_a_rollout_that_it_holds_up() {
     let kup = Kup::new();
     kup.run("upgrade v1.37.3 --sim 1+2@v1.36.8 --fault F52@w2 --yes").exits(3);

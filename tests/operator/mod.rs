@@ -365,6 +365,9 @@ impl Operator {
         let culprits = screen.culprits();
         if screen.run.is_none() {
             nodes.extend(self.case.nodes().filter(|node| screen.names(node)).cloned());
+            if screen.names_the_members() {
+                nodes.extend(self.case.servers.iter().cloned());
+            }
         }
         nodes.extend(culprits.iter().filter(|(kind, _)| *kind == "node").map(|(_, name)| name.to_string()));
 

@@ -90,6 +90,11 @@ impl Screen {
         lines
     }
 
+    /// Returns whether a hint sends the operator to the members of etcd. Without the API, a new run cannot know their names.
+    pub(super) fn names_the_members(&self) -> bool {
+        self.text.contains("hint: etcd does not answer in time: look at its members")
+    }
+
     /// Returns whether a pod waits for room, which the operator cannot give.
     pub(super) fn lacks_room(&self) -> bool {
         self.text.contains("no node fits")

@@ -16,6 +16,9 @@ use crate::verb::*;
 /// The timeout for the members on hosts that kup does not know.
 const TIMEOUT: Duration = Duration::from_secs(8);
 
+/// For how many seconds the API may fail because its only server starts.
+const START_SECONDS: u64 = 60;
+
 /// The problems by the name of the node. A member on a host that kup does not know has its own name.
 pub(crate) type Problems = IndexMap<String, ServerProblem>;
 
@@ -80,6 +83,24 @@ pub(crate) async fn check_all(cx: &Context) -> Result<Problem> {
 pub(crate) async fn check_one(cx: &Context, node: &Node) -> Problem {
     let view = ApiView { answers: false, is_down: &|_| false };
     worst(Answers::of(&cx.ports, &cx.inventory, &[node]).await.problems(&view))
+}
+
+/// Returns the reason of a wait whose request has failed. If the API fails for long and the cluster has only one server, this
+/// asks that server for the cause. One of several servers can fail because of the others. `since` keeps the second of the first
+/// error.
+pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Option<u64>) -> Reason {
+    let is_of_api =
+        reason.culprit.as_ref().is_some_and(|culprit| culprit.kind == engine::culprit::Kind::Cluster);
+    let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
+    let now = cx.ports.clock.now().as_secs();
+    if !is_of_api || nodes.len() != 1 || now < *since.get_or_insert(now) + START_SECONDS {
+        return reason;
+    }
+
+    let view = ApiView { answers: false, is_down: &|_| false };
+    let mut problems = Answers::of(&cx.ports, &cx.inventory, &nodes).await.problems(&view);
+    problems.retain(|_, problem| problem.severity != Severity::Unknown);
+    reason.because(worst(problems).unwrap_or_default())
 }
 
 /// Returns the warnings of a plan that takes a server away, about the components that kup cannot ask before.

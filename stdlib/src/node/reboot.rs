@@ -25,6 +25,9 @@ pub(crate) struct Reboot;
 struct Handle {
     /// The boot ID before the reboot.
     boot: String,
+    /// The second in which the API has first failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outage: Option<u64>,
 }
 
 #[async_trait]
@@ -54,7 +57,7 @@ impl Action for Reboot {
             Ok(_) | Err(ShellError::Lost { .. }) => {}
             Err(error) => return Err(failure::shell(&error)),
         }
-        let handle = handle::write(&Handle { boot: boot.to_string() });
+        let handle = handle::write(&Handle { boot: boot.to_string(), outage: None });
         Ok(pending(&handle, format!("{} goes down", host.name), POLL_INTERVAL))
     }
 
@@ -65,7 +68,8 @@ impl Action for Reboot {
             Ok(None) => return Err(Failure::last(format!("{} has no {BOOT_ID}", host.name))),
             Err(reason) => return Ok(pending(handle, reason, POLL_INTERVAL)),
         };
-        if boot == handle::read::<Handle>(handle)?.boot {
+        let mut known: Handle = handle::read(handle)?;
+        if boot == known.boot {
             return Ok(pending(handle, format!("{} has not gone down yet", host.name), POLL_INTERVAL));
         }
         let is_node = host.node.as_ref().is_none_or(|node| !node.outside_cluster);
@@ -74,11 +78,13 @@ impl Action for Reboot {
             let reason = match api::live_node(kube, &host.name).await {
                 Ok(node) if node.boot_id == boot => health::node::problem(&node),
                 Ok(_) => Some(format!("the kubelet of {} has not reported the new boot", host.name).into()),
-                Err(failure) => Some(failure.reason()),
+                Err(failure) => {
+                    Some(health::servers::explain_outage(cx, failure.reason(), &mut known.outage).await)
+                }
             };
             if let Some(reason) = reason {
                 let reason = reason.because(health::kubelet_service::crash(&host).await);
-                return Ok(pending(handle, reason, POLL_INTERVAL));
+                return Ok(pending(&handle::write(&known), reason, POLL_INTERVAL));
             }
         }
         Ok(Progress::Done(Value::Text(format!("boot {}", boot.split('-').next().unwrap_or_default()))))

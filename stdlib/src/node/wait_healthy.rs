@@ -110,7 +110,7 @@ impl Action for WaitHealthy {
             Ok(None) => (history.passes + 1, format!("{name} looks healthy; is it stable?").into()),
             Ok(Some(problem)) => (0, problem),
             // Right after its start, an apiserver may reject requests that it accepts a second later.
-            Err(failure) => (0, failure.reason()),
+            Err(failure) => (0, servers::explain_outage(cx, failure.reason(), &mut history.outage).await),
         };
         if scope == Scope::Cluster && history.rollouts.idle >= STANDSTILL {
             let text = format!("no progress for {}", duration_value(STANDSTILL));
@@ -239,6 +239,9 @@ struct History {
     /// Whether the last check has found a problem that the API does not show.
     #[serde(rename = "down", skip_serializing_if = "std::ops::Not::not")]
     is_down: bool,
+    /// The second in which the API has first failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    outage: Option<u64>,
 }
 
 #[cfg(test)]
