@@ -72,6 +72,10 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         lines.push(("unfinished", text));
     }
 
+    for text in released_holds(saved) {
+        lines.push(("may be released", text));
+    }
+
     // Until the rollback ends, these nodes and steps only wait for their turn.
     if scheduler.state().mode == Mode::Finished(Outcome::Failed) {
         if !left.not_started.is_empty() {
@@ -87,6 +91,25 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
 
     lines.retain(|(_, text)| !text.is_empty());
     lines.into_iter().map(|(what, text)| format!("{what}: {}", one_line(&text))).collect()
+}
+
+/// Describes the holds of packages whose installation was skipped after its start. An automatic update could change them now.
+fn released_holds(saved: &RunRecord) -> Vec<String> {
+    let plan = saved.plan();
+    let mut texts = Vec::new();
+    for id in plan.ids() {
+        let record = saved.state().step(id);
+        let (Some(before), Some(node)) = (&record.undo_state, &plan.step(id).node) else { continue };
+        if record.state != StepState::Skipped || saved.summary().gone.contains(node) {
+            continue;
+        }
+
+        let held = stdlib::packages::released_holds(before);
+        if !held.is_empty() {
+            texts.push(format!("the hold of {} on {node}; std/release restores it", held.join(" and ")));
+        }
+    }
+    texts
 }
 
 fn names(nodes: &BTreeSet<String>) -> String {

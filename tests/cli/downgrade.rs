@@ -51,6 +51,16 @@ fn a_worker_whose_kubelet_does_not_run_stays_cordoned() {
 }
 
 #[test]
+fn a_run_names_the_holds_of_a_worker_that_is_left_out_during_its_installation() {
+    let kup = kup();
+    let ran = kup.run("run std/rollback-worker --sim one.toml --fault F60@w2 --yes --set to=v1.33.4");
+    ran.exits(3).says("waiting for the installation");
+
+    let ran = kup.run("resume --without w2 --yes").exits(0);
+    ran.says("may be released: the hold of kube").says(" on w2; std/release restores it");
+}
+
+#[test]
 fn workers_go_back_only_as_far_as_the_version_skew_policy_allows() {
     let kup = kup();
     kup.run("plan std/rollback-worker --sim one.toml --set to=v1.30.4")

@@ -102,6 +102,13 @@ impl Before {
     }
 }
 
+/// Returns the packages whose holds a step releases until it ends, from its undo state. Only an installation has some.
+pub fn released_holds(undo_state: &Value) -> Vec<String> {
+    let UndoState { packages, mut held, .. } = handle::read(undo_state).unwrap_or_default();
+    held.retain(|name| packages.contains_key(name));
+    held
+}
+
 /// Starts the installation, or finds that of an earlier attempt.
 pub(crate) async fn start(
     cx: &Context,

@@ -2,6 +2,7 @@
 //! knows which one a node has. Versions are compared as Kubernetes versions, and never by a common prefix.
 
 use self::format::Format;
+pub use self::installation::released_holds;
 pub(crate) use self::project::Project;
 use self::repository::Repository;
 use self::tool::Tool;
