@@ -93,7 +93,12 @@ pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Opt
         reason.culprit.as_ref().is_some_and(|culprit| culprit.kind == engine::culprit::Kind::Cluster);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
     let now = cx.ports.clock.now().as_secs();
-    if !is_of_api || nodes.len() != 1 || now < *since.get_or_insert(now) + START_SECONDS {
+    // An expired certificate or a missing right is the cause itself.
+    if !is_of_api
+        || reason.is_lasting()
+        || nodes.len() != 1
+        || now < *since.get_or_insert(now) + START_SECONDS
+    {
         return reason;
     }
 
