@@ -285,7 +285,7 @@ async fn run_recorded(process: &Process, command: &Command) -> CommandResult {
         let line = shlex::try_join(argv.iter().copied()).unwrap_or_else(|_| argv.join(" "));
         let at = process.now();
         process.on(|n| {
-            n.transcript.push(CommandRecord { at, line, code: None });
+            n.transcript.push(CommandRecord { at, line, code: None, has_upgraded_proxy: false });
             n.transcript.len() - 1
         })
     });

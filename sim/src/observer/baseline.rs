@@ -166,12 +166,13 @@ fn compare(before: &NodeState, now: &NodeState, node: &Node, found: &mut Vec<Str
     found.extend(lost.map(|path| Mistake::LostData.line(format!("{name} has lost {path}"))));
 }
 
-/// Returns the upgrades by kubeadm that have succeeded twice.
+/// Returns the upgrades by kubeadm that have succeeded twice. kubeadm leaves out the add-ons while another API server is old,
+/// so a second upgrade that catches up on them is not a repetition.
 fn repeated(node: &Node) -> Option<String> {
     let mut seen = BTreeSet::new();
     for command in node.transcript.iter().filter(|command| command.code == Some(0)) {
         let Some(upgrade) = upgrade_in(&command.line) else { continue };
-        if !seen.insert(upgrade.clone()) {
+        if !seen.insert(upgrade.clone()) && !command.has_upgraded_proxy {
             return Some(Mistake::DoneTwice.line(format!("{} has run `{upgrade}` twice", node.name)));
         }
     }
@@ -207,6 +208,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+    use crate::command::tests::on_cluster;
     use crate::{Shape, runtime};
 
     #[test]
@@ -247,6 +249,28 @@ mod tests {
                 "lost-data: namespaces shop was replaced by an empty one",
             ];
             assert_eq!(baseline.mistakes(&cluster), expected);
+        });
+    }
+
+    #[test]
+    fn a_second_upgrade_is_only_right_if_it_catches_up_on_the_addons() {
+        const APPLY: &str = "kubeadm upgrade apply v1.34.4 --yes";
+        on_cluster(&[], |s| async move {
+            let pause = || tokio::time::sleep(std::time::Duration::from_secs(40));
+            let without_addons = "kubeadm upgrade node --skip-phases=addon";
+            for (node, upgrade) in [("cp1", APPLY), ("cp2", without_addons), ("cp3", without_addons)] {
+                s.new_kubeadm(node).await;
+                s.succeeds(node, upgrade).await;
+                pause().await;
+            }
+
+            s.succeeds("cp1", APPLY).await;
+            assert_eq!(s.node("cp1", |node| repeated(node)), None);
+
+            pause().await;
+            s.succeeds("cp1", APPLY).await;
+            let expected = format!("done-twice: cp1 has run `{APPLY}` twice");
+            assert_eq!(s.node("cp1", |node| repeated(node)), Some(expected));
         });
     }
 

@@ -146,6 +146,8 @@ pub struct CommandRecord {
     pub line: String,
     /// The exit code. `None` while the command runs, or if the node went down first.
     pub code: Option<i32>,
+    /// Whether kubeadm on this node has upgraded kube-proxy while the command ran.
+    pub has_upgraded_proxy: bool,
 }
 
 impl Node {

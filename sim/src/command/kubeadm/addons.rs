@@ -47,6 +47,8 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
     }
 
     process.busy(1000, 2500).await?;
+    let proxy = |w: &mut World| addon_image(w, "daemonsets", "kube-proxy").map(str::to_string);
+    let old_proxy = process.world(proxy);
     for (resource, kind, title, section) in ADDONS {
         let name = title.to_lowercase();
         // Up to v1.31, kubeadm leaves out an add-on that has neither its pods nor its ConfigMap.
@@ -59,6 +61,14 @@ pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output
         }
         process.world(|w| write(w, resource, kind, &name, to));
         run.say(format!("[addons] Applied essential addon: {title}"));
+    }
+
+    if old_proxy.is_some() && process.world(proxy) != old_proxy {
+        process.on(|node| {
+            for command in node.transcript.iter_mut().filter(|command| command.code.is_none()) {
+                command.has_upgraded_proxy = true;
+            }
+        });
     }
     Ok(())
 }

@@ -135,7 +135,8 @@ impl Shell for SshShell {
             let stored = windows::unix_path(node, path);
             let has_folder = node.windows || node.files.has_folder(folder_of(&stored));
             let code = Some(i32::from(!has_folder));
-            node.transcript.push(CommandRecord { at, line: format!("write {path}"), code });
+            let line = format!("write {path}");
+            node.transcript.push(CommandRecord { at, line, code, has_upgraded_proxy: false });
             if !has_folder {
                 let why = format!("sh: 1: cannot create {path}.kup-new: Directory nonexistent");
                 return Err(ShellError::Refused(format!("cannot write `{path}` on {}: {why}", self.node)));
