@@ -71,6 +71,8 @@ pub(super) struct Pod {
     node: Option<usize>,
     /// Since when it is Ready. `None` if it is not, or is ending.
     pub(super) ready_since: Option<Duration>,
+    /// Its `resourceVersion`, while it can become Ready.
+    pub(super) unready_version: Option<Arc<str>>,
     pub(super) is_ending: bool,
     /// Whether the scheduler finds no node for it.
     pub(super) is_homeless: bool,
@@ -276,9 +278,18 @@ impl Pods {
         (now, wall): (Duration, Duration),
     ) {
         let PodObject { metadata, status, .. } = object;
-        let old = self.by_uid.get(&*metadata.uid).cloned();
+        let mut old = self.by_uid.get(&*metadata.uid).cloned();
         let is_gone = is_deleted || api::has_ended(status.phase.as_deref());
         let new = if is_gone { None } else { Some(self.read(object, old.as_ref(), (now, wall))) };
+
+        // A new version alone does not change the workload.
+        if let (Some(old), Some(new)) = (&mut old, &new)
+            && old.unready_version != new.unready_version
+            && let Some(known) = self.by_uid.get_mut(&*metadata.uid)
+        {
+            known.unready_version.clone_from(&new.unready_version);
+            old.unready_version.clone_from(&new.unready_version);
+        }
         if new == old {
             return;
         }
@@ -327,11 +338,13 @@ impl Pods {
             _ => self.index_of_workload(object),
         };
 
+        let has_version = ready_since.is_none() && !is_ending && !metadata.resource_version.is_empty();
         Pod {
             name: old.map_or_else(|| Arc::from(&*metadata.name), |old| old.name.clone()),
             workload,
             node: if spec.node_name.is_empty() { None } else { Some(self.index_of_node(&spec.node_name)) },
             ready_since,
+            unready_version: has_version.then(|| Arc::from(&*metadata.resource_version)),
             is_ending,
             is_homeless: status
                 .condition("PodScheduled")

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::controller::parts;
 use super::follow::Sight;
-use super::pods::{Role, WorkloadId};
+use super::pods::{Role, SETTLE, WorkloadId};
 use super::rules::{Decision, Missing, PodFacts};
 use super::waiting::Obstacle;
 use super::workloads::Moment;
@@ -14,8 +14,9 @@ use crate::verb::*;
 
 /// The next action of a drain for a pod.
 pub(crate) enum Round {
-    /// It evicts the pod. If this fails, it must call [`Watch::keep`].
-    Evict,
+    /// It evicts the pod. If this fails, it must call [`Watch::keep`]. With a `resourceVersion`, the decision holds only for
+    /// that version of the pod.
+    Evict(Option<String>),
     /// The pod is the only one of its Deployment, and the user wants a new one first.
     Surge,
     Wait(Reason),
@@ -40,6 +41,8 @@ enum Answer {
     Delay,
     /// A rollout is about to begin.
     Rollout,
+    /// A rollout has just begun to count the pod.
+    Successor,
     Wait(Obstacle),
     NoNode(Obstacle),
 }
@@ -95,13 +98,31 @@ impl State {
             quiet: now.saturating_sub(workload.changed_at),
         });
 
+        // A rollout stops the old pods as soon as it counts a new one, and the watch shows this a moment later.
+        let is_successor = deployment.is_some_and(|own| {
+            let is_just_counted =
+                pod.is_steady(own.min_ready, now) && !pod.is_steady(own.min_ready + SETTLE, now);
+            is_just_counted && counts.size == 2 && workload.living > 2 && counts.keeps_last_pod()
+        });
+
         match decision {
+            Decision::Evict if is_successor => Answer::Successor,
             Decision::Evict => Answer::Evict,
             Decision::Surge => Answer::Surge,
             Decision::Delay => Answer::Delay,
             Decision::Wait(_) => Answer::Wait(self.shortage(index, now)),
             Decision::NoNode => Answer::NoNode(self.shortage(index, now)),
         }
+    }
+
+    /// Returns the version in which a pod of a Deployment is not Ready. If it becomes Ready before its eviction arrives, a rollout
+    /// stops the old pods, and it can be the last one. With a disruption budget, the API itself decides.
+    fn version_to_evict(&self, uid: &str, now: Duration) -> Option<String> {
+        let pod = self.pods.get(uid)?;
+        let version = pod.unready_version.as_deref()?;
+        let (_, kind, _) = parts(self.pods.name(pod.workload));
+        let counts = self.counts(pod.workload, now);
+        (kind == "Deployment" && counts.keeps_last_pod() && !counts.has_budget).then(|| version.to_string())
     }
 
     /// Returns the order of the pods that a drain has not evicted yet.
@@ -164,7 +185,7 @@ impl Watch {
         let workload = {
             let state = self.state();
             match &state.sight {
-                Sight::Forbidden => return Ok(Round::Evict),
+                Sight::Forbidden => return Ok(Round::Evict(None)),
                 Sight::Unread => return Ok(Round::Wait("kup reads the pods of the cluster".into())),
                 Sight::Broken(why) => return Ok(Round::Wait(why.clone())),
                 Sight::Watching | Sight::Listed(_) => {}
@@ -181,7 +202,7 @@ impl Watch {
             self.read_controllers(&[index], Moment::Eviction).await?;
         }
 
-        let decision = {
+        let (decision, version) = {
             let mut state = self.state();
             let now = self.now();
             self.count_accepted(&mut state, node);
@@ -196,16 +217,19 @@ impl Watch {
             if let Answer::Evict = decision {
                 state.evict(uid, now);
             }
-            decision
+            (decision, state.version_to_evict(uid, now))
         };
 
         // A wait gets its reason only now, because this needs requests.
         Ok(match decision {
-            Answer::Evict => Round::Evict,
+            Answer::Evict => Round::Evict(version),
             Answer::Surge => Round::Surge,
             Answer::Delay => Round::Wait("another pod of its workload must be replaced first".into()),
             Answer::Rollout => {
                 Round::Wait("the controller manager has not seen the change of its Deployment yet".into())
+            }
+            Answer::Successor => {
+                Round::Wait("it has just become Ready in a rollout of its Deployment".into())
             }
             Answer::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
             Answer::NoNode(obstacle) => {
@@ -231,5 +255,67 @@ impl Watch {
     /// Records that the API has not accepted the eviction of a pod.
     pub(crate) fn keep(&self, uid: &str) {
         self.state().pods.set_leaving(uid, false);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::applications::controller::Controller;
+    use crate::applications::pods::PodObject;
+
+    const START: Duration = Duration::from_secs(1000);
+
+    /// Shows the watch a pod of CoreDNS. If it is new and Ready, it has been so for a minute.
+    fn see(state: &mut State, uid: &str, version: &str, ready: &str, now: Duration) {
+        let owner = json!({
+            "apiVersion": "apps/v1", "kind": "ReplicaSet", "name": "coredns-5d78c9869d", "uid": "set", "controller": true,
+        });
+        let pod = json!({
+            "metadata": {
+                "namespace": "kube-system", "name": uid, "uid": uid, "resourceVersion": version,
+                "labels": { "pod-template-hash": "5d78c9869d" }, "ownerReferences": [owner],
+            },
+            "spec": { "nodeName": "cp1" },
+            "status": { "phase": "Running", "conditions": [{ "type": "Ready", "status": ready }] },
+        });
+        let text = pod.to_string();
+        let object: PodObject<'_> = serde_json::from_str(&text).unwrap();
+        state.pods.apply(&object, false, (now, Duration::from_secs(60)));
+    }
+
+    /// Returns two ready pods, and a new one that is starting.
+    fn rollout() -> (State, WorkloadId) {
+        let mut state = State::default();
+        see(&mut state, "old-1", "1", "True", START);
+        see(&mut state, "old-2", "2", "True", START);
+        see(&mut state, "new", "3", "False", START);
+
+        let index = state.pods.id_of("kube-system/Deployment/coredns").unwrap();
+        let controller = Controller::new(&json!({ "spec": { "replicas": 2 } }));
+        state.pods.workloads[index].controller = Some((controller, START));
+        (state, index)
+    }
+
+    #[test]
+    fn a_starting_pod_is_evicted_only_in_the_version_that_is_not_ready() {
+        let (mut state, index) = rollout();
+        assert!(matches!(state.decide("new", false, START), Answer::Evict));
+        assert_eq!(state.version_to_evict("new", START).as_deref(), Some("3"));
+        assert_eq!(state.version_to_evict("old-1", START), None);
+
+        let later = START + SETTLE;
+        see(&mut state, "new", "4", "False", later);
+        assert_eq!(state.version_to_evict("new", later).as_deref(), Some("4"));
+        assert_eq!(state.pods.workloads[index].changed_at, START, "a version is no progress");
+    }
+
+    #[test]
+    fn a_pod_that_has_just_become_ready_in_a_rollout_stays() {
+        let (mut state, _) = rollout();
+        see(&mut state, "new", "4", "True", START);
+
+        assert!(matches!(state.decide("new", false, START), Answer::Successor));
+        assert!(matches!(state.decide("new", false, START + SETTLE), Answer::Evict));
     }
 }

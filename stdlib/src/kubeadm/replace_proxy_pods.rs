@@ -79,7 +79,7 @@ impl Action for ReplaceProxyPods {
             |pod: &&Pod| api::node_name(pod) == Some(node) && pod.metadata.deletion_timestamp.is_none();
         let targets: Vec<Target> = pods.newer(&to).filter(stays).map(target).collect();
         for target in targets {
-            match eviction::evict(&kube, &target, None).await {
+            match eviction::evict(&kube, &target, None, None).await {
                 EvictionResult::Accepted | EvictionResult::Gone => {}
                 EvictionResult::Later(why, _) | EvictionResult::Held(_, why, _) => {
                     reason = reason.because(why)

@@ -35,12 +35,17 @@ pub(crate) enum EvictionResult {
     Refused(Failure),
 }
 
-/// Requests the eviction of a pod.
-pub(crate) async fn evict(kube: &kube::Client, target: &Target, grace: Option<u64>) -> EvictionResult {
+/// Requests the eviction of a pod. With a `version`, the API refuses if the pod has changed since.
+pub(crate) async fn evict(
+    kube: &kube::Client,
+    target: &Target,
+    grace: Option<u64>,
+    version: Option<&str>,
+) -> EvictionResult {
     let path = format!("/api/v1/namespaces/{}/pods/{}/eviction", target.namespace, target.name);
     let request = http::Request::post(path)
         .header(http::header::CONTENT_TYPE, "application/json")
-        .body(body(target, grace).into_bytes());
+        .body(body(target, grace, version).into_bytes());
     let request = match request {
         Ok(request) => request,
         Err(error) => return by_class(Failure::last(format!("cannot evict {target}: {error}"))),
@@ -54,11 +59,12 @@ pub(crate) async fn evict(kube: &kube::Client, target: &Target, grace: Option<u6
 }
 
 /// Returns the body of the request. A drain sends one for each pod, so kup writes the text at once. It needs no escapes, because the API
-/// allows none of those characters in names, and creates the UIDs itself.
-fn body(Target { uid, namespace, name }: &Target, grace: Option<u64>) -> String {
+/// allows none of those characters in names, and creates the UIDs and versions itself.
+fn body(Target { uid, namespace, name }: &Target, grace: Option<u64>, version: Option<&str>) -> String {
     let metadata = format!(r#"{{"name":"{name}","namespace":"{namespace}"}}"#);
     let grace = grace.map(|seconds| format!(r#","gracePeriodSeconds":{seconds}"#)).unwrap_or_default();
-    let options = format!(r#"{{"preconditions":{{"uid":"{uid}"}}{grace}}}"#);
+    let version = version.map(|version| format!(r#","resourceVersion":"{version}""#)).unwrap_or_default();
+    let options = format!(r#"{{"preconditions":{{"uid":"{uid}"{version}}}{grace}}}"#);
     format!(
         r#"{{"apiVersion":"policy/v1","kind":"Eviction","metadata":{metadata},"deleteOptions":{options}}}"#
     )
@@ -153,14 +159,24 @@ mod tests {
 
     #[test]
     fn the_request_body_is_valid() {
-        let text = body(&target(), Some(7));
+        let text = body(&target(), Some(7), None);
         let wanted = concat!(
             r#"{"apiVersion":"policy/v1","kind":"Eviction","metadata":{"name":"db-1","namespace":"shop"},"#,
             r#""deleteOptions":{"preconditions":{"uid":"u-1"},"gracePeriodSeconds":7}}"#,
         );
         assert_eq!(text, wanted);
-        let own = body(&target(), None);
+        let own = body(&target(), None, None);
         assert!(own.ends_with(r#""deleteOptions":{"preconditions":{"uid":"u-1"}}}"#), "{own}");
+    }
+
+    #[test]
+    fn a_pod_that_has_changed_since_the_decision_is_asked_about_again() {
+        let sent: Json = serde_json::from_str(&body(&target(), Some(7), Some("41"))).unwrap();
+        assert_eq!(sent["deleteOptions"]["preconditions"], json!({ "uid": "u-1", "resourceVersion": "41" }));
+
+        let message = "Operation cannot be fulfilled on pods \"db-1\": the object has been modified";
+        let refusal = answer(json!({ "code": 409, "reason": "Conflict", "message": message }));
+        assert!(matches!(refusal, EvictionResult::Later(..)), "{refusal:?}");
     }
 
     #[test]

@@ -89,5 +89,5 @@ async fn evict(kube: &kube::Client, pod: &Pod) -> bool {
         namespace: api::namespace(&pod.metadata).to_string(),
         name: api::name(&pod.metadata).to_string(),
     };
-    eviction::evict(kube, &target, None).await == EvictionResult::Accepted
+    eviction::evict(kube, &target, None, None).await == EvictionResult::Accepted
 }

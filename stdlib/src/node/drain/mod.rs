@@ -268,17 +268,17 @@ async fn evict_round(
     let mut blocked_by = Vec::new();
     for at in due {
         match rounds::turn(cx, kube, node, &work.pods[at], pods).await? {
-            Turn::Now => in_round.push(at),
+            Turn::Now(version) => in_round.push((at, version)),
             Turn::Later(why, nodes) => {
                 work.pods[at].why = why;
                 blocked_by.extend(nodes);
             }
         }
     }
-    let evict = |at: usize| {
+    let evict = |(at, version): (usize, Option<String>)| {
         let target = &work.pods[at].target;
         async move {
-            let answer = eviction::evict(kube, target, grace).await;
+            let answer = eviction::evict(kube, target, grace, version.as_deref()).await;
             if !matches!(answer, EvictionResult::Accepted | EvictionResult::Gone) {
                 Watch::of(cx).into_iter().for_each(|watch| watch.keep(&target.uid));
             }

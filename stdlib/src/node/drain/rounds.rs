@@ -16,7 +16,8 @@ const POSTPONED: &str = "the pods of a disruption budget leave first";
 
 /// The answer for one pod.
 pub(super) enum Turn {
-    Now,
+    /// The `resourceVersion` that the pod must still have, if that matters.
+    Now(Option<String>),
     /// The reason, and the cordoned nodes that the pod waits for.
     Later(Reason, Vec<String>),
 }
@@ -60,10 +61,10 @@ pub(super) async fn turn(
     victim: &PodToEvict,
     pods: &[DrainedPod],
 ) -> Result<Turn> {
-    let Some(watch) = Watch::of(cx) else { return Ok(Turn::Now) };
+    let Some(watch) = Watch::of(cx) else { return Ok(Turn::Now(None)) };
     let uid = &victim.target.uid;
     match watch.round(node, uid, args::is_true(cx, "surge")).await? {
-        Round::Evict => return Ok(Turn::Now),
+        Round::Evict(version) => return Ok(Turn::Now(version)),
         Round::Wait(reason) => return Ok(Turn::Later(reason, Vec::new())),
         Round::NoNode(reason, homeless) => {
             let nodes = budget::cordoned_for(kube, node, &[*homeless]).await.unwrap_or_default();
@@ -81,5 +82,5 @@ pub(super) async fn turn(
         }
     }
     watch.evict(uid);
-    Ok(Turn::Now)
+    Ok(Turn::Now(None))
 }
