@@ -376,6 +376,25 @@ fn nodes_leave_a_rebuilt_cluster_at_the_same_moment_of_the_run() {
 }
 
 #[test]
+fn a_connection_that_breaks_in_another_command_does_not_change_the_rebuilt_cluster() {
+    let kup = Kup::new();
+    let upgrade = "run std/kubeadm-and-os --set target=v1.37.3 --sim 1+2@v1.36.8 --seed 5 --yes";
+    kup.run(&format!("{upgrade} --fault F40@w1")).exits(0);
+
+    // kup is killed after the downloads of w1.
+    let run = fs::read_dir(kup.state().join("runs")).unwrap().next().unwrap().unwrap();
+    let path = run.path().join("journal.jsonl");
+    let journal = fs::read_to_string(&path).unwrap();
+    let records: Vec<&str> = journal.split_inclusive('\n').collect();
+    let is_end = |record: &&str| record.contains("scope_closed") && record.contains("downloads/w1\"");
+    let last = records.iter().position(is_end).unwrap();
+    fs::write(&path, records[..=last].concat()).unwrap();
+
+    let ran = kup.run("resume --yes").exits(0);
+    assert!(!ran.stderr.contains("does not succeed again"), "{}", ran.stderr);
+}
+
+#[test]
 fn a_failed_rollback_names_the_nodes_to_look_at_and_the_next_one_continues() {
     let upgrade = "playbook \"Upgrade\"\nstage first {\n  each node in control_plane {\n    \
                    run command \"first\" { undo { run command \"first-back\" } }\n  }\n}\n\

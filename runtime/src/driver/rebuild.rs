@@ -12,10 +12,10 @@ use std::time::Duration;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::{JoinHandle, JoinSet};
 
-use crate::action::{Actions, Progress};
+use crate::action::{Actions, Check, Progress};
 use crate::port::Clock;
 use crate::session::Session;
-use engine::event::{Event, Failure};
+use engine::event::{Class, Event, Failure};
 use engine::plan::StepId;
 use engine::reason::{Awaited, Reason};
 use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
@@ -28,6 +28,9 @@ const MOMENT: u64 = 1;
 
 /// How much longer than in the original run an attempt can take to reach its failure, in milliseconds.
 const SLACK: u64 = 30_000;
+
+/// The time in which a command ends whose connection has broken.
+const AFTER_BREAK: Duration = Duration::from_secs(5);
 
 /// Repeats the events of a run on a new simulated cluster. `scheduler` must be new, too. Returns the steps that
 /// succeeded in the original run but fail now. If there are any, the rebuilt cluster differs from the original.
@@ -44,7 +47,8 @@ pub async fn rebuild(
 
     let not_to_repeat = failed_at_once(events);
     let mut run_start = clock.now();
-    let mut under_way = UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new() };
+    let mut under_way =
+        UnderWay { clock: clock.clone(), at: 0, work: BTreeMap::new(), started: started_attempts(events) };
     let mut failed = Vec::new();
 
     for (at, event) in events {
@@ -266,12 +270,25 @@ fn failed_at_once(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
     failed
 }
 
+/// Returns the attempts whose `start` has succeeded, or that had no work.
+fn started_attempts(events: &[(u64, Event)]) -> HashSet<(StepId, u32)> {
+    let mut started = HashSet::new();
+    for (_, event) in events {
+        if let Event::WorkBegan { step, attempt, .. } | Event::StepDone { step, attempt, .. } = event {
+            started.insert((*step, *attempt));
+        }
+    }
+    started
+}
+
 /// The steps that are running, being undone or cleaned up.
 struct UnderWay {
     clock: Arc<dyn Clock>,
     /// The time of the last event in the journal, in milliseconds.
     at: u64,
     work: BTreeMap<StepId, Work>,
+    /// See [`started_attempts`].
+    started: HashSet<(StepId, u32)>,
 }
 
 /// An operation that is being repeated.
@@ -316,7 +333,11 @@ impl UnderWay {
 
         let (sender, starting) = oneshot::channel();
         let sender = matches!(operation, Operation::Start { .. }).then_some(sender);
-        let task = tokio::spawn(repeat(executor.clone(), operation, calls, sender));
+        let has_started = match &operation {
+            Operation::Start { attempt, .. } => self.started.contains(&(step, *attempt)),
+            _ => false,
+        };
+        let task = tokio::spawn(repeat(executor.clone(), operation, calls, sender, has_started));
         let work = Work { kind, task, at: self.at, began: self.clock.now(), starting, has_handle: false };
         if let Some(before) = self.work.insert(step, work) {
             before.task.abort();
@@ -378,12 +399,14 @@ impl UnderWay {
     }
 }
 
-/// Performs an operation completely. It drops `starting` when the work has started.
+/// Performs an operation completely. It drops `starting` when the work has started. `has_started` says whether it
+/// has done so in the original run.
 async fn repeat(
     executor: Arc<Executor>,
     operation: Operation,
     calls: Calls,
     starting: Option<oneshot::Sender<()>>,
+    has_started: bool,
 ) -> Result<(), Failure> {
     match operation {
         Operation::Probe(step, attempt) => {
@@ -392,7 +415,15 @@ async fn repeat(
         Operation::Start { step, attempt, before } => {
             let job = executor.step(step, attempt, calls?)?;
             let before = executor.session.secrets.restore_state(before)?;
-            let progress = job.start(&before).await?;
+            let progress = match job.start(&before).await {
+                // With other random times, a connection breaks during another command. A run would check, and try again.
+                Err(failure) if has_started && failure.class == Class::Unknown => {
+                    executor.session.ports.clock.sleep(AFTER_BREAK).await;
+                    let Check::Needs { .. } = job.check().await? else { return Ok(()) };
+                    job.start(&before).await?
+                }
+                first => first?,
+            };
             drop(starting);
 
             match progress {
