@@ -92,7 +92,7 @@ pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Opt
     let is_of_api =
         reason.culprit.as_ref().is_some_and(|culprit| culprit.kind == engine::culprit::Kind::Cluster);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
-    let now = cx.ports.clock.now().as_secs();
+    let now = cx.ports.clock.wall().as_secs();
     // An expired certificate or a missing right is the cause itself.
     if !is_of_api
         || reason.is_lasting()
