@@ -459,3 +459,8 @@ fn the_printed_commands_lead_to_a_healthy_cluster() {
 fn an_impatient_operator_gets_through_a_bad_night() {
     try_seeds(Night::Bad, &tier::seeds(20));
 }
+
+#[test]
+fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
+    try_seeds(Night::Usual, &[1057, 1108, 1232, 1324, 1364, 1595, 1787, 2672, 2853, 2927, 3085]);
+}

@@ -90,13 +90,26 @@ fn is_last_ready(world: &World, object: &Value) -> bool {
         return false;
     }
 
+    let application = application_of(world, object);
     let pods = world.store.list_in("pods", object::namespace(object));
     let mut others = pods.filter(|other| {
-        object::controller(other) == Some(owner)
+        application_of(world, other) == application
             && object::name(other) != object::name(object)
             && !object::terminating(other)
     });
     !others.any(|other| pod::ready(other) || pod::node(other).is_empty())
+}
+
+/// Returns the reference to the Deployment of a pod, or else to its controller. In a rollout, a Deployment has two ReplicaSets.
+fn application_of<'w>(world: &'w World, pod: &'w Value) -> Option<&'w Value> {
+    let owner = object::controller(pod)?;
+    if object::text(owner, "kind") == "ReplicaSet"
+        && let Some(set) = world.store.get("replicasets", object::namespace(pod), object::text(owner, "name"))
+        && let Some(deployment) = object::controller(set)
+    {
+        return Some(deployment);
+    }
+    Some(owner)
 }
 
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.
