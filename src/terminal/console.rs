@@ -137,15 +137,15 @@ impl Console {
 
     /// Wraps a message if stderr is a terminal.
     fn fitted(&self, text: &str) -> String {
-        if io::stderr().is_terminal() { self.layout().line(text) } else { text.to_string() }
+        if stderr_is_terminal() { self.layout().line(text) } else { text.to_string() }
     }
 
     fn print_message(&self, text: &str) {
         let text = mask_logins(text);
         let text = &*self.layout().symbols(&text);
         waiting::erase();
-        if !std::io::stderr().is_terminal() || !self.view.print_above(text) {
-            let _ = put(anstream::stderr(), text);
+        if !stderr_is_terminal() || !self.view.print_above(text) {
+            let _ = to_stderr(text);
         }
     }
 
@@ -311,6 +311,20 @@ fn has_escapes(text: &str) -> bool {
 /// Writes a line.
 fn put(mut stream: impl Write, text: &str) -> io::Result<()> {
     writeln!(stream, "{text}").and_then(|()| stream.flush())
+}
+
+/// Returns whether stderr is a terminal. A person can close a terminal, but a file or a pipe never becomes one.
+fn stderr_is_terminal() -> bool {
+    static WAS_TERMINAL: LazyLock<bool> = LazyLock::new(|| io::stderr().is_terminal());
+    *WAS_TERMINAL && io::stderr().is_terminal()
+}
+
+/// Writes a line to stderr at once. Stderr has no buffer, so each part between two colors would be a call of the system.
+fn to_stderr(text: &str) -> io::Result<()> {
+    static COLORS: LazyLock<ColorChoice> = LazyLock::new(|| AutoStream::choice(&io::stderr()));
+    let mut line = AutoStream::new(Vec::<u8>::with_capacity(text.len() + 1), *COLORS);
+    put(&mut line, text)?;
+    io::stderr().write_all(&line.into_inner())
 }
 
 /// Performs a write to stdout, and keeps its error for [`lost_output`].
