@@ -52,6 +52,24 @@ struct Text {
     end: String,
 }
 
+impl Text {
+    /// Adds a vertex as `(kind, id)`. Most numbers of a plan are in its edges, and `write!` is slow for them.
+    fn push_vertex(&mut self, (kind, id): (u32, u32)) {
+        self.end.push('(');
+        self.push_number(kind);
+        self.end.push_str(", ");
+        self.push_number(id);
+        self.end.push(')');
+    }
+
+    fn push_number(&mut self, number: u32) {
+        if number >= 10 {
+            self.push_number(number / 10);
+        }
+        self.end.push(char::from(b'0' + (number % 10) as u8));
+    }
+}
+
 impl Write for Text {
     fn write_str(&mut self, part: &str) -> fmt::Result {
         if self.end.len() > 4096 {
@@ -181,11 +199,16 @@ fn describe_edges(plan: &Plan, text: &mut Text) -> fmt::Result {
         Vertex::Open(id) => (1, id.0),
         Vertex::Close(id) => (2, id.0),
     };
-    let edges = plan.graph.edge_references().map(|edge| (name(edge.source()), name(edge.target())));
-    let mut edges: Vec<((u8, u32), (u8, u32))> = edges.collect();
+    let mut edges: Vec<((u32, u32), (u32, u32))> = Vec::with_capacity(plan.graph.edge_count());
+    edges.extend(plan.graph.edge_references().map(|edge| (name(edge.source()), name(edge.target()))));
     edges.sort_unstable();
-    for ((from, from_id), (to, to_id)) in edges {
-        writeln!(text, "(({from}, {from_id}), ({to}, {to_id}))")?;
+
+    for (from, to) in edges {
+        text.write_str("(")?;
+        text.push_vertex(from);
+        text.write_str(", ")?;
+        text.push_vertex(to);
+        text.write_str(")\n")?;
     }
     Ok(())
 }
@@ -285,6 +308,20 @@ fn describe_value(value: &Value, text: &mut Text) -> fmt::Result {
             write!(text, "{{")?;
             describe_arguments(fields, text)?;
             write!(text, "}}")
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vertex_has_the_text_of_a_pair() {
+        for vertex in [(0, 0), (1, 9), (2, 10), (0, 1_050), (2, u32::MAX)] {
+            let mut text = Text::default();
+            text.push_vertex(vertex);
+            assert_eq!(text.end, format!("{vertex:?}"));
         }
     }
 }

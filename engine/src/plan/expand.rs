@@ -474,7 +474,9 @@ impl<'p> Draft<'p> {
 
     /// Returns a step as kup text. Arguments that have their default value or name the current node are left out.
     pub(super) fn text(&self, task: &Task, args: &Args, here: Option<&str>) -> String {
-        let mut text = task.name.clone();
+        // Most texts fit into this space, and are not copied while they grow.
+        let mut text = String::with_capacity(64);
+        text.push_str(&task.name);
         for (slot, (param, value)) in (0..).zip(task.params.iter().zip(&args.known)) {
             let later = args.later.iter().find(|(at, _)| *at == slot);
             let is_here = matches!(value, Value::Node(name) if Some(name.as_str()) == here);
