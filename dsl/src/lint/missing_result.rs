@@ -10,9 +10,11 @@ use super::{Found, Subject};
 pub(super) fn check(subject: &Subject<'_>, found: &mut Found) {
     let program = subject.program;
     for (body, gives) in bodies(subject) {
-        let skippable = body.steps().filter(|step| has_unless(step, &program.tasks[step.task.0 as usize]));
-        for result in skippable.filter_map(|step| step.result.as_ref()) {
-            if used_slots(&Policy::default(), body, gives).contains(&result.slot) {
+        for step in body.steps() {
+            if let Some(result) = &step.result
+                && has_unless(step, &program.tasks[step.task.0 as usize])
+                && used_slots(&Policy::default(), body, gives).contains(&result.slot)
+            {
                 found.push(Problem::MissingResult(&result.name).at(result.span));
             }
         }
