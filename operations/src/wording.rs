@@ -22,11 +22,15 @@ pub fn without_node(text: &str, node: &str) -> String {
 
 /// The same with another mark. In a command, `*` would have a meaning.
 pub fn with_node_as(text: &str, node: &str, mark: &str) -> String {
+    if node.is_empty() || !text.contains(node) {
+        return text.to_string();
+    }
+
     let is_word = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_' | '.');
     let mut out = String::with_capacity(text.len());
     for part in text.split_inclusive(|c: char| !is_word(c)) {
         let word = part.trim_end_matches(|c: char| !is_word(c));
-        out.push_str(if !node.is_empty() && word == node { mark } else { word });
+        out.push_str(if word == node { mark } else { word });
         out.push_str(&part[word.len()..]);
     }
     out

@@ -14,10 +14,10 @@ type Failed = Vec<(StepId, Failure)>;
 
 /// Adds the findings that block the run, and the others as risks. An accepted finding is only a risk.
 pub(super) async fn check(plan: &mut Plan, session: &Session, blockers: &mut Failed, risks: &mut Failed) {
-    // Find out what each command of the user does.
+    // Find out what each command of the user does on its node.
     let mut work_of_commands = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
-        if step.kind == Kind::Command && step.work.is_wanted() {
+        if step.kind == Kind::Command && step.node.is_some() && step.work.is_wanted() {
             work_of_commands.insert(id, OwnCommands::of(step, &session.playbook_dir).work());
         }
     }
