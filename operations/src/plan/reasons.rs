@@ -117,14 +117,15 @@ impl Entry {
 
 /// Sorts reasons by their rank, and joins those that differ only in what they are about.
 pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
-    let mut alike: IndexMap<(String, String), (Reason, IndexSet<String>)> = IndexMap::new();
+    let mut alike: IndexMap<(String, String), (Reason, IndexSet<String>)> =
+        IndexMap::with_capacity(reasons.len());
     for reason in reasons {
         let about = reason.about.clone();
         let key = (reason.text.clone(), reason.fix.clone());
         alike.entry(key).or_insert((reason, IndexSet::new())).1.insert(about);
     }
 
-    let mut all = Vec::new();
+    let mut all = Vec::with_capacity(alike.len());
     for (reason, subjects) in alike.into_values() {
         all.push(Reason { about: first_of(&Vec::from_iter(subjects)), ..reason });
     }
