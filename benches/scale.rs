@@ -7,6 +7,10 @@ use std::time::{Duration, Instant};
 use dsl::source::{LoadError, Loader};
 use engine::inventory::{Inventory, Node};
 
+/// The same allocator as in kup.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 /// A playbook in memory, with the standard library.
 struct Text(String);
 
