@@ -34,7 +34,7 @@ impl Watch {
                 return Ok(Some(Reason::from("kup reads the pods of the cluster").because(unknown)));
             }
             let mut workloads = note.takes.keys().filter_map(|name| state.pods.id_of(name));
-            workloads.any(|index| state.pods.unready(index).any(|pod| pod.is_homeless))
+            workloads.any(|index| state.pods.workloads[index].homeless > 0)
         };
 
         // Look at the node itself, and then at its agents: the pods that stay on it.

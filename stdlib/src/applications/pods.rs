@@ -58,8 +58,17 @@ pub(super) struct Pods {
 #[derive(Default)]
 struct NodePods {
     uids: BTreeSet<Arc<str>>,
+    /// Those that are neither ending nor leaving, sorted. Each choice of a lane reads this for thousands of nodes.
+    present: Vec<PresentPod>,
     /// Whether a drain is about to take them.
     is_reserved: bool,
+}
+
+/// What the turn of a node needs of a pod.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PresentPod {
+    pub(super) workload: WorkloadId,
+    pub(super) ready_since: Option<Duration>,
 }
 
 /// A pod that has not finished.
@@ -85,8 +94,19 @@ pub(super) struct Pod {
 impl Pod {
     /// Returns whether it has been Ready for long enough.
     pub(super) fn is_steady(&self, settle: Duration, now: Duration) -> bool {
-        self.ready_since.is_some_and(|since| since <= now.saturating_sub(settle))
+        is_steady(self.ready_since, settle, now)
     }
+
+    /// Returns its entry in the list of its node, unless it is ending or leaving.
+    fn present(&self) -> Option<PresentPod> {
+        let is_present = !self.is_ending && !self.is_leaving;
+        is_present.then_some(PresentPod { workload: self.workload, ready_since: self.ready_since })
+    }
+}
+
+/// Returns whether a pod has been Ready for long enough.
+pub(super) fn is_steady(ready_since: Option<Duration>, settle: Duration, now: Duration) -> bool {
+    ready_since.is_some_and(|since| since <= now.saturating_sub(settle))
 }
 
 /// What happens to the pods of a workload in a drain.
@@ -134,6 +154,8 @@ pub(super) struct Workload {
     pub(super) reserved: u32,
     /// The living pods that are not Ready.
     unready: BTreeSet<Arc<str>>,
+    /// For how many of them the scheduler finds no node.
+    pub(super) homeless: u32,
     /// How many of the available pods have been Ready since each time.
     ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
@@ -195,6 +217,14 @@ impl Pods {
     /// Returns the pods of a node that are not ending.
     pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
         self.all_on(node).filter(|pod| !pod.is_ending)
+    }
+
+    /// Returns the pods of a node that are neither ending nor leaving, in the order of their workloads.
+    pub(super) fn present_on(&self, node: &str) -> &[PresentPod] {
+        match self.nodes.get(node) {
+            Some(node) => &node.present,
+            None => &[],
+        }
     }
 
     /// Returns all pods of a node.
@@ -368,8 +398,13 @@ impl Pods {
     fn insert(&mut self, uid: Arc<str>, pod: Pod) {
         let mut is_reserved = false;
         if let Some(node) = pod.node {
-            self.nodes[node].uids.insert(uid.clone());
-            is_reserved = self.nodes[node].is_reserved;
+            let node = &mut self.nodes[node];
+            node.uids.insert(uid.clone());
+            if let Some(present) = pod.present() {
+                let place = node.present.partition_point(|other| *other < present);
+                node.present.insert(place, present);
+            }
+            is_reserved = node.is_reserved;
         }
 
         let workload = &mut self.workloads[pod.workload];
@@ -386,7 +421,10 @@ impl Pods {
                 *workload.ready_since.entry(since).or_default() += 1;
             }
             None if pod.is_ending => {}
-            None => drop(workload.unready.insert(uid.clone())),
+            None => {
+                workload.unready.insert(uid.clone());
+                workload.homeless += u32::from(pod.is_homeless);
+            }
         }
         workload.ready += u32::from(pod.ready_since.is_some());
 
@@ -398,8 +436,14 @@ impl Pods {
         let pod = self.by_uid.remove(uid)?;
         let mut is_reserved = false;
         if let Some(node) = pod.node {
-            self.nodes[node].uids.remove(uid);
-            is_reserved = self.nodes[node].is_reserved;
+            let node = &mut self.nodes[node];
+            node.uids.remove(uid);
+            if let Some(present) = pod.present()
+                && let Ok(place) = node.present.binary_search(&present)
+            {
+                node.present.remove(place);
+            }
+            is_reserved = node.is_reserved;
         }
 
         let workload = &mut self.workloads[pod.workload];
@@ -417,7 +461,11 @@ impl Pods {
                     workload.ready_since.insert(since, pods - 1);
                 }
             }
-            None => drop(workload.unready.remove(uid)),
+            None if pod.is_ending => {}
+            None => {
+                workload.unready.remove(uid);
+                workload.homeless -= u32::from(pod.is_homeless);
+            }
         }
         workload.ready -= u32::from(pod.ready_since.is_some());
 

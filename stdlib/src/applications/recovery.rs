@@ -62,18 +62,28 @@ impl State {
 
     /// Returns how many pods of a workload wait for the repair of a node that is left out. A StatefulSet does not replace them.
     fn stranded_pods(&self, index: WorkloadId) -> u32 {
+        let unready = self.unready_on_left_out_nodes(index);
+        if unready == 0 {
+            return 0;
+        }
+
         let workload = &self.pods.workloads[index];
         let missing = workload.size().saturating_sub(workload.available());
-        self.unready_on_left_out_nodes(index).min(self.without_new_node(index, missing))
+        unready.min(self.without_new_node(index, missing))
     }
 
     fn obstacle_to_recovery(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
         let steady = |index: WorkloadId| self.pods.workloads[index].steady(now);
         let short = self.short_workloads(node, steady, |index| self.stranded_pods(index));
+
         // The one that has made no progress for longest reaches its time limit first.
-        let obstacles: Vec<Obstacle> =
-            short.into_iter().map(|index| self.shortage_in_service(index, now)).collect();
-        obstacles.into_iter().min_by_key(|obstacle| (obstacle.pod.is_none(), obstacle.since))
+        let mut ranks = Vec::new();
+        for index in short {
+            let has_unready_pod = self.pods.unready(index).next().is_some();
+            ranks.push((index, (!has_unready_pod, self.note_progress(index, now))));
+        }
+        let (first, _) = ranks.into_iter().min_by_key(|(_, rank)| *rank)?;
+        Some(self.shortage_in_service(first, now))
     }
 
     /// Returns the result of the step.

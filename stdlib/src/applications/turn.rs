@@ -10,7 +10,7 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use super::controller::{parts, title};
 use super::gates::Operators;
 use super::pods::{Role, WorkloadId};
-use super::rules::OwnPods;
+use super::rules::{Counts, OwnPods};
 use super::waiting::{Look, Obstacle, Subject};
 use super::workloads::Moment;
 use super::{State, Watch, marks};
@@ -33,14 +33,14 @@ pub(super) struct Shared {
 
 impl State {
     /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
-    fn can_spare(&self, index: WorkloadId, node: &str, own: OwnPods, soon: u32, now: Duration) -> bool {
+    fn can_spare(&self, index: WorkloadId, node: &str, own: OwnPods, soon: u32, counts: Counts) -> bool {
         let workload = &self.pods.workloads[index];
         let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
         let own_reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
         let reserved = soon + workload.reserved.saturating_sub(own_reserved);
         let is_recovering = || workload.taken.keys().any(|other| other != node && self.is_active(other));
 
-        self.counts(index, now).can_spare(OwnPods { gone, ..own }, reserved, is_recovering)
+        counts.can_spare(OwnPods { gone, ..own }, reserved, is_recovering)
     }
 
     /// Returns whether the applications of a noted node can still recover without another step of the run.
@@ -50,8 +50,9 @@ impl State {
 
     /// Returns the first workload that cannot spare the pods of a node.
     fn obstacle_to_turn(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
-        let mut all = self.workloads_on(node, now).into_iter();
-        let (index, _) = all.find(|(index, own)| !self.can_spare(*index, node, *own, 0, now))?;
+        let (index, _) = self
+            .workloads_on(node, now)
+            .find(|(index, own)| !self.can_spare(*index, node, *own, 0, self.counts(*index, now)))?;
 
         let obstacle = self.shortage(index, now);
         let others = self.pods.workloads[index]
@@ -77,12 +78,20 @@ impl State {
         for (index, own) in self.expected.iter().flat_map(|node| self.workloads_on(node, now)) {
             *soon.entry(index).or_default() += own.ready;
         }
+
+        // Many nodes have the same workloads, so each is counted only once.
+        let mut counted: BTreeMap<WorkloadId, Counts> = BTreeMap::new();
         let mut best = (usize::MAX, 0);
         for (place, node) in nodes.iter().enumerate() {
             let mut blocking = 0;
             for (index, own) in self.workloads_on(node, now) {
-                if !self.can_spare(index, node, own, soon.get(&index).copied().unwrap_or(0), now) {
+                let counts = *counted.entry(index).or_insert_with(|| self.counts(index, now));
+                if !self.can_spare(index, node, own, soon.get(&index).copied().unwrap_or(0), counts) {
                     blocking += 1;
+                }
+                // A node with as many obstacles as the best one cannot win.
+                if blocking == best.0 {
+                    break;
                 }
             }
 
@@ -148,7 +157,8 @@ impl Watch {
         }
 
         // A first check needs no lock, so a node that must wait does not hold up other lanes.
-        let workloads: Vec<WorkloadId> = self.state().workloads_on(node, self.now()).into_keys().collect();
+        let workloads: Vec<WorkloadId> =
+            self.state().workloads_on(node, self.now()).map(|(index, _)| index).collect();
         self.read_budgets().await?;
         self.read_controllers(&workloads, Moment::Look).await?;
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.state(), node) {

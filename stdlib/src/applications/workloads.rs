@@ -6,7 +6,7 @@ use engine::applications::{Count, Noted};
 use futures::{StreamExt, TryStreamExt};
 
 use super::controller::{self, Controller, Found, parts, title};
-use super::pods::{Role, WorkloadId};
+use super::pods::{Role, WorkloadId, is_steady};
 use super::rules::{Counts, OwnPods};
 use super::waiting::{Obstacle, Subject};
 use super::{State, Watch};
@@ -35,17 +35,26 @@ pub(super) enum Moment {
 
 impl State {
     /// Returns the workloads that a drain of a node moves, and that kup waits for.
-    pub(super) fn workloads_on(&self, node: &str, now: Duration) -> BTreeMap<WorkloadId, OwnPods> {
-        let mut all: BTreeMap<WorkloadId, OwnPods> = BTreeMap::new();
-        for pod in self.pods.on(node).filter(|pod| !pod.is_leaving) {
-            let workload = &self.pods.workloads[pod.workload];
-            if workload.role == Role::Moves && workload.is_awaited() {
-                let own = all.entry(pod.workload).or_default();
-                own.ready += u32::from(pod.ready_since.is_some());
-                own.steady += u32::from(pod.is_steady(workload.settle(), now));
+    pub(super) fn workloads_on(
+        &self,
+        node: &str,
+        now: Duration,
+    ) -> impl Iterator<Item = (WorkloadId, OwnPods)> {
+        let by_workload = self.pods.present_on(node).chunk_by(|one, other| one.workload == other.workload);
+        by_workload.filter_map(move |pods| {
+            let index = pods[0].workload;
+            let workload = &self.pods.workloads[index];
+            if workload.role != Role::Moves || !workload.is_awaited() {
+                return None;
             }
-        }
-        all
+
+            let mut own = OwnPods::default();
+            for pod in pods {
+                own.ready += u32::from(pod.ready_since.is_some());
+                own.steady += u32::from(is_steady(pod.ready_since, workload.settle(), now));
+            }
+            Some((index, own))
+        })
     }
 
     /// Returns the size of a workload as kup would note it now. It is the noted one, unless the workload has been scaled or has
@@ -100,8 +109,20 @@ impl State {
     /// Returns how many pods other nodes have taken from a workload so far. `own` are its reserved pods on this node.
     pub(super) fn taken_by_others(&self, index: WorkloadId, node: &str, own: u32) -> u32 {
         let workload = &self.pods.workloads[index];
-        let others = workload.taken.iter().filter(|(other, _)| *other != node);
-        others.map(|(_, pods)| pods).sum::<u32>().saturating_sub(workload.reserved.saturating_sub(own))
+        let others = workload.taken.values().sum::<u32>() - workload.taken.get(node).copied().unwrap_or(0);
+        others.saturating_sub(workload.reserved.saturating_sub(own))
+    }
+
+    /// Records the progress of a workload that lacks pods. Returns the time of its last progress.
+    pub(super) fn note_progress(&mut self, index: WorkloadId, now: Duration) -> Duration {
+        let workload = &mut self.pods.workloads[index];
+        let steady = workload.steady(now);
+
+        // Only a new highest number of steady pods is progress.
+        if steady > workload.progress.0 {
+            workload.progress = (steady, now);
+        }
+        workload.progress.1
     }
 
     /// Describes a workload that lacks pods, and records its progress.
@@ -109,18 +130,13 @@ impl State {
         let name = self.pods.name(index).to_string();
         let need = self.need(index);
         let keeps_last_pod = self.is_about_last_pod(index);
+        let since = self.note_progress(index, now);
 
-        let workload = &mut self.pods.workloads[index];
+        let workload = &self.pods.workloads[index];
         let size = workload.size();
         let steady = workload.steady(now);
         let available = workload.available();
         let settle = workload.settle();
-
-        // Only a new highest number of steady pods is progress.
-        if steady > workload.progress.0 {
-            workload.progress = (steady, now);
-        }
-        let since = workload.progress.1;
 
         let expected = if keeps_last_pod { size.max(need) } else { need };
         let has_all_pods = workload.living >= expected;
