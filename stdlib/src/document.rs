@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
+use std::sync::Arc;
 
 use runtime::file;
 use runtime::yaml::{self, Dialect};
@@ -19,8 +20,11 @@ const KEPT_SIZE: usize = 64 << 10;
 /// The hint for a file that exceeds a limit.
 const SPLIT: &str = "split the file, and use one step for each part";
 
+/// The documents of a configuration. All its readers share them.
+type Documents = Vec<Arc<Json>>;
+
 thread_local! {
-    static RESULTS: RefCell<VecDeque<(String, Vec<Json>)>> = const { RefCell::new(VecDeque::new()) };
+    static RESULTS: RefCell<VecDeque<(String, Documents)>> = const { RefCell::new(VecDeque::new()) };
 }
 
 /// Reads a text file on the local machine, or returns `None` if it does not exist.
@@ -80,13 +84,13 @@ pub fn documents(text: &str) -> Result<Vec<Json>> {
 
 /// Parses the configuration of a component of Kubernetes. The last results are kept, because most nodes have the same
 /// configuration. The files of users can have secrets, so [`documents`] keeps nothing.
-pub(crate) fn configuration(text: &str) -> Result<Vec<Json>> {
+pub(crate) fn configuration(text: &str) -> Result<Documents> {
     let known =
         RESULTS.with_borrow(|all| all.iter().find(|(of, _)| of == text).map(|(_, parsed)| parsed.clone()));
     if let Some(known) = known {
         return Ok(known);
     }
-    let parsed = documents(text)?;
+    let parsed: Documents = documents(text)?.into_iter().map(Arc::new).collect();
     if text.len() <= KEPT_SIZE {
         RESULTS.with_borrow_mut(|all| {
             all.truncate(KEPT - 1);
@@ -98,7 +102,12 @@ pub(crate) fn configuration(text: &str) -> Result<Vec<Json>> {
 
 /// Returns the first object in a configuration, or `None` if there is none or the text is not valid.
 pub(crate) fn object(text: &str) -> Option<Json> {
-    configuration(text).ok()?.into_iter().find(Json::is_object)
+    shared_object(text).map(Arc::unwrap_or_clone)
+}
+
+/// Returns the same object without a copy, for code that reads it again and again.
+pub(crate) fn shared_object(text: &str) -> Option<Arc<Json>> {
+    configuration(text).ok()?.into_iter().find(|document| document.is_object())
 }
 
 /// Converts a quantity to thousandths: `500m` is 500, and `2Ki` is 2,048,000.
@@ -140,7 +149,9 @@ mod tests {
         let is_kept = |text: &str| RESULTS.with_borrow(|all| all.iter().any(|(of, _)| of == text));
         let kubelet = "kind: KubeletConfiguration\n";
         for _ in 0..2 {
-            assert_eq!(configuration(kubelet).unwrap(), documents(kubelet).unwrap());
+            let kept: Vec<Json> =
+                configuration(kubelet).unwrap().into_iter().map(Arc::unwrap_or_clone).collect();
+            assert_eq!(kept, documents(kubelet).unwrap());
             assert!(is_kept(kubelet));
         }
         documents("kind: Secret\n").unwrap();

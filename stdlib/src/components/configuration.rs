@@ -95,7 +95,7 @@ impl ConfigurationKind {
             let hint = format!("look at it: kubectl -n kube-system get configmap {} -o yaml", self.map);
             return Err(Failure::last(text).with_hint(hint));
         };
-        Ok(Some(StoredConfiguration { text, value, annotation, way_back }))
+        Ok(Some(StoredConfiguration { text, value: Json::clone(&value), annotation, way_back }))
     }
 
     /// Replaces the configuration and the annotation, but nothing else in the ConfigMap.

@@ -81,7 +81,7 @@ pub(super) async fn api_server(host: &Host, node: &Node) -> Result<(), Symptom> 
 /// Returns the flags in the manifest of the API server. Without a manifest, the defaults apply.
 pub(crate) async fn manifest_flags(host: &Host) -> Result<flags::Flags, ShellError> {
     let text = host.shell.read(&format!("{MANIFESTS}/{SERVER}.yaml")).await?.unwrap_or_default();
-    let pod = document::object(&String::from_utf8_lossy(&text)).unwrap_or_default();
+    let pod = document::shared_object(&String::from_utf8_lossy(&text)).unwrap_or_default();
     Ok(flags::of_container(&pod["spec"]["containers"][0]))
 }
 

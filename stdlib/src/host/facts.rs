@@ -108,8 +108,12 @@ pub(crate) fn control_planes(cx: &Context) -> impl Iterator<Item = &Node> {
 }
 
 fn script(queries: &[Query]) -> String {
-    let query = |(name, line): &Query| format!("echo {}; {line}", quoted(&format!("{MARK}{name}")));
-    queries.iter().map(query).collect::<Vec<_>>().join("; ") + "; true"
+    let mut script = String::new();
+    for (name, line) in queries {
+        let mark = quoted(&[MARK, name.as_str()].concat());
+        script.extend(["echo ", mark.as_str(), "; ", line.as_str(), "; "]);
+    }
+    script + "true"
 }
 
 /// Returns how far a clock is ahead, and the uncertainty. It assumes that the clock was read in the middle of the round trip.
@@ -122,7 +126,9 @@ fn clock_offset(there: f64, sent: Duration, came: Duration) -> Option<(f64, f64)
 fn split(said: &str, answers: &mut BTreeMap<String, String>) {
     let mut name = "";
     for line in said.lines() {
-        let next = line.rsplit_once(MARK).filter(|(_, next)| answers.contains_key(*next));
+        // Few lines have a mark, and `contains` is much faster than a search from the end.
+        let marked = if line.contains(MARK) { line.rsplit_once(MARK) } else { None };
+        let next = marked.filter(|(_, next)| answers.contains_key(*next));
         let text = next.map_or(line, |(text, _)| text);
         if let Some(answer) = answers.get_mut(name).filter(|_| next.is_none() || !text.is_empty()) {
             answer.extend([text, "\n"]);

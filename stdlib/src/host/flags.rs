@@ -76,7 +76,10 @@ pub(crate) fn collect(pairs: impl Iterator<Item = (String, String)>) -> Flags {
     let mut flags = Flags::new();
     for (name, value) in pairs {
         let known = flags.get(&name).filter(|_| GROWING.contains(&name.as_str()));
-        let value = known.map_or_else(|| value.clone(), |known| format!("{known},{value}"));
+        let value = match known {
+            Some(known) => format!("{known},{value}"),
+            None => value,
+        };
         flags.insert(name, value);
     }
     flags
@@ -104,11 +107,13 @@ pub(crate) fn switches<'a>(flags: &'a Flags, name: &str) -> impl Iterator<Item =
 pub(crate) fn pairs(words: impl Iterator<Item = String>) -> impl Iterator<Item = (String, String)> {
     let mut words = words.peekable();
     std::iter::from_fn(move || {
-        let flag = words.find_map(|word| word.strip_prefix("--").map(str::to_string))?;
+        let word = words.find(|word| word.starts_with("--"))?;
+        let flag = &word["--".len()..];
         if let Some((name, value)) = flag.split_once('=') {
             return Some((name.to_string(), value.to_string()));
         }
-        Some((flag, words.next_if(|next| !next.starts_with('-')).unwrap_or_else(|| "true".to_string())))
+        let value = words.next_if(|next| !next.starts_with('-')).unwrap_or_else(|| "true".to_string());
+        Some((flag.to_string(), value))
     })
 }
 

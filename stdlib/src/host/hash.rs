@@ -9,7 +9,8 @@ pub(crate) fn of(content: impl AsRef<[u8]>) -> String {
 
 /// Writes bytes as lowercase hexadecimal digits.
 pub(crate) fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    let digit = |value: u8| char::from(b"0123456789abcdef"[usize::from(value)]);
+    bytes.iter().flat_map(|byte| [digit(byte >> 4), digit(byte & 15)]).collect()
 }
 
 /// Returns the hash in a line of `sha256sum`. A backslash before the hash means that the path is escaped.

@@ -176,7 +176,7 @@ impl EtcdFlags {
 
     /// Reads the settings from the manifest of a static pod.
     pub(crate) fn of_manifest(text: &str) -> EtcdFlags {
-        let pod = document::object(text).unwrap_or_default();
+        let pod = document::shared_object(text).unwrap_or_default();
         let container = settings::container("etcd", &pod);
         let mut environment = Vec::new();
         for variable in container["env"].as_array().into_iter().flatten() {
