@@ -46,30 +46,37 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
         return Vec::new();
     }
 
-    // Each container has the name of its pod, its own name, and its ID. The newest ones are first.
+    let is_wanted = |pod: &str, container: &str| {
+        of_pod.is_none_or(|wanted| wanted == pod) && name.is_none_or(|wanted| wanted == container)
+    };
+
+    // The newest containers are first. An ID is a hash, so only the wanted ones are calculated.
     let node = &process.node;
-    let mut all: Vec<(String, String, String)> = Vec::new();
+    let mut ids: Vec<String> = Vec::new();
     process.world(|w| {
         for one in w.store.pods_on_in(node, "kube-system") {
             let is_mirror = one["metadata"]["annotations"]["kubernetes.io/config.mirror"].is_string();
             if !is_mirror && pod::phase(one) == "Running" {
-                let container = object::text(&one["spec"]["containers"][0], "name").to_string();
-                all.push((object::name(one).to_string(), container, static_pods::hash(object::uid(one))));
+                let container = object::text(&one["spec"]["containers"][0], "name");
+                ids.extend(
+                    is_wanted(object::name(one), container).then(|| static_pods::hash(object::uid(one))),
+                );
             }
         }
     });
-    if process.on(|n| VirtualAddress::KubeVip.runs_on(n)) {
-        all.push((format!("kube-vip-{node}"), "kube-vip".to_string(), static_pods::hash("kube-vip")));
+    if process.on(|n| VirtualAddress::KubeVip.runs_on(n))
+        && is_wanted(&format!("kube-vip-{node}"), "kube-vip")
+    {
+        ids.push(static_pods::hash("kube-vip"));
     }
-    for (component, id) in running(process) {
-        all.push((format!("{component}-{node}"), component.to_string(), id));
-    }
-
-    all.retain(|(pod, container, _)| {
-        of_pod.is_none_or(|wanted| wanted == pod.as_str())
-            && name.is_none_or(|wanted| wanted == container.as_str())
+    process.world(|w| {
+        for component in COMPONENTS {
+            if w.component_up(node, component) && is_wanted(&format!("{component}-{node}"), component) {
+                ids.extend(container(w, node, component));
+            }
+        }
     });
-    all.into_iter().map(|(.., id)| id).collect()
+    ids
 }
 
 /// Pulls images as the script `kup-pull` does.

@@ -325,6 +325,9 @@ impl Shell<'_> {
 
     /// Replaces the variables in a word. Returns `None` if one of them is unknown.
     fn expand(&self, word: &str) -> Option<String> {
+        if !word.contains(VARIABLE) {
+            return Some(word.to_string());
+        }
         let value = |(index, text): (usize, &str)| match index % 2 {
             0 => Some(text.to_string()),
             _ if HOST_NAMES.contains(&text) => Some(self.machine.name().to_string()),
