@@ -222,6 +222,9 @@ pub trait Clock: Send + Sync {
     async fn sleep(&self, time: Duration);
 }
 
+/// Where to look if the API does not answer before a run. kup does not know the names of the nodes then.
+pub const WITHOUT_API: &str = "if kubectl gets no answer either, look at the control plane nodes with `systemctl status kubelet` and `crictl ps -a`";
+
 /// Returns the message of an API or a proxy as one line. More lines could look like the output of kup.
 pub fn api_message(status: &kube::core::Status) -> String {
     join_lines(&status.message.replace('\r', "\n"), " / ")

@@ -142,7 +142,12 @@ fn an_unreachable_api_is_reported_with_its_address() {
     unusable(
         &kup,
         "--kubeconfig kc",
-        &["cannot reach the API at http://127.0.0.1:1", "refused\n", "kubectl version"],
+        &[
+            "cannot reach the API at http://127.0.0.1:1",
+            "refused\n",
+            "kubectl version",
+            "control plane nodes",
+        ],
     );
 }
 

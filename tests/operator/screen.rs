@@ -90,9 +90,9 @@ impl Screen {
         lines
     }
 
-    /// Returns whether a hint sends the operator to the members of etcd. Without the API, a new run cannot know their names.
-    pub(super) fn names_the_members(&self) -> bool {
-        self.text.contains("hint: etcd does not answer in time: look at its members")
+    /// Returns whether a hint sends the operator to the servers. Without the API, a new run cannot know their names.
+    pub(super) fn names_the_servers(&self) -> bool {
+        self.text.contains("look at its members") || self.text.contains("look at the control plane nodes")
     }
 
     /// Returns whether a pod waits for room, which the operator cannot give.

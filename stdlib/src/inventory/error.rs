@@ -4,7 +4,7 @@ use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
 use indexmap::{IndexMap, IndexSet};
 use runtime::hinted::Hinted;
-use runtime::port::{Obstacle, advice};
+use runtime::port::{Obstacle, WITHOUT_API, advice};
 use thiserror::Error;
 
 use crate::components::component::SERVER;
@@ -55,7 +55,8 @@ pub(super) fn nothing() -> InventoryError {
 
 /// Returns the error for an API that could not be read.
 pub(super) fn api(failure: Failure) -> InventoryError {
-    with_hint(&failure.message, &failure.hint)
+    let is_silent = failure.busy && failure.hint.is_empty();
+    with_hint(&failure.message, if is_silent { WITHOUT_API } else { &failure.hint })
 }
 
 /// Fails if there are problems.

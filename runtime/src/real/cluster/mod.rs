@@ -35,7 +35,7 @@ use super::http_client::proxy;
 use super::with_causes;
 use crate::certificate;
 use crate::hinted::Hinted;
-use crate::port::api_message;
+use crate::port::{WITHOUT_API, api_message};
 
 /// The command line options that select the cluster.
 #[derive(Clone, Debug, Default)]
@@ -103,8 +103,11 @@ impl ConnectError {
             Self::Invalid(problem) => problem.clone(),
             Self::NoContext { name, known } => no_context(name, known),
             Self::Unreachable { server, reason } => {
-                let hint = if reason.hints.is_empty() { "try `kubectl version` from here" } else { "" };
-                reason.clone().about(&format!("cannot reach the API at {server}")).hint(hint)
+                let problem = reason.clone().about(&format!("cannot reach the API at {server}"));
+                if !problem.hints.is_empty() {
+                    return problem;
+                }
+                problem.hint("try `kubectl version` from here").hint(WITHOUT_API)
             }
         }
     }
