@@ -104,6 +104,8 @@ pub(crate) async fn command(
     let mut etcd = words(&["kubeadm", "upgrade", "node", "phase", "control-plane"]);
     etcd.extend(patches);
     commands.push(etcd);
+    // The command outlives a killed kup. A file that stayed would make the next run upgrade the node again.
+    commands.push(words(&["rm", "-f", MARK]));
     in_one_shell(&commands, "&&")
 }
 
@@ -126,7 +128,7 @@ fn words(words: &[&str]) -> Vec<String> {
     words.iter().map(|word| (*word).to_string()).collect()
 }
 
-/// Records that kubeadm has upgraded all static pods of a host.
+/// Records that kubeadm has upgraded all static pods of a host. A command that kup 0.4.0 has started does not do this itself.
 pub(crate) async fn finish(host: &Host) -> Result<()> {
     if host.read(MARK).await?.is_none() {
         return Ok(());
