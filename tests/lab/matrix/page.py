@@ -18,7 +18,7 @@ LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`",
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -129,6 +129,22 @@ def failures(results: list[dict]) -> list[str]:
             fault = run["fault"]["kind"] if "fault" in run else "none"
             lines.append(f"| `{run['command']}` | {fault} | {run.get('cause') or 'not known yet: ' + run['problem']} |")
     return [*lines, ""]
+
+
+def leader_moves(passed: list[dict]) -> list[str]:
+    """Returns what a new leader of etcd has cost in the last run of the row `leader-moves`."""
+    runs = [run for run in passed if run.get("row") == "leader-moves"]
+    if not runs:
+        return []
+
+    run = runs[-1]
+    moves = run["figures"]["moves"]
+    text = (
+        "Each upgrade gives etcd a new leader at least once, and etcd can drop a write in this moment. "
+        f"Without kup, {moves['with_slow_request']} of {moves['all']} such moves delayed a request by more than 2 s, "
+        f"and the longest took {run['longest_api_request']} s: `{run['command']}`."
+    )
+    return [text, ""]
 
 
 def applications(passed: list[dict]) -> list[str]:
@@ -332,7 +348,7 @@ def overview(results: list[dict]) -> list[str]:
 
 def figures(results: list[dict]) -> list[str]:
     passed = [result for result in results if result["passed"]]
-    return overview(results) + control_plane(passed) + applications(passed) + whole_node(passed) + faults(results)
+    return overview(results) + control_plane(passed) + leader_moves(passed) + applications(passed) + whole_node(passed) + faults(results)
 
 
 def all_rows(results: list[dict]) -> list[str]:

@@ -15,6 +15,7 @@ from container_runtime import bad_runtime, offer_containerd, refused_runtime, ru
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
 from first_try import first_try
+from leader_moves import leader_moves
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from own_steps import own_steps
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
@@ -246,5 +247,5 @@ ROWS = {
     for row in [hop, hops, patch, etcd, reboot, containerd, nodes, applications, by_hand, then_by_hand, kills, way_back, worker_back]
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
-    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps]
+    + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
 }
