@@ -7,6 +7,7 @@ use dsl::value::Value;
 use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
+use engine::stop::StopCause;
 use operations::plan::accept;
 use operations::plan::estimate::Durations;
 use operations::plan::verdict::{Verdict, only_checks};
@@ -135,6 +136,15 @@ impl RunOutput {
         let is_watched = console.style == Style::Human && !console.quiet;
         if !is_watched || console.verbose {
             self.print_details(saved, outcome, is_rollback);
+        }
+
+        // No step has failed if a law or a hook pauses the run. At a terminal, the last screen has the reason.
+        let is_held = saved.state().stops.pause.as_ref().is_some_and(|stop| stop.cause == StopCause::Guard);
+        if is_held
+            && console.style != Style::Human
+            && let Some(reason) = ending::reason_of_pause(saved)
+        {
+            console.say(&reason);
         }
         print_with_nodes(cli, saved);
 
