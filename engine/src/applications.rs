@@ -207,11 +207,34 @@ pub struct Notes {
     pub left_out_nodes: BTreeSet<String>,
     /// The workloads that had pods on a node with `health=warn`, each with this node. The last wait does not wait for them either.
     pub unawaited: BTreeMap<String, String>,
+    /// The noted nodes on which no work has begun since their turn came, for example because a law holds their drain.
+    pub unused_turns: BTreeSet<String>,
 }
 
 impl Notes {
-    /// Adds an event of the run. Returns the node whose note has changed.
-    pub fn add<'e>(&mut self, plan: &'e Plan, event: &'e Event) -> Option<&'e str> {
+    /// Adds an event of the run. Returns the nodes whose notes have changed.
+    pub fn add(&mut self, plan: &Plan, event: &Event) -> Vec<String> {
+        match event {
+            // A drain that has not begun has no undo, so its pods would stay reserved, and hold up the drains of the rollback.
+            Event::RollbackStarted { .. } | Event::NodeRollbackStarted { .. } => {
+                let unused = std::mem::take(&mut self.unused_turns);
+                self.nodes.retain(|node, _| !unused.contains(node));
+                unused.into_iter().collect()
+            }
+            // An undo can drain a node too, and the journal has only its end.
+            Event::WorkFound { step, .. } | Event::UndoDone { step } | Event::UndoFailed { step, .. } => {
+                let drained = Name::Drained.subjects_in(&plan.step(*step).ensures);
+                for node in plan.nodes_of(*step).chain(drained) {
+                    self.unused_turns.remove(node);
+                }
+                Vec::from_iter(self.change_note(plan, event).map(str::to_string))
+            }
+            _ => Vec::from_iter(self.change_note(plan, event).map(str::to_string)),
+        }
+    }
+
+    /// Adds an event that changes the note of at most one node, and returns this node.
+    fn change_note<'e>(&mut self, plan: &'e Plan, event: &'e Event) -> Option<&'e str> {
         match event {
             Event::ApplicationsNoted(noted) => {
                 self.accepted
@@ -227,7 +250,9 @@ impl Notes {
                 if own.is_some_and(|own| own.only_warns == Some(true)) {
                     self.unawaited.extend(before.takes.keys().map(|name| (name.clone(), noted.node.clone())));
                 }
-                self.nodes.insert(noted.node.clone(), before.clone());
+                if self.nodes.insert(noted.node.clone(), before.clone()).is_none() {
+                    self.unused_turns.insert(noted.node.clone());
+                }
                 Some(&noted.node)
             }
             Event::RunStarted => {
@@ -248,6 +273,11 @@ impl Notes {
                 None => self.forget(plan.step(*step).recovered_node()?),
             },
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
+            // The run may continue with other nodes, and a retry waits for a new turn.
+            Event::StepFailed { step, .. } => {
+                let node = Name::Drained.subject_in(&plan.step(*step).ensures)?;
+                if self.unused_turns.contains(node) { self.forget(node) } else { None }
+            }
             Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
             Event::NodeLeftOut { node, .. } => {
                 self.left_out_nodes.insert(node.clone());
@@ -269,6 +299,7 @@ impl Notes {
     }
 
     fn forget<'n>(&mut self, node: &'n str) -> Option<&'n str> {
+        self.unused_turns.remove(node);
         self.nodes.remove(node).map(|_| node)
     }
 }

@@ -108,3 +108,16 @@ fn a_pod_that_was_stuck_before_the_run_is_still_the_cause_of_a_rollout_that_it_h
 
     assert_eq!(status(&kup)["culprits"][0]["name"], "w2");
 }
+
+#[test]
+fn a_drain_that_a_law_holds_is_explained_and_does_not_hold_up_a_rollback() {
+    let shape = "version = 'v1.37.3'\nupgraded_from = 'v1.36.8'\ncontrol_plane = 1\npool = [{ name = 'w', count = 3 }]\n";
+    let run = "run std/rollback-worker --set to=v1.36.8 --sim shape.toml --seed 5 --fault F68@w1 --yes";
+    for rollback in ["rollback --yes", "rollback --node w1 --yes"] {
+        let kup = Kup::new().with("shape.toml", shape);
+        kup.run(run).exits(3).says("reason: `workers/w3/drain` cannot start: w1 is not ready");
+
+        let ran = kup.run(rollback).prints("w1 undo uncordon");
+        assert!(!ran.stdout.contains("while w3 is out of service"), "{}", ran.stdout);
+    }
+}

@@ -164,8 +164,8 @@ impl Watch {
     }
 
     fn apply(&self, state: &mut State, event: &Event) {
-        if let Some(node) = state.notes.add(&self.plan, event) {
-            state.note_changed(node, self.now());
+        for node in state.notes.add(&self.plan, event) {
+            state.note_changed(&node, self.now());
         }
 
         if let Event::ScopeOpened { scope } = event
