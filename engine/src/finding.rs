@@ -7,6 +7,9 @@ use serde::{Deserialize, Serialize};
 use crate::event::Failure;
 use crate::reason::Note;
 
+/// The start of a line with a warning in the output of a failed check.
+pub const WARNING_LINE: &str = "warning: ";
+
 /// A problem that a check has found.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
@@ -137,6 +140,9 @@ impl Failure {
             return Err(self);
         }
         if rest.is_empty() {
+            // Nobody has accepted the warnings of the check, so they stay.
+            let warnings = self.output.lines().filter_map(|line| line.strip_prefix(WARNING_LINE));
+            notes.extend(warnings.map(str::to_string));
             return Ok(Note::from("accepted").with_warnings(notes));
         }
 
@@ -213,6 +219,18 @@ mod tests {
             Accepted { finding: "clock@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
         let rest = failure.without(|name| Some(&accepted).filter(|one| one.finding == name)).unwrap_err();
         assert_eq!((rest.message.as_str(), rest.hint.as_str()), ("w1: w1; w2: w2", "look at swap"));
+    }
+
+    #[test]
+    fn an_accepted_check_keeps_its_warnings() {
+        let failure = Failure::of(vec![finding("swap", &["w1"], "swap is on")]);
+        let failure = failure.with_output("warning: w2: old kernel\nnote: one CoreDNS");
+        let accepted =
+            Accepted { finding: "swap@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
+
+        let note = failure.without(|_| Some(&accepted)).unwrap();
+
+        assert_eq!(note.warnings(), ["w1: swap is on (swap@w1 accepted by ana: a test)", "w2: old kernel"]);
     }
 
     #[test]

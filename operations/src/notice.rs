@@ -57,8 +57,9 @@ pub enum Notice<'a> {
     RebuildFailed { step: &'a str, why: &'a str, others: usize },
     /// The observers of a simulated run have seen a broken law.
     BrokenLaw { sentence: &'a str },
-    /// A run is over, and the cluster still has these leftovers. The command returns them.
-    Leftovers { lines: &'a [String], command: Option<&'a str> },
+    /// A run has stopped, and the cluster still has these leftovers. The command returns them, but is only the next one if the
+    /// run is over.
+    Leftovers { lines: &'a [String], command: Option<&'a str>, is_over: bool },
     /// A saved run is about to continue on this cluster.
     Reconnecting { cluster: &'a str },
     /// A run continues with these options of its earlier process.

@@ -69,12 +69,16 @@ impl Listener for Console {
             Notice::BrokenLaw { sentence } => {
                 self.alarm(&format!("{RED}broken law{RESET}: {}", one_line(sentence)))
             }
-            Notice::Leftovers { lines, command } => {
+            Notice::Leftovers { lines, command, is_over } => {
                 for line in lines {
                     self.warn_always(&format!("left behind: {line}"));
                 }
-                if let Some(command) = command {
-                    self.next(command);
+                match command {
+                    Some(command) if is_over => self.next(command),
+                    Some(command) => {
+                        self.note(&one_line(&format!("to return what remains after this run: {command}")));
+                    }
+                    None => {}
                 }
             }
             Notice::Reconnecting { cluster } => self.say(&format!("cluster: {cluster}")),

@@ -1,5 +1,6 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
+use engine::finding::WARNING_LINE;
 use futures::future::BoxFuture;
 
 use crate::basics::*;
@@ -135,7 +136,7 @@ impl Findings {
             let text = std::iter::once(summary).chain(notes).collect::<Vec<_>>().join("; ");
             return Ok(Note::from(text).with_warnings(warnings).with_offers(offers));
         }
-        let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+        let warnings = warnings.iter().map(|warning| format!("{WARNING_LINE}{warning}"));
         let more = warnings.chain(notes).collect::<Vec<_>>().join("\n");
         let failure = Failure::of(against);
         Err(if more.is_empty() { failure } else { failure.with_output(more) })

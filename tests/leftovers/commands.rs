@@ -59,6 +59,22 @@ fn a_run_names_at_its_end_the_leftovers_that_it_has_not_finished() {
 }
 
 #[test]
+fn a_run_with_an_accepted_finding_names_the_cordon_of_an_earlier_run() {
+    let kup = Kup::new();
+    let run = "run std/kubeadm-and-os --set target=v1.34.2 --yes";
+    kup.run(&format!("{run} --sim 1+2@v1.33.4 --fault F23@w1")).exits(3);
+    let left = "left behind: w1: cordoned by run";
+
+    let second = kup.run(&format!("{run} {} --accept node-not-ready@w1 --why known", same_cluster(&kup)));
+    let second = second.exits(3).says(left).says("after this run: kup run std/release");
+    assert!(!second.stderr.contains("next: kup run std/release"), "{}", second.stderr);
+
+    let mut commands = second.stderr.lines().filter_map(|line| line.strip_prefix("next: kup "));
+    let rollback = commands.find(|line| line.starts_with("rollback ") && !line.contains("--node")).unwrap();
+    kup.enter(&format!("{rollback} --yes")).exits(0).says(left).says("next: kup run std/release");
+}
+
+#[test]
 fn a_release_names_what_remains_on_a_node_that_it_leaves_out() {
     let kup = Kup::new();
     kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F23@w2 --yes").exits(3);

@@ -109,9 +109,16 @@ impl Execution<'_> {
 
                 readers.attendance.ended(&self.saved, outcome, is_rollback);
                 if !broken_nodes.is_empty() {
-                    self.cx.report(Notice::Leftovers { lines: &broken_nodes, command: None });
+                    self.cx.report(Notice::Leftovers { lines: &broken_nodes, command: None, is_over: true });
                 }
-                self.report_leftovers(&leftovers);
+                self.report_leftovers(&leftovers, true);
+
+                // The journal does not know what an earlier run has taken. A dead host must not delay the last screen.
+                let has_stopped_early = matches!(outcome, Outcome::Paused | Outcome::Failed);
+                if has_stopped_early && stdlib::leftovers::were_found(self.saved.plan()) {
+                    let leftovers = stdlib::leftovers::remaining(self.saved.plan(), &self.session).await;
+                    self.report_leftovers(&leftovers, false);
+                }
                 Ok(exit)
             }
             Err(error) => Err(self.error(error, readers.has_begun)),
@@ -124,12 +131,12 @@ impl Execution<'_> {
         ended
     }
 
-    fn report_leftovers(&self, lines: &[String]) {
+    fn report_leftovers(&self, lines: &[String], is_over: bool) {
         if lines.is_empty() {
             return;
         }
         let command = release::command(&self.saved).map(|command| self.saved.options.complete(&command.line));
-        self.cx.report(Notice::Leftovers { lines, command: command.as_deref() });
+        self.cx.report(Notice::Leftovers { lines, command: command.as_deref(), is_over });
     }
 
     /// Notes on a real cluster what the run changes there.

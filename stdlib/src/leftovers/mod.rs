@@ -165,13 +165,18 @@ pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
     findings.notes.extend(survey.unseen_text());
 }
 
-/// Looks again for the leftovers at the end of a run that returns them, or whose plan has warned of some, and describes them. A
-/// run finishes only those that are on its way.
-pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
+/// Returns whether a plan has warned of the leftovers of an earlier run.
+pub fn were_found(plan: &engine::plan::Plan) -> bool {
     // The hint of each leftover names this playbook.
     let mut warnings = plan.steps.iter().flat_map(|step| step.work.warnings());
+    warnings.any(|warning| warning.contains("std/release"))
+}
+
+/// Looks again for the leftovers after a run that returns them, or whose plan has warned of some, and describes them. A
+/// run finishes only those that are on its way.
+pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
     let releases = plan.steps.iter().any(|step| step.kind == dsl::program::Kind::Release);
-    if !releases && !warnings.any(|warning| warning.contains("std/release")) {
+    if !releases && !were_found(plan) {
         return Vec::new();
     }
 
