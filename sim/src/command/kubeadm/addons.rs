@@ -39,7 +39,11 @@ pub(super) fn failed_checks(world: &World, kubeadm: Release) -> Vec<(&'static st
 /// Upgrades CoreDNS and kube-proxy, but only together with the last control plane.
 pub(super) async fn upgrade(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
     let process = run.process;
-    let is_old = |w: &World, node: &str| running(w, node, "kube-apiserver") != Some(to);
+    // kubeadm looks at the mirror pods of the API servers, and those of a deleted node are removed with it (kubernetes:
+    // cmd/kubeadm/app/phases/upgrade/postupgrade.go, pkg/controller/podgc).
+    let is_old = |w: &World, node: &str| {
+        w.store.has("nodes", "", node) && running(w, node, "kube-apiserver") != Some(to)
+    };
     let nodes = process.world(|w| w.control_plane().filter(|n| is_old(w, n)).collect::<Vec<_>>().join(" "));
     if !nodes.is_empty() {
         run.say(messages::addons_later(&nodes));

@@ -151,9 +151,9 @@ fn all_cordoned(world: &World) -> bool {
     nodes.all(|node| world.is_cordoned(&node.name))
 }
 
-/// Returns whether a node is Ready. A node that the API does not have counts as Ready while it runs.
+/// Returns whether a node is Ready. kubeadm does not see a deleted node, so that one counts as Ready.
 fn is_ready(world: &World, name: &str) -> bool {
-    world.store.get("nodes", "", name).map_or(world.nodes[name].up, |node| object::condition(node, "Ready"))
+    world.store.get("nodes", "", name).is_none_or(|node| object::condition(node, "Ready"))
 }
 
 async fn pull_images(run: &mut Run<'_>, to: Release) -> Result<(), Output> {
