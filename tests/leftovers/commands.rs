@@ -75,6 +75,20 @@ fn a_run_with_an_accepted_finding_names_the_cordon_of_an_earlier_run() {
 }
 
 #[test]
+fn playbooks_that_need_no_ready_nodes_warn_of_leftovers() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.34.2 --sim 3+2@v1.33.4 --fault F23@w1 --yes").exits(3);
+    kup.enter("abort --why 'no time' --yes").exits(0);
+    let cluster = same_cluster(&kup);
+
+    for playbook in
+        ["node-replace --set old=w2 --set gone=true", "etcd-defrag", "etcd-move-leader --set off=cp1"]
+    {
+        kup.run(&format!("plan std/{playbook} {cluster}")).exits(0).prints("w1: cordoned by run");
+    }
+}
+
+#[test]
 fn a_release_names_what_remains_on_a_node_that_it_leaves_out() {
     let kup = Kup::new();
     kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F23@w2 --yes").exits(3);

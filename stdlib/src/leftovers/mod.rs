@@ -204,8 +204,16 @@ pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> 
 
 /// Implements `check leftovers`.
 async fn check_leftovers(cx: &Context) -> Result<Note> {
-    let survey = Survey::of(cx).await;
     let mut findings = Findings::default();
+    if args::is(cx, "found", "allow") {
+        // A run repeats its checks, and would then find what it has taken itself.
+        if cx.is_plan() {
+            warn(cx, &mut findings).await;
+        }
+        return findings.conclude("leftovers do not block this run".to_string(), "");
+    }
+
+    let survey = Survey::of(cx).await;
     let hint = if args::is_true(cx, "released") { "" } else { HINT };
     for finding in survey.findings(hint) {
         let is_left_out = cx.inventory.excluded.contains(&finding.places[0]);
