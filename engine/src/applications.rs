@@ -209,6 +209,8 @@ pub struct Notes {
     pub unawaited: BTreeMap<String, String>,
     /// The noted nodes on which no work has begun since their turn came, for example because a law holds their drain.
     pub unused_turns: BTreeSet<String>,
+    /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
+    pub goes_back: bool,
 }
 
 impl Notes {
@@ -217,6 +219,7 @@ impl Notes {
         match event {
             // A drain that has not begun has no undo, so its pods would stay reserved, and hold up the drains of the rollback.
             Event::RollbackStarted { .. } | Event::NodeRollbackStarted { .. } => {
+                self.goes_back |= matches!(event, Event::RollbackStarted { .. });
                 let unused = std::mem::take(&mut self.unused_turns);
                 self.nodes.retain(|node, _| !unused.contains(node));
                 unused.into_iter().collect()

@@ -195,3 +195,19 @@ fn a_new_run_keeps_it_unless_a_user_accepts_this_and_its_plan_says_so() {
     );
     kup.run(&format!("run {job} --yes")).says("lowest 0 of ");
 }
+
+#[test]
+fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_left_out() {
+    let database = r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#;
+    let web = r#"name = "web", replicas = 3, startup = "10s""#;
+    let kup = Kup::new().with("c.toml", shape(2, &[database, web]).replace("v1.33.4", "v1.36.8"));
+    kup.run("run std/os-patch --sim c.toml --seed 2 --fault F52@w1 --yes").exits(3);
+
+    let ran = kup.run("resume --without w1 --yes").exits(3);
+    for text in ["to accept", "because of the drain of w2"] {
+        assert!(!ran.stderr.contains(text), "{}", ran.stderr);
+    }
+    ran.says("the run has cordoned and left out w1").says("run `kubectl uncordon w1`").says("health=warn");
+
+    kup.run("resume --set health=warn --yes").exits(0);
+}

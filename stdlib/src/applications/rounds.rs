@@ -241,6 +241,27 @@ impl Watch {
         })
     }
 
+    /// Returns the workloads that have several ready pods, and all of them on one node. Its drain cannot finish unless another
+    /// node takes one. With a disruption budget, the API decides.
+    pub(crate) fn workloads_only_on(&self, node: &str) -> Vec<String> {
+        let state = self.state();
+        let now = self.now();
+
+        let mut names = Vec::new();
+        for (index, own) in state.workloads_on(node, now) {
+            let counts = state.counts(index, now);
+            if own.ready >= counts.available.max(2) && counts.keeps_last_pod() && !counts.has_budget {
+                names.push(state.pods.name(index).to_string());
+            }
+        }
+        if self.settings.only_warns_at(node) { Vec::new() } else { names }
+    }
+
+    /// Returns whether a rollback of the whole run has started.
+    pub(crate) fn goes_back(&self) -> bool {
+        self.state().notes.goes_back
+    }
+
     /// Records that a drain evicts a pod.
     pub(crate) fn evict(&self, uid: &str) {
         self.state().evict(uid, self.now());

@@ -93,9 +93,12 @@ impl Action for Drain {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let kube = api::client(&cx.ports)?;
+        let name = args::node_of(cx)?;
+        rounds::ensure_room(cx, &kube, name).await?;
+
         let mut work = DrainState::default();
-        if let Some(reason) = begin_drain(cx, &api::client(&cx.ports)?, args::node_of(cx)?, &mut work).await?
-        {
+        if let Some(reason) = begin_drain(cx, &kube, name, &mut work).await? {
             return Ok(pending(&work.to_value(), reason, Duration::ZERO));
         }
         if work.pods.is_empty() && work.leaves_balancers.is_none() {

@@ -7,8 +7,12 @@ use engine::reason::Awaited;
 use super::pods::DrainedPod;
 use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
-use crate::applications::Watch;
+use crate::api::Source;
 use crate::applications::rounds::Round;
+use crate::applications::{Watch, title};
+use crate::checks::MOST_NAMED;
+use crate::scheduling::cordon::CORDONED;
+use crate::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;
 
 /// Why a pod stays that [`postpone`] has returned.
@@ -20,6 +24,64 @@ pub(super) enum Turn {
     Now(Option<String>),
     /// The reason, and the cordoned nodes that the pod waits for.
     Later(Reason, Vec<String>),
+}
+
+/// Fails before the cordon if a drain would keep a last pod for nodes that do not return in this run. Otherwise each attempt
+/// would take the other pods for nothing.
+pub(super) async fn ensure_room(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
+    let Some(watch) = Watch::of(cx) else { return Ok(()) };
+    if cx.inventory.excluded.is_empty() || watch.goes_back() {
+        return Ok(());
+    }
+    let workloads = watch.workloads_only_on(node);
+    if workloads.is_empty() {
+        return Ok(());
+    }
+
+    let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, Source::Etcd))?;
+    for pod in pods.iter() {
+        let (Some(uid), Some(spec)) = (&pod.metadata.uid, &pod.spec) else { continue };
+        let Some(workload) = watch.workload_name(uid).filter(|name| workloads.contains(name)) else {
+            continue;
+        };
+
+        let mut others = Vec::new();
+        let mut are_cordoned = true;
+        for other in &nodes {
+            let name = api::name(&other.metadata);
+            if name != node && is_tolerated(other, spec) && is_selected(other, spec) {
+                are_cordoned &=
+                    api::is_cordoned(other) && api::annotation(&other.metadata, CORDONED).is_some();
+                others.push(name.to_string());
+            }
+        }
+        if are_cordoned && are_left_out(cx, &others) {
+            return Err(no_room(node, &workload, &others));
+        }
+    }
+    Ok(())
+}
+
+/// Returns whether there are some nodes, and the run has left out all of them.
+fn are_left_out(cx: &Context, nodes: &[String]) -> bool {
+    !nodes.is_empty() && nodes.iter().all(|node| cx.inventory.excluded.contains(node))
+}
+
+/// Returns the failure of a drain whose pods need one of the nodes that are `left_out`. It has no finding to accept: the
+/// workload is healthy as soon as its node is in service, so the next attempt would count all of its pods again.
+fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failure {
+    let message = format!(
+        "no node fits the pods of {} without {node}, because the run has cordoned and left out {}",
+        title(workload),
+        first_of(left_out, MOST_NAMED)
+    );
+    let first = &left_out[0];
+    let hint = format!(
+        "add a node, or repair {first} and run `kubectl uncordon {first}`; then resume the run. With `--set health=warn`, \
+         the run waits for no application any more, and this one is down until {node} is back"
+    );
+    let failure = Failure::last(message).with_hint(hint).blaming(Culprit::cluster().blocking(node));
+    Failure { pauses: true, ..failure }
 }
 
 /// Returns the UIDs of the pods that stay until a disruption budget has released other ones. If it never does, the drain has
@@ -68,6 +130,9 @@ pub(super) async fn turn(
         Round::Wait(reason) => return Ok(Turn::Later(reason, Vec::new())),
         Round::NoNode(reason, homeless) => {
             let nodes = budget::cordoned_for(kube, node, &[*homeless]).await.unwrap_or_default();
+            if are_left_out(cx, &nodes) && !watch.goes_back() {
+                return Err(no_room(node, &watch.workload_name(uid).unwrap_or_default(), &nodes));
+            }
             if !nodes.is_empty() {
                 return Ok(Turn::Later(reason, nodes));
             }
