@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::node::symptoms::stale_reports::has_lost_member;
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::store::{Change, ChangeKind};
@@ -382,9 +383,11 @@ impl Findings {
         let is_down = |name: &&str| !world.component_up(name, "kube-apiserver") && belongs(name);
         let without_server = world.control_plane().filter(is_down);
         let down: BTreeSet<String> = stopped.chain(without_server).map(str::to_string).collect();
-        // A host that fails by itself breaks no law. A run that then takes down another one does.
+        // A host or a member that fails by itself breaks no law. A run that then takes down another one does.
+        let has_failed =
+            |name: &str| self.lost.contains(name) || world.nodes.get(name).is_some_and(has_lost_member);
         let (failed, taken): (Vec<&String>, Vec<&String>) =
-            down.difference(&self.down).partition(|name| self.lost.contains(*name));
+            down.difference(&self.down).partition(|name| has_failed(name.as_str()));
         let changed = taken.into_iter().find(|name| **name != self.changed).cloned();
         if let Some(changed) = changed.as_ref().filter(|_| failed.is_empty()) {
             // The hosts of an external etcd are counted separately.

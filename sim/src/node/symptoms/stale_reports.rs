@@ -38,10 +38,15 @@ fn can_lose_server(world: &World, name: &str) -> bool {
     keeps_quorum && all_work && world.control_plane().any(|node| node != name)
 }
 
+/// Returns whether the member of a node is down because of F67.
+pub(crate) fn has_lost_member(node: &Node) -> bool {
+    let fault = node.faults.iter().find(|fault| fault.kind == FaultKind::SilentMember);
+    fault.is_some_and(|fault| fault.since.is_some())
+}
+
 /// Returns whether the kubelet of a node has lost its API server because of F67.
 pub(crate) fn is_cut_off(node: &Node) -> bool {
-    let fault = node.faults.iter().find(|fault| fault.kind == FaultKind::SilentMember);
-    fault.is_some_and(|fault| fault.since.is_some()) && node.uses_only_own_member()
+    has_lost_member(node) && node.uses_only_own_member()
 }
 
 /// Ends F67, because the member of the node starts again.
