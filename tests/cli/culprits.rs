@@ -121,3 +121,16 @@ fn a_drain_that_a_law_holds_is_explained_and_does_not_hold_up_a_rollback() {
         assert!(!ran.stdout.contains("while w3 is out of service"), "{}", ran.stdout);
     }
 }
+
+#[test]
+fn an_old_failure_does_not_hide_the_node_for_which_a_law_holds_the_resumed_run() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 3+2@v1.36.8 --fault F23@cp1 --fault F67@cp3 --yes").exits(3);
+    kup.run("runs repair cp1").exits(0);
+    kup.run("rollback --node cp1 --yes").exits(0);
+
+    kup.run("resume --yes").exits(3).says("to repair: node cp3");
+
+    kup.run("runs repair cp3").exits(0);
+    kup.run("resume --yes").exits(0);
+}

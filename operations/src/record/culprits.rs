@@ -7,6 +7,7 @@ use engine::event::{Failure, Outcome};
 use engine::law::{is_server, must_go_back};
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use engine::stop::StopCause;
 
 use crate::options::hint::{self, Hint, Part, Proposal};
 use crate::record::run_record::RunRecord;
@@ -29,7 +30,7 @@ pub struct Blame {
     pub is_open: bool,
 }
 
-/// Returns the culprits of the failures that still matter, or else those of the steps that a law holds.
+/// Returns the culprits of the failures that still matter, and those of the steps that a law holds.
 pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     let state = saved.state();
     let mut all = Vec::new();
@@ -46,7 +47,9 @@ pub fn blames(saved: &RunRecord) -> Vec<Blame> {
     }
 
     let is_held = saved.outcome() == Some(Outcome::Paused) && saved.scheduler().is_stopped_by_a_problem();
-    if is_held && !all.iter().any(|blame| blame.is_open) {
+    // A law can hold a resumed run before it repeats the failed step. Then that failure is not what has stopped it.
+    let is_guarded = state.stops.pause.as_ref().is_some_and(|stop| stop.cause == StopCause::Guard);
+    if is_held && (is_guarded || !all.iter().any(|blame| blame.is_open)) {
         for step in saved.plan().ids().filter(|id| matches!(state.step(*id).state, StepState::Running { .. }))
         {
             let culprit = state.step(step).reason.culprit.as_deref().cloned();
