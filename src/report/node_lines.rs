@@ -182,10 +182,10 @@ fn not_rolled_back(scheduler: &Scheduler, summary: &RunSummary) -> NotRolledBack
     left
 }
 
-/// Returns the nodes that may still be broken although the run is done, because it had no work on them.
+/// Returns the nodes that may still be broken although the run is done or rolled back, because it had no work on them.
 fn unready_and_unchanged(saved: &RunRecord) -> BTreeSet<String> {
     let mut nodes = BTreeSet::new();
-    if saved.state().mode != Mode::Finished(Outcome::Done) {
+    if !matches!(saved.state().mode, Mode::Finished(Outcome::Done | Outcome::Compensated)) {
         return nodes;
     }
 
