@@ -137,8 +137,13 @@ impl Operator {
             let events_before = self.runs.last().map_or(0, |run| self.journal(run).lines().count());
             let runs_before = self.runs.len();
             if let Some(run) = screen.run.clone().filter(|_| choice.name == "leave out") {
-                let culprits = screen.culprits().into_iter().filter(|(kind, _)| *kind != "cluster");
-                self.left_behind.entry(run).or_default().extend(culprits.map(|(_, name)| name.to_string()));
+                for (kind, name) in screen.culprits() {
+                    // A second broken node can still stop the run.
+                    let is_named = choice.command.split([' ', ',']).any(|word| word == name);
+                    if kind == "workload" || (kind == "node" && is_named) {
+                        self.left_behind.entry(run.clone()).or_default().push(name.to_string());
+                    }
+                }
             }
 
             let mut after = self.enter(&choice)?;
@@ -466,7 +471,7 @@ fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
         Night::Usual,
         &[
             1057, 1108, 1232, 1324, 1364, 1595, 1787, 2672, 2853, 2927, 3085, 3525, 3533, 5031, 6481, 6925,
-            7442, 7544, 8800, 10441, 10465, 10604, 11822,
+            7442, 7544, 8800, 10441, 10465, 10604, 11822, 18357,
         ],
     );
 }
