@@ -93,7 +93,7 @@ pub(super) fn load(files: Files<'_>, loader: &dyn Loader, may_try: bool) -> Load
     let extensions: Vec<&str> = extensions.iter().map(String::as_str).collect();
     let extensions = loaded.add_unnamed(&extensions, loader);
 
-    // Follow each `use`. The list of modules grows meanwhile.
+    // Follow each `use`. Each one can add a module to the list.
     let mut next = 0;
     while next < loaded.modules.len() {
         let spans: Vec<Span> = loaded.modules[next].ast.uses().flatten().copied().collect();

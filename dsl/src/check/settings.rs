@@ -24,7 +24,7 @@ pub(super) type ParamIds<'a> = FxHashMap<&'a str, u32>;
 /// The IDs of some parameters and settings.
 pub(super) type Ids = BTreeSet<u32>;
 
-/// Who has written a file. A name in an earlier kind of file hides the same name in a later one, so that a new setting of kup
+/// The author of a file. A name in an earlier kind of file hides the same name in a later one, so that a new setting of kup
 /// breaks no file of a user.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Author {
