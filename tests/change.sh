@@ -12,5 +12,5 @@ filter=$(tests/select.sh <<< "$changed")
 say "linters"
 tests/lint.sh
 say "tests: $filter"
-KUP_TIER=quick "$(nextest)" nextest run --workspace --locked --test-threads "$threads" --filterset "$filter"
+KUP_TIER=quick "$(nextest)" nextest run "${test_build[@]}" --test-threads "$threads" --filterset "$filter"
 say "done; tests/all.sh runs all other tests"

@@ -6,7 +6,7 @@ set -euo pipefail
 trap 'echo "tests/install.sh:$LINENO: failed: $BASH_COMMAND" >&2' ERR
 cd "$(dirname "$0")/.."
 cache=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
+export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$PWD/target}
 # Always the same folder: in another one, cargo would keep the results of each run.
 work=$cache/install
 rm -rf "$work" "$CARGO_TARGET_DIR/package"

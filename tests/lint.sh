@@ -3,7 +3,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
-use_this_checkout
 
 tests/get-tools.sh conda
 cargo fmt --all --check

@@ -9,7 +9,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
-use_this_checkout
 
 [ $# -gt 0 ] || set -- advisories install seeds timing clusters
 for part in "$@"; do
@@ -36,7 +35,7 @@ for part in "$@"; do
       tests/testbed/run.sh
       tests/testbed/churn.sh
       tests/lab/run.sh
-      KUP=$CARGO_TARGET_DIR/debug/kup tests/lab/careful.sh
+      KUP=$(realpath "$built_kup") tests/lab/careful.sh
       ;;
   esac
 done

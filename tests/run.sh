@@ -4,11 +4,10 @@
 #   KUP_TIER=quick    the default: long tests try a sample of their cases, and a test whose tool is missing is skipped
 #   KUP_TIER=full     all cases, and a missing tool is a failure
 #   KUP_TIER=long     only the tests that measure time, one after the other
-#   KUP_CACHE=DIR     the folder for build results and tools (default ~/.cache/kup)
+#   KUP_CACHE=DIR     the folder for tools (default ~/.cache/kup)
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
-use_this_checkout
 
 export KUP_TIER=${KUP_TIER:-quick}
 case $KUP_TIER in
@@ -17,9 +16,8 @@ case $KUP_TIER in
   *) echo "KUP_TIER must be quick, full or long, not \`$KUP_TIER\`" >&2; exit 2 ;;
 esac
 
-# Always the whole workspace: for a single package, cargo selects other features and builds the libraries again.
 if runner=$(nextest); then
-  "$runner" nextest run --workspace --locked --test-threads "$threads" -- "$@"
+  "$runner" nextest run "${test_build[@]}" --test-threads "$threads" -- "$@"
 else
-  cargo test --workspace --locked --tests --no-fail-fast -- --test-threads "$threads" "$@"
+  cargo test "${test_build[@]}" --tests --no-fail-fast -- --test-threads "$threads" "$@"
 fi

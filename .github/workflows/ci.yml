@@ -23,9 +23,11 @@ jobs:
         with: { go-version: "1.26" }
       - uses: actions/cache@cdf6c1fa76f9f475f3d7449005a359c84ca0f306 # v5.0.3
         with:
-          path: ~/.cache/kup
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/get-tools.sh') }}
+          path: |
+            ~/.cache/kup
+            target
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/profile.toml', 'tests/get-tools.sh') }}
           restore-keys: ${{ runner.os }}-
       # The tests with sshd and sudo need root. The runner has conda.
       - run: sudo --preserve-env env "PATH=$PATH:$CONDA/bin" "HOME=$HOME" .ci/run
-      - run: sudo chown -R "$USER" ~/.cache/kup
+      - run: sudo chown -R "$USER" ~/.cache/kup target

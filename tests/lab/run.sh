@@ -4,8 +4,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 tests/lab/check-requirements.sh
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}/target}
+. tests/setup.sh
 tests/lab/down.sh > /dev/null 2>&1 || true
 tests/lab/build.sh
-cargo test --workspace --locked --test lab -- --test-threads=1 --nocapture "$@"
+cargo test "${test_build[@]}" --test lab -- --test-threads=1 --nocapture "$@"
 tests/lab/down.sh

@@ -5,8 +5,9 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 here=$PWD/tests/testbed
-cache=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
-kup=${KUP:-${CARGO_TARGET_DIR:-$cache/target}/debug/kup}
+. tests/setup.sh
+cache=$KUP_CACHE
+kup=${KUP:-$built_kup}
 ip=127.0.7.2 # an address of its own, so that the usual ports are free
 say() { printf '== [%4ds] %s\n' "$SECONDS" "$*" >&2; }
 die() { say "ERROR: $*"; exit 1; }

@@ -6,8 +6,8 @@
 set -euo pipefail
 cd "$(dirname "$0")/../.."
 here=$PWD/tests/testbed
-cache=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
-export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
+. tests/setup.sh
+cache=$KUP_CACHE
 kwok=0.8.0
 ip=127.0.7.1 # an address of its own, so that the usual ports are free
 say() { printf '== [%4ds] %s\n' "$SECONDS" "$*" >&2; }
@@ -19,7 +19,7 @@ for program in cargo curl go ssh-keygen; do command -v "$program" > /dev/null ||
 say "building kwok and the test"
 tests/lab/go.sh install "$cache/tools/kwok-$kwok/kwok" "sigs.k8s.io/kwok/cmd/kwok@v$kwok" \
   || die "kwok $kwok cannot be built; this needs Go 1.26, or a Go that may download it (GOTOOLCHAIN=auto)"
-compare=(cargo test --workspace --locked --test testbed)
+compare=(cargo test "${test_build[@]}" --test testbed)
 "${compare[@]}" --no-run || die "the test cannot be compiled"
 
 # shellcheck source=tests/testbed/control-plane.sh
