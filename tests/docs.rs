@@ -130,7 +130,7 @@ struct Example {
 
 #[test]
 fn every_example_in_the_documents_has_the_current_output() {
-    if !has_script() {
+    if !tool::has(&["script"]) {
         return;
     }
     let wrong = side_by_side(&documents(), |page| wrong_examples(page));
@@ -182,16 +182,6 @@ fn wrong_examples(page: &Path) -> Vec<String> {
 
 fn is_file_name(text: &str) -> bool {
     !text.contains(' ') && [".kup", ".toml", ".yaml"].iter().any(|ending| text.ends_with(ending))
-}
-
-/// Returns whether there is a program that runs commands at a terminal. Otherwise prints a message.
-fn has_script() -> bool {
-    let version = Command::new("script").arg("--version").output();
-    let found = version.is_ok_and(|ran| String::from_utf8_lossy(&ran.stdout).contains("util-linux"));
-    if !found {
-        tool::missing("`script` of util-linux");
-    }
-    found
 }
 
 /// Runs shell commands at a terminal, where `kup` is the tested binary, and answers some questions with yes. Returns the

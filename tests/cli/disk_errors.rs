@@ -5,7 +5,7 @@ use std::process::Command;
 
 use super::{run_dir, run_id, with_playbook};
 use crate::support::sshd::{Hosts, OPTIONS};
-use crate::support::{Kup, Ran, binary, repository};
+use crate::support::{Kup, Ran, binary, repository, tool};
 
 const RUN: &str = "run up.kup --yes --sim 1+1@v1.33.4 --set target=v1.34.2";
 
@@ -123,8 +123,9 @@ fn a_run_does_not_start_on_a_read_only_file_system() {
         command
     };
     // Some systems do not allow users to mount file systems.
-    if kup.output(&mut inside(&format!("{script}--version"))).code != 0 {
-        return;
+    let tried = inside(&format!("{script}--version")).current_dir(kup.path("")).output();
+    if !tried.is_ok_and(|ran| ran.status.success()) {
+        return tool::skip("a user namespace that can mount");
     }
     let ran = kup.output(&mut inside(&format!("{script}{RUN}"))).exits(8).says("cannot write `");
     ran.says("Read-only file system");

@@ -2,13 +2,13 @@
 
 use std::fs;
 use std::io::{BufRead, BufReader};
-use std::process::{Child, Command};
+use std::process::Child;
 use std::sync::{Arc, Mutex};
 
 use expect_test::expect;
 
 use crate::support::web::Web;
-use crate::support::{Kup, repository};
+use crate::support::{Kup, repository, tool};
 
 /// On a cluster with GPUs, a run waits for a person.
 const APP: &str = r#"
@@ -127,7 +127,7 @@ fn a_fleet_that_waits_for_another_kup_ends_after_ctrl_c() {
     let mut lines = BufReader::new(run.stderr.take().unwrap()).lines();
     assert!(lines.any(|line| line.unwrap() == "canary-1 waits: another kup works on it"));
     for (child, signal) in [(&run, "-INT"), (&other, "-TERM")] {
-        assert!(Command::new("kill").args([signal, &child.id().to_string()]).status().unwrap().success());
+        assert!(tool::kill().args([signal, &child.id().to_string()]).status().unwrap().success());
     }
     kup.ended(run).exits(3);
     kup.ended(other).exits(3);

@@ -25,7 +25,7 @@ fn wait_for(path: &Path) {
 }
 
 fn signal(child: &std::process::Child, name: &str) {
-    let sent = Command::new("kill").args([&format!("-{name}"), &child.id().to_string()]).status();
+    let sent = tool::kill().args([&format!("-{name}"), &child.id().to_string()]).status();
     assert!(sent.unwrap().success());
 }
 
@@ -97,8 +97,8 @@ fn all_unreachable_hosts_are_reported_together() {
     let kup = with_playbook(Kup::new(), "marks.kup", MARKS)
         .with("ssh/config", config)
         .with("hosts.toml", "[[host]]\nname = \"a\"\n[[host]]\nname = \"b\"\n");
-    if Command::new("ssh").arg("-V").output().is_err() {
-        return tool::missing("ssh");
+    if !tool::has(&["ssh"]) {
+        return;
     }
     let ran = run(&kup, "marks.kup").exits(8);
     let ran = ran.says("cannot reach a, b: ").says("hint: try `ssh -F ssh/config a true` from here");
@@ -197,8 +197,8 @@ fn a_run_is_not_resumed_on_another_machine_with_the_same_name() {
     let more = format!("{text}stage here {{ run command \"true\" on=local }}\n");
     let kup = with_playbook(Kup::new(), "wait.kup", &more).with("id", "0123\n");
     let kup = with_playbook(kup, "only.kup", text);
-    if !Command::new("unshare").args(["--mount", "true"]).status().is_ok_and(|status| status.success()) {
-        return tool::missing("mount namespace");
+    if !tool::can_mount() {
+        return;
     }
     // Each login sees the id of the machine that the file has.
     let bind = format!("mount --bind {} /etc/machine-id", kup.path("id").display());
@@ -301,7 +301,7 @@ on failure { rollback }
 #[test]
 fn a_long_command_without_systemd_fails_with_a_hint() {
     if Path::new("/run/systemd/system").exists() {
-        return eprintln!("skipped: this machine runs systemd");
+        return tool::skip("a machine without systemd");
     }
     let text = "playbook \"Long\"\nstage s { each node in nodes { run command \"true\" unless=\"false\" { long } } }\n";
     let kup = with_playbook(Kup::new(), "long.kup", text);

@@ -287,9 +287,7 @@ fn formatting_returns_edits_unless_the_text_has_syntax_errors() {
 
 #[test]
 fn neovim_works_with_kup_lsp() {
-    let has_nvim = Command::new("nvim").arg("--version").output().is_ok_and(|o| o.status.success());
-    if !has_nvim {
-        tool::missing("nvim");
+    if !tool::has(&["nvim"]) {
         return;
     }
     let text = "playbook \"p\"\nstage s {\n  each box in workers { name \"😀\"\n    drain box emptydri=refuse\n    reboot box\n    uncordon box\n  }\n}\n";

@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::run_id;
-use crate::support::{Kup, binary};
+use crate::support::{Kup, binary, tool};
 
 /// Sends requests to the server, and returns the answers in the order of the requests.
 fn ask(kup: &Kup, requests: &[(&str, Value)]) -> Vec<Value> {
@@ -102,6 +102,9 @@ fn an_agent_can_run_no_command_and_write_no_file() {
 
 #[test]
 fn a_person_at_a_terminal_learns_that_an_agent_starts_the_server() {
+    if !tool::has(&["script"]) {
+        return;
+    }
     let kup = Kup::new();
     let line = format!("{} mcp", binary());
     let ran = kup.output(Command::new("script").args(["-qefc", &line, "/dev/null"]));

@@ -4,7 +4,7 @@
 use std::fs;
 use std::process::Command;
 
-use crate::support::{Kup, Ran, binary};
+use crate::support::{Kup, Ran, binary, tool};
 
 const STORAGE: &str = "## Flushes a pool.\ntask flush (node: node = here; pool: string) {\n  \
                        run command \"flush ${pool}\" on=node { timeout 5m }\n}\n\n\
@@ -59,6 +59,9 @@ fn state(kup: &Kup) -> String {
 
 #[test]
 fn a_package_is_copied_and_locked_and_none_of_its_code_runs() {
+    if !tool::has(&["sha256sum"]) {
+        return;
+    }
     let kup = added();
     let lock = read(&kup, "ops/kup.lock");
     let commit = sh(&kup, "git -C books rev-parse HEAD").stdout;

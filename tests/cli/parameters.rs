@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::process::Command;
 
-use crate::support::{Kup, Ran, binary};
+use crate::support::{Kup, Ran, binary, tool};
 
 const BOOK: &str = r#"playbook "Values"
 param who: string = "nobody"  # whom to greet
@@ -107,6 +107,9 @@ fn typed(kup: &Kup, line: &str, answers: &str) -> Ran {
 
 #[test]
 fn a_missing_value_is_asked_for_on_a_terminal() {
+    if !tool::has(&["script"]) {
+        return;
+    }
     let kup = Kup::new().with("asks.kup", ASKS);
     let ran = typed(&kup, "plan asks.kup --sim 1+1@v1.33.4 --verbose", "newest\n\nv1.34.2\n").exits(0);
     let ran = ran.prints("target, a version the version to reach: ").prints("target=v1.34.2 (asked)");

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::os::unix::net::UnixStream;
-use std::process::{Child, ChildStderr, Command};
+use std::process::{Child, ChildStderr};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -12,7 +12,7 @@ use super::operator_commands::TOUCH;
 use super::simulation::{fails_during_checks, journal, killed_after};
 use super::{run_dir, run_id};
 use crate::support::sshd::{Hosts, OPTIONS};
-use crate::support::{Kup, Ran, repository};
+use crate::support::{Kup, Ran, repository, tool};
 
 const GOOD: &str =
     "playbook \"Look\"\nparam size: number = 1\nstage one { each node in workers batch=1 { cordon } }\n";
@@ -96,7 +96,7 @@ fn send(kup: &Kup, request: &str) -> String {
 }
 
 pub(super) fn terminate(child: &Child) {
-    assert!(Command::new("kill").args(["-TERM", &child.id().to_string()]).status().unwrap().success());
+    assert!(tool::kill().args(["-TERM", &child.id().to_string()]).status().unwrap().success());
 }
 
 #[test]

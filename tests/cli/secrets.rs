@@ -76,8 +76,8 @@ fn a_simulated_run_neither_prints_nor_stores_a_secret() {
 
 #[test]
 fn the_live_view_does_not_show_a_secret() {
-    if Command::new("script").arg("--version").output().is_err() {
-        return tool::missing("`script`");
+    if !tool::has(&["script"]) {
+        return;
     }
     let kup = book().env("TERM", "xterm-256color");
     // This is everything that was written to the terminal, including text that was overwritten later.

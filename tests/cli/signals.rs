@@ -8,13 +8,13 @@ use std::time::{Duration, Instant};
 
 use crate::support::sshd::{Hosts, OPTIONS};
 use crate::support::terminal::Terminal;
-use crate::support::{Kup, binary};
+use crate::support::{Kup, binary, tool};
 
 /// Supervisors such as Kubernetes kill a process after 30 seconds.
 const SOON: Duration = Duration::from_secs(25);
 
 fn signal(pid: u32, name: &str) {
-    assert!(Command::new("kill").args([name, &pid.to_string()]).status().unwrap().success());
+    assert!(tool::kill().args([name, &pid.to_string()]).status().unwrap().success());
 }
 
 /// Sends a signal. Returns the exit code, or the number of the signal that ended the process.

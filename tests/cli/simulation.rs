@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use super::operator_commands::TOUCH;
 use super::{changes, run_dir, run_id};
 use crate::support::terminal::Terminal;
-use crate::support::{Kup, binary};
+use crate::support::{Kup, binary, tool};
 
 const RUN: &str = "run up.kup --yes --json --sim 1+1@v1.33.4 --set target=v1.34.2";
 
@@ -37,7 +37,7 @@ fn stopped(mut child: Child, mark: &str, signals: &[&str]) -> String {
     }
     // kup is still running, because its remaining output does not fit into a pipe.
     for signal in signals {
-        assert!(Command::new("kill").args([*signal, &child.id().to_string()]).status().unwrap().success());
+        assert!(tool::kill().args([*signal, &child.id().to_string()]).status().unwrap().success());
     }
     let mut rest = String::new();
     said.read_to_string(&mut rest).unwrap();
@@ -114,6 +114,9 @@ fn a_simulated_run_can_be_resumed_after_ctrl_c() {
 
 #[test]
 fn a_run_pauses_when_its_terminal_closes() {
+    if !tool::has(&["env"]) {
+        return;
+    }
     let kup = Kup::new().with_main_job();
     // The tests may have been started with SIGHUP ignored, so this restores the default.
     let mut hearing = Command::new("env");

@@ -6,7 +6,7 @@ use runtime::real::{Ssh, SshOptions};
 
 use super::{changes, nodes_of, position, undone};
 use crate::support::sshd::Hosts;
-use crate::support::{Kup, repository};
+use crate::support::{Kup, repository, tool};
 
 /// Returns the shape of a cluster with a control plane, Linux workers and two Windows workers.
 fn shape(version: &str, linux: &str, windows: &str) -> String {
@@ -135,6 +135,9 @@ sys.exit(1 if code else 0)
 
 #[test]
 fn ssh_works_with_a_shell_other_than_posix() {
+    if !tool::has(&["python3"]) {
+        return;
+    }
     let kup = Kup::new().with("shell.py", SHELL);
     let program = kup.path("shell.py");
     let chmod = std::process::Command::new("chmod").arg("755").arg(&program).status();

@@ -8,12 +8,13 @@ use crate::support::{binary, repository, tool};
 #[track_caller]
 fn check(script: &str) {
     if !cfg!(target_os = "linux") {
-        eprintln!("skipped: the released runs are checked on Linux");
+        return tool::skip("Linux");
+    }
+    if !tool::has(&["python3"]) {
         return;
     }
     let path = repository().join("tests/released").join(script);
-    let ran = Command::new("python3").arg("-B").arg(path).arg(binary()).output();
-    let Ok(ran) = ran else { return tool::missing("python3") };
+    let ran = Command::new("python3").arg("-B").arg(path).arg(binary()).output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     assert!(ran.status.success(), "{}{}", text(&ran.stdout), text(&ran.stderr));
 }

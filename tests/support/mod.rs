@@ -57,14 +57,17 @@ pub(crate) fn side_by_side<T: Sync>(items: &[T], tell: impl Fn(&T) -> Vec<String
     let next = AtomicUsize::new(0);
     let wrong = Mutex::new(Vec::new());
     let threads = std::thread::available_parallelism().map_or(2, usize::from);
+    // A panic or a skip names the test by its thread.
+    let test = std::thread::current().name().unwrap_or_default().to_string();
     std::thread::scope(|scope| {
         for _ in 0..threads {
-            scope.spawn(|| {
+            let work = || {
                 while let Some(item) = items.get(next.fetch_add(1, Ordering::Relaxed)) {
                     let found = tell(item);
                     wrong.lock().unwrap().extend(found);
                 }
-            });
+            };
+            std::thread::Builder::new().name(test.clone()).spawn_scoped(scope, work).unwrap();
         }
     });
     wrong.into_inner().unwrap()
@@ -170,7 +173,7 @@ impl Kup {
         let (done, ended) = mpsc::channel();
         std::thread::spawn(move || done.send(child.wait_with_output()));
         let Ok(output) = ended.recv_timeout(LIMIT) else {
-            let _ = Command::new("kill").args(["-9", &pid.to_string()]).status();
+            let _ = tool::kill().args(["-9", &pid.to_string()]).status();
             panic!("kup ran longer than {LIMIT:?}");
         };
         let output = output.unwrap();

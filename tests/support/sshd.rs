@@ -58,9 +58,7 @@ impl Hosts {
 
     /// Starts hosts with the login user `ops` and the password [`PASSWORD`]. Each host has its own sudoers lines.
     pub(crate) fn start_with_sudo(kup: &Kup, hosts: &[(&str, &str)]) -> Option<Hosts> {
-        let can = Command::new("unshare").args(["--mount", "sudo", "-V"]).stdout(Stdio::null()).status();
-        if !can.is_ok_and(|status| status.success()) {
-            tool::missing("sudo in a mount namespace");
+        if !tool::has(&["sudo"]) || !tool::can_mount() {
             return None;
         }
         // sshd reads the keys of a user as that user.
@@ -111,11 +109,7 @@ impl Hosts {
         for daemon in &self.daemons {
             let pid = daemon.id();
             let sessions = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
-            let _ = Command::new("kill")
-                .arg("-9")
-                .arg(pid.to_string())
-                .args(sessions.split_whitespace())
-                .status();
+            let _ = tool::kill().arg("-9").arg(pid.to_string()).args(sessions.split_whitespace()).status();
         }
     }
 }
@@ -134,8 +128,8 @@ fn can_start() -> bool {
     let root = Command::new("id").arg("-u").output().is_ok_and(|id| id.stdout == b"0\n");
     match (Path::new(PROGRAM).exists(), root) {
         (false, _) => tool::missing("sshd"),
-        (true, false) => tool::missing("sshd that lets root in"),
-        (true, true) => return true,
+        (true, false) => tool::missing("root, to start sshd"),
+        (true, true) => return tool::has(&["ssh"]),
     }
     false
 }

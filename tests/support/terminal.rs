@@ -16,11 +16,10 @@ pub(crate) struct Terminal<'k> {
 
 impl<'k> Terminal<'k> {
     /// Opens a terminal with this size and runs a shell command line in it, where `kup` is the tested binary.
-    /// Afterwards the terminal shows the exit code, such as `exit 0`. Without tmux, prints a message and
-    /// returns `None`, so that the test is skipped.
+    /// Afterwards the terminal shows the exit code, such as `exit 0`. Without tmux, skips the test and
+    /// returns `None`.
     pub(crate) fn open(kup: &'k Kup, (columns, rows): (u16, u16), line: &str) -> Option<Terminal<'k>> {
-        if Command::new("tmux").arg("-V").output().is_err() {
-            tool::missing("tmux");
+        if !tool::has(&["tmux"]) {
             return None;
         }
         // Each terminal needs a new socket, because a server that is exiting still has its old one.

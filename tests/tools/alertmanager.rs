@@ -6,8 +6,8 @@ use std::process::Command;
 use serde_json::Value;
 
 use super::{Server, wait_for};
-use crate::support::Kup;
 use crate::support::sshd::{Hosts, OPTIONS, OUT_OF_SERVICE, free_port};
+use crate::support::{Kup, tool};
 
 /// Takes a host out of service until there is a file.
 const PLAYBOOK: &str = r#"
@@ -24,6 +24,9 @@ stage patch {
 
 #[test]
 fn a_real_alertmanager_is_silent_as_long_as_a_node_is_out_of_service() {
+    if !tool::has(&["prometheus-alertmanager"]) {
+        return;
+    }
     let kup = Kup::new();
     let port = free_port();
     let here = kup.path("").display().to_string();
@@ -37,7 +40,7 @@ fn a_real_alertmanager_is_silent_as_long_as_a_node_is_out_of_service() {
         .arg(format!("--storage.path={}", kup.path("data").display()))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"))
         .arg("--cluster.listen-address=");
-    let Some(alertmanager) = Server::start(&mut command, port) else { return };
+    let alertmanager = Server::start(&mut command, port);
     let Some(_hosts) = Hosts::start(&kup, &["a"]) else { return };
     let silences = || alertmanager.get("/api/v2/silences").as_array().unwrap().clone();
     let with_state = |state: &str| {

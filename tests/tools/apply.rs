@@ -14,7 +14,7 @@ use runtime::real::{Cluster, Connect, SshOptions};
 use serde_json::{Value as Json, json};
 use tempfile::TempDir;
 
-use super::{context, kept, kubernetes};
+use super::{context, kubernetes};
 use crate::support::sshd::free_port;
 use crate::support::tool;
 
@@ -175,7 +175,11 @@ impl Server {
     pub(super) fn start() -> Option<Server> {
         let apiserver = kubernetes("kube-apiserver")?;
         let kubectl = kubernetes("kubectl")?;
-        let etcd = etcd()?;
+        let etcd = tool::pinned("etcd-3.6.5/etcd")?;
+        // Its package has `ssh-keygen`, which prints no version.
+        if !tool::has(&["ssh"]) {
+            return None;
+        }
         let folder = TempDir::new().expect("a folder");
         let at = |name: &str| folder.path().join(name).display().to_string();
         let [client, peer, api] = [(); 3].map(|()| free_port());
@@ -347,18 +351,6 @@ impl Server {
 }
 
 const APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
-
-/// Returns the etcd that `tests/get-tools.sh` installed, or the one of the lab, or the one on the PATH.
-fn etcd() -> Option<PathBuf> {
-    let lab = super::lab().join("bin/etcd-3.6.5/etcd");
-    let places = kept().map(|tools| tools.join("etcd-3.6.5/etcd")).into_iter().chain([lab, "etcd".into()]);
-    let answers = |p: &PathBuf| Command::new(p).arg("--version").output().is_ok_and(|o| o.status.success());
-    let found = places.into_iter().find(answers);
-    if found.is_none() {
-        tool::missing("etcd");
-    }
-    found
-}
 
 /// Checks that the objects in both namespaces are equal.
 #[track_caller]

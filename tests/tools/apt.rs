@@ -13,7 +13,7 @@ use runtime::action::{Check, Context};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
 use super::signer::Signer;
-use super::{begin, context, program};
+use super::{begin, context};
 use crate::support::tool;
 use crate::support::web::Web;
 
@@ -27,8 +27,7 @@ struct System(Arc<tempfile::TempDir>);
 
 impl System {
     fn new() -> Option<System> {
-        if program("apt-get").is_none() {
-            tool::missing("apt");
+        if !tool::has(&["apt-get", "dpkg-deb"]) {
             return None;
         }
         let system = System(Arc::new(tempfile::tempdir().unwrap()));

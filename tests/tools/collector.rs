@@ -5,15 +5,13 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use super::{Server, program, wait_for};
+use super::{Server, wait_for};
 use crate::support::sshd::free_port;
 use crate::support::{Kup, tool};
 
 #[test]
 fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
-    let Some(collector) = program("otelcol-0.165.0/otelcol") else {
-        return tool::missing("OpenTelemetry Collector");
-    };
+    let Some(collector) = tool::pinned("otelcol-0.165.0/otelcol") else { return };
     let kup = Kup::new().with_main_job();
     let port = free_port();
     let received = kup.path("received.jsonl");
@@ -27,7 +25,7 @@ fn a_real_collector_accepts_the_traces_and_metrics_of_a_run() {
     let kup = kup.with("collector.yaml", config);
     let mut command = Command::new(collector);
     command.arg("--config").arg(kup.path("collector.yaml"));
-    let Some(_collector) = Server::start(&mut command, port) else { return };
+    let _collector = Server::start(&mut command, port);
     let kup = kup.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://127.0.0.1:{port}"));
     let ran = kup.run("run up.kup --sim 1+2@v1.33.4 --set target=v1.34.2 --yes --json").exits(0);
     assert!(!ran.stderr.contains("OpenTelemetry"), "{}", ran.stderr);

@@ -46,11 +46,8 @@ struct System(Arc<tempfile::TempDir>);
 impl System {
     /// Creates an empty system. Returns `None` if dnf or a tool to build packages is missing.
     fn new() -> Option<System> {
-        for program in ["dnf", "rpmbuild", "createrepo_c", "curl"] {
-            if Program::new(program).arg("--version").output().is_err() {
-                tool::missing(program);
-                return None;
-            }
+        if !tool::has(&["dnf", "rpmbuild", "createrepo_c", "curl"]) {
+            return None;
         }
         let system = System(Arc::new(tempfile::tempdir().expect("a folder")));
         for folder in ["repos", "plugins", "files"] {

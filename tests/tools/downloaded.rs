@@ -37,8 +37,7 @@ struct Machine {
 impl Machine {
     /// Returns `None` if a tool is missing.
     fn new(manager: PackageManager, tools: &[&str]) -> Option<Machine> {
-        if let Some(name) = tools.iter().find(|name| Program::new(name).arg("--version").output().is_err()) {
-            tool::missing(name);
+        if !tool::has(tools) {
             return None;
         }
         let cluster = Cluster::start(Shape::parse("1@v1.33.4").unwrap(), 1, Vec::new());

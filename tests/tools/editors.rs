@@ -3,13 +3,11 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::path::PathBuf;
 use std::process::Command;
 
 use serde_json::Value;
 use tempfile::TempDir;
 
-use super::kept;
 use crate::support::repository;
 use crate::support::tool;
 
@@ -44,25 +42,21 @@ fn the_highlighting_has_exactly_the_keywords_of_the_grammar() {
 
 #[test]
 fn the_extension_is_valid_javascript() {
-    let extension = repository().join("editors/vscode/extension.js");
-    match Command::new("node").arg("--check").arg(extension).output() {
-        Ok(read) => assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr)),
-        Err(_) => tool::missing("node"),
+    if !tool::has(&["node"]) {
+        return;
     }
-}
-
-/// Returns the directory in which `tests/get-tools.sh` installs the tools that compile and package the extension.
-fn packager() -> Option<PathBuf> {
-    let modules = kept()?.join("vscode/node_modules");
-    modules.join(".bin/vsce").exists().then_some(modules)
+    let extension = repository().join("editors/vscode/extension.js");
+    let read = Command::new("node").arg("--check").arg(extension).output().unwrap();
+    assert!(read.status.success(), "{}", String::from_utf8_lossy(&read.stderr));
 }
 
 #[test]
 fn the_extension_can_be_packaged() {
-    let Some(modules) = packager() else {
-        tool::missing("tool that packages the extension");
+    let Some(packager) = tool::pinned("vscode/node_modules/.bin/vsce") else { return };
+    if !tool::has(&["node", "npm"]) {
         return;
-    };
+    }
+    let modules = packager.ancestors().nth(2).unwrap();
     let folder = TempDir::new().unwrap();
     let files =
         Command::new("git").args(["ls-files"]).current_dir(repository().join("editors/vscode")).output();

@@ -2,7 +2,7 @@
 //! the service are checked against the model from which AWS generates its own clients.
 
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -18,12 +18,7 @@ use crate::support::tool;
 
 /// Returns the path of the AWS CLI.
 fn aws() -> Option<PathBuf> {
-    static FOUND: OnceLock<Option<PathBuf>> = OnceLock::new();
-    let found = FOUND.get_or_init(|| super::program("aws/bin/aws")).clone();
-    if found.is_none() {
-        tool::missing("aws");
-    }
-    found
+    tool::pinned("aws/bin/aws")
 }
 
 /// Returns botocore's model of the service, which is part of the AWS CLI.
@@ -51,10 +46,8 @@ fn minute(world: &Shared, takes: Duration) {
 
 #[tokio::test]
 async fn the_simulated_eks_follows_the_model_of_the_real_service() {
-    let Some(model) = aws().and_then(|aws| model(&aws)) else {
-        tool::missing("model of EKS in the folder of aws");
-        return;
-    };
+    let Some(aws) = aws() else { return };
+    let model = model(&aws).expect("the model of EKS in the folder of aws");
     let cluster = cluster("0+2@v1.33.4-eks");
     let world = &cluster.world;
     let ask = |operation: &str, method: &str, path: &str, query: &str, body: Json| {

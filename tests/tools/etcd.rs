@@ -20,7 +20,7 @@ use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shell
 use sim::world::lock;
 use tempfile::TempDir;
 
-use super::{begin, context, kept};
+use super::{begin, context};
 use crate::support::tool;
 
 /// The directory in which verbs store files on a host. Each test replaces it by its own directory.
@@ -37,19 +37,14 @@ impl Tools {
     /// Returns the release in a directory, or the one on the PATH if `place` is empty. Returns `None` if it
     /// is not installed.
     fn of(place: &str) -> Option<Tools> {
-        let folder = match place {
-            "" => PathBuf::new(),
-            place => kept()?.join(place),
-        };
-        let tools = Tools(folder);
-        let there = |name: &str| Program::new(tools.path(name)).arg("--version").output().is_ok();
-        if there("etcd") && there("etcdctl") {
-            return Some(tools);
+        if place.is_empty() {
+            if !tool::has(&["etcd", "etcdctl"]) {
+                return None;
+            }
+            return Some(Tools(PathBuf::new()));
         }
-        let place =
-            if place.is_empty() { "etcd on the PATH (etcd-server and etcd-client of Debian)" } else { place };
-        tool::missing(place);
-        None
+        let etcdctl = tool::pinned(&format!("{place}/etcdctl"))?;
+        Some(Tools(etcdctl.parent()?.into()))
     }
 
     fn path(&self, program: &str) -> PathBuf {

@@ -104,8 +104,8 @@ fn promtool_accepts_the_metrics_of_a_fleet() {
     let ran = ran.prints(&format!("kup_fleet_cluster_behind{labels}}} 1\n"));
     let ran = ran.prints(&format!("kup_fleet_cluster_state{labels},state=\"waiting\",reason=\"wave\"}} 1\n"));
     let ran = ran.prints(&format!("kup_fleet_cluster_behind_since_timestamp_seconds{labels}}} 1772064000\n"));
-    if Command::new("promtool").arg("--version").output().is_err() {
-        return tool::missing("promtool");
+    if !tool::has(&["promtool"]) {
+        return;
     }
     let kup = kup.with("metrics", ran.stdout);
     kup.output(Command::new("sh").args(["-c", "promtool check metrics < metrics"])).exits(0);

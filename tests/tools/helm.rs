@@ -13,7 +13,7 @@ use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shell
 use tempfile::TempDir;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{begin, context, kept};
+use super::{begin, context};
 use crate::support::tool;
 
 /// The local computer with helm, and a directory for all files that helm writes.
@@ -26,11 +26,7 @@ struct Machine {
 impl Machine {
     /// Finds helm. Returns `None` if it is not installed.
     fn new() -> Option<Machine> {
-        let helm = kept()?.join("conda/bin/helm");
-        if !helm.exists() {
-            tool::missing("helm");
-            return None;
-        }
+        let helm = tool::pinned("conda/bin/helm")?;
         Some(Machine { helm, folder: Arc::new(tempfile::tempdir().unwrap()) })
     }
 

@@ -18,15 +18,6 @@ type Host = (String, String, BTreeSet<String>);
 /// The groups that only one of the programs shows.
 const IMPLICIT: [&str; 3] = ["all", "ungrouped", "k8s_cluster"];
 
-fn ansible() -> Option<PathBuf> {
-    let program = PathBuf::from("ansible-inventory");
-    let is_installed = Command::new(&program).arg("--version").output().is_ok();
-    if !is_installed {
-        tool::missing("ansible-inventory");
-    }
-    is_installed.then_some(program)
-}
-
 /// Returns a text or a number in the output of Ansible.
 fn text(value: &Json) -> Option<String> {
     match value.get("__ansible_unsafe").unwrap_or(value) {
@@ -106,7 +97,10 @@ fn compare(ansible: &Path, title: &str, files: &Files) -> Vec<String> {
 
 #[test]
 fn kup_and_ansible_read_the_same_hosts() {
-    let Some(ansible) = ansible() else { return };
+    if !tool::has(&["ansible-inventory"]) {
+        return;
+    }
+    let ansible = PathBuf::from("ansible-inventory");
     let cases: IndexMap<String, Files> = toml::from_str(include_str!("inventories.toml")).unwrap();
     let wrong = side_by_side(&Vec::from_iter(cases), |(title, files)| compare(&ansible, title, files));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
@@ -154,7 +148,10 @@ fn add_random(files: &mut Files, seed: u64) {
 
 #[test]
 fn variables_of_random_inventories_override_each_other_as_in_ansible() {
-    let Some(ansible) = ansible() else { return };
+    if !tool::has(&["ansible-inventory"]) {
+        return;
+    }
+    let ansible = PathBuf::from("ansible-inventory");
     // They share a folder, because Ansible needs a second to start.
     let mut files = Files::new();
     (0..200).for_each(|seed| add_random(&mut files, seed));

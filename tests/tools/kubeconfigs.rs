@@ -201,27 +201,31 @@ certificate) printf '{"apiVersion":"client.authentication.k8s.io/v1","kind":"Exe
 esac
 "#;
 
-/// Creates the certificates. Returns `false` if `openssl` is missing.
+/// Creates the certificates. Without `openssl`, skips the test and returns `false`.
 pub(super) fn certificates(folder: &Path) -> bool {
+    if !tool::has(&["openssl"]) {
+        return false;
+    }
     let run = |line: &str| {
         let words = line.split(' ');
         let run = Command::new("openssl").args(words).current_dir(folder).stderr(Stdio::null()).output();
-        run.is_ok_and(|output| output.status.success())
+        assert!(run.unwrap().status.success(), "openssl {line}");
     };
     fs::write(folder.join("server.ext"), "subjectAltName=DNS:localhost\n").unwrap();
     fs::write(folder.join("user.ext"), "extendedKeyUsage=clientAuth\n").unwrap();
     let key = "-newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes";
     let sign = "-CA ca.crt -CAkey ca.key -CAcreateserial -days 3650";
-    [
+    for line in [
         format!("req -x509 {key} -keyout ca.key -out ca.crt -days 3650 -subj /CN=ca"),
         format!("req {key} -keyout server.key -out server.csr -subj /CN=localhost"),
         format!("x509 -req -in server.csr {sign} -extfile server.ext -out server.crt"),
         format!("req {key} -keyout user.key -out user.csr -subj /CN=ann"),
         format!("x509 -req -in user.csr {sign} -extfile user.ext -out user.crt"),
         format!("x509 -req -in user.csr {sign} -out old.crt"),
-    ]
-    .iter()
-    .all(|line| run(line))
+    ] {
+        run(&line);
+    }
+    true
 }
 
 /// Formats a certificate as the servers report it.
@@ -445,7 +449,6 @@ fn place() -> Option<(Kup, Servers)> {
     let kup = kup.with("plugin", PLUGIN).with("token", "from-file\n");
     Command::new("chmod").arg("+x").arg(kup.path("plugin")).status().ok()?;
     if !certificates(&kup.path(".")) {
-        tool::missing("openssl");
         return None;
     }
     let servers = Servers::start(&kup.path("."));

@@ -18,7 +18,6 @@ use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
 
 use super::kubeconfigs::{certificates, listen, read_request, tls};
 use crate::support::Kup;
-use crate::support::tool;
 
 /// The number of requests for which the API accepts a token.
 const USES: usize = 3;
@@ -136,7 +135,6 @@ async fn the_lock_is_kept_while_the_credentials_expire_and_are_renewed() {
         let kup = Kup::new().with("plugin", PLUGIN.replace("UNTIL", until));
         assert!(Command::new("chmod").arg("+x").arg(kup.path("plugin")).status().unwrap().success());
         if !certificates(&kup.path(".")) {
-            tool::missing("openssl");
             return;
         }
         let api = Arc::new(Mutex::new(Api::default()));

@@ -45,20 +45,6 @@ use runtime::session::Session;
 
 use crate::support::tool;
 
-/// Returns the directory in which `tests/get-tools.sh` installs the programs.
-fn kept() -> Option<PathBuf> {
-    let cache = std::env::var_os("KUP_CACHE").map(PathBuf::from);
-    let home = || std::env::var_os("HOME").map(|home| Path::new(&home).join(".cache/kup"));
-    cache.or_else(home).map(|cache| cache.join("tools"))
-}
-
-/// Returns a program that works: the installed one, or the one on the PATH.
-fn program(place: &str) -> Option<PathBuf> {
-    let on_path = Path::new(place).file_name().map(PathBuf::from);
-    let mut found = kept().map(|tools| tools.join(place)).into_iter().chain(on_path);
-    found.find(|p| Command::new(p).arg("--version").output().is_ok_and(|o| o.status.success()))
-}
-
 /// A server of another program on a local port. It ends with this value.
 struct Server {
     child: Child,
@@ -66,19 +52,13 @@ struct Server {
 }
 
 impl Server {
-    /// Starts a program, and waits until it accepts connections. Returns `None` if it is not installed.
-    fn start(command: &mut Command, port: u16) -> Option<Server> {
+    /// Starts a program, and waits until it accepts connections.
+    fn start(command: &mut Command, port: u16) -> Server {
         let name = command.get_program().to_string_lossy().into_owned();
-        let child = match command.stdout(Stdio::null()).stderr(Stdio::null()).spawn() {
-            Ok(child) => child,
-            Err(e) => {
-                tool::missing(&format!("{name} ({e})"));
-                return None;
-            }
-        };
+        let child = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect(&name);
         let server = Server { child, port };
         wait_for(&name, || TcpStream::connect(("127.0.0.1", port)).ok());
-        Some(server)
+        server
     }
 
     /// Returns the JSON at a path.
@@ -112,23 +92,10 @@ fn wait_for<T>(what: &str, mut ask: impl FnMut() -> Option<T>) -> T {
     }
 }
 
-/// Returns the directory of the lab, which contains programs too.
-fn lab() -> PathBuf {
-    std::env::var_os("LAB").map_or_else(|| "/var/lib/kup-lab".into(), PathBuf::from)
-}
-
-/// Returns a Kubernetes program: the installed one, the one of the lab, or the one on the PATH. Prints a
-/// message if there is none.
+/// Returns a Kubernetes program, or skips the test.
+#[track_caller]
 fn kubernetes(name: &str) -> Option<PathBuf> {
-    let kept = kept().map(|tools| tools.join("conda/bin").join(name));
-    let places = kept.into_iter().chain([lab().join("bin/v1.34.4").join(name), PathBuf::from(name)]);
-    // kubectl does not support `--version`, and the other programs do not support `version`.
-    let answers = |p: &PathBuf| Command::new(p).arg("--help").output().is_ok_and(|o| o.status.success());
-    let found = places.into_iter().find(answers);
-    if found.is_none() {
-        tool::missing(name);
-    }
-    found
+    tool::pinned(&format!("conda/bin/{name}"))
 }
 
 /// Checks and starts a verb as the engine does. If there is nothing to do, returns the reason.

@@ -7,7 +7,6 @@ use std::os::unix::fs::PermissionsExt;
 use runtime::port::{Command, Shells};
 use runtime::real::{Ssh, SshOptions};
 
-use super::kept;
 use crate::support::Kup;
 use crate::support::hostile::strings;
 use crate::support::sshd::Hosts;
@@ -31,11 +30,7 @@ sys.stdout.write("eA==\nkup ended with 0\n")
 
 #[test]
 fn every_powershell_script_is_valid_and_arguments_do_not_change_its_structure() {
-    let python = kept().map(|tools| tools.join("powershell/bin/python")).filter(|python| python.exists());
-    let Some(python) = python else {
-        tool::missing("grammar of PowerShell");
-        return;
-    };
+    let Some(python) = tool::pinned("powershell/bin/python") else { return };
     let kup = Kup::new().with("shell.py", format!("#!{}\n{SHELL}", python.display()));
     let program = kup.path("shell.py");
     std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();

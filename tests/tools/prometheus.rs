@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::process::Command;
 
-use super::{Server, kept, wait_for};
+use super::{Server, wait_for};
 use crate::support::sshd::{Hosts, OPTIONS, free_port};
 use crate::support::tool;
 use crate::support::{Kup, Ran, repository};
@@ -19,14 +19,13 @@ fn run(text: &str) -> Option<Ran> {
 /// Starts a Prometheus that only monitors itself. It also accepts metrics, if its version can do this.
 fn start(kup: &Kup) -> Option<Server> {
     let port = free_port();
-    // The Prometheus of Debian 12 is too old to accept metrics, so the one on the PATH is not tried.
-    let mut command = Command::new(kept()?.join("prometheus-3.9.1/prometheus"));
+    let mut command = Command::new(tool::pinned("prometheus-3.9.1/prometheus")?);
     command
         .arg(format!("--config.file={}", kup.path("prometheus.yml").display()))
         .arg(format!("--storage.tsdb.path={}", kup.path("data").display()))
         .arg(format!("--web.listen-address=127.0.0.1:{port}"))
         .arg("--web.enable-otlp-receiver");
-    Server::start(&mut command, port)
+    Some(Server::start(&mut command, port))
 }
 
 #[test]
@@ -87,12 +86,12 @@ fn a_real_prometheus_stores_the_metrics_of_a_run() {
 
 #[test]
 fn the_alerts_are_raised_when_a_run_needs_a_person() {
+    if !tool::has(&["promtool"]) {
+        return;
+    }
     let folder = repository().join("packaging/monitoring");
     for arguments in [["check", "rules", "alerts.yml"], ["test", "rules", "alerts_test.yml"]] {
-        let Ok(ran) = Command::new("promtool").args(arguments).current_dir(&folder).output() else {
-            tool::missing("promtool");
-            return;
-        };
+        let ran = Command::new("promtool").args(arguments).current_dir(&folder).output().unwrap();
         let text = [ran.stdout, ran.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
         assert!(ran.status.success(), "{arguments:?}: {text}");
     }

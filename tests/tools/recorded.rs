@@ -133,6 +133,9 @@ fn the_simulated_programs_answer_like_the_real_ones() {
 #[test]
 fn the_script_makes_the_same_recording_and_tables_from_the_real_programs() {
     let Some(kubeadm) = kubernetes("kubeadm") else { return };
+    if !tool::has(&["python3"]) {
+        return;
+    }
     // The version that `tests/get-tools.sh` installs.
     let own = "recorded/v1.34.3.toml";
     let mut copy = Kup::new()
@@ -149,7 +152,7 @@ fn the_script_makes_the_same_recording_and_tables_from_the_real_programs() {
         .args(kubeadm.parent())
         .arg("--stdlib")
         .arg(copy.path(""));
-    let Ok(ran) = script.output() else { return tool::missing("python3") };
+    let ran = script.output().unwrap();
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
     let undated = |text: String| {
         text.lines().filter(|line| !line.starts_with("known_until")).collect::<Vec<_>>().join("\n")

@@ -43,11 +43,8 @@ struct Registry {
 
 impl Registry {
     fn start() -> Option<Registry> {
-        for name in ["skopeo", "curl"] {
-            if Program::new(name).arg("--version").output().is_err() {
-                tool::missing(name);
-                return None;
-            }
+        if !tool::has(&["docker-registry", "skopeo", "curl"]) {
+            return None;
         }
 
         let folder = tempfile::tempdir().unwrap();
@@ -61,7 +58,7 @@ impl Registry {
         let file = folder.path().join("registry.yaml");
         fs::write(&file, settings).unwrap();
 
-        let server = Server::start(Program::new("docker-registry").arg("serve").arg(&file), port)?;
+        let server = Server::start(Program::new("docker-registry").arg("serve").arg(&file), port);
         Some(Registry { folder, host, _server: server })
     }
 

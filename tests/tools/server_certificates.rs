@@ -69,10 +69,12 @@ const CASES: &[(&[&str], &str, &str, bool)] = &[
 
 /// Creates the certificates. Returns `None` if `openssl` is missing.
 fn certificates() -> Option<Kup> {
+    if !tool::has(&["openssl"]) {
+        return None;
+    }
     let config = "[ca]\ndefault_ca=own\n[own]\ndatabase=index\nnew_certs_dir=.\nrand_serial=yes\nunique_subject=no\n\
                   default_md=sha256\npolicy=any\n[any]\ncommonName=supplied\n";
     let kup = Kup::new().with("ca.cnf", config).with("index", "");
-    Command::new("openssl").arg("version").output().ok()?;
     let openssl = |line: String| drop(kup.output(Command::new("openssl").args(line.split(' '))).exits(0));
     for (name, issuer, extensions, [start, end]) in CERTIFICATES {
         fs::write(kup.path("ext"), extensions).unwrap();
@@ -111,7 +113,7 @@ fn serve(kup: &Kup, chain: &[&str], key: &str) -> (u16, Arc<AtomicBool>) {
 
 #[test]
 fn kup_and_kubectl_accept_the_same_server_certificates() {
-    let Some(kup) = certificates() else { return tool::missing("openssl") };
+    let Some(kup) = certificates() else { return };
     let kup = kup.with("p.kup", "playbook \"p\"\nstage s { soak 1s }\n").env("KUBECONFIG", "config");
     let kup = kup.env("SSL_CERT_FILE", "system.crt");
     let mut clients = vec![(binary().into(), "plan p.kup")];
@@ -141,7 +143,7 @@ fn kup_and_kubectl_accept_the_same_server_certificates() {
 
 #[test]
 fn kup_says_which_certificate_has_expired_and_how_to_renew_it() {
-    let Some(kup) = certificates() else { return tool::missing("openssl") };
+    let Some(kup) = certificates() else { return };
     let kup = kup.with("p.kup", "playbook \"p\"\nstage s { soak 1s }\n");
     for (server, client, cause, hint) in [
         ("plain_expired", "plain", "its certificate expired on 2021-01-01", "kubeadm certs renew all"),

@@ -16,8 +16,7 @@ pub(super) struct Signer {
 impl Signer {
     /// Makes the key. Returns `None` if gpg is missing.
     pub(super) fn new() -> Option<Signer> {
-        if ["gpg", "gpg-agent"].iter().any(|program| super::program(program).is_none()) {
-            tool::missing("gpg with gpg-agent");
+        if !tool::has(&["gpg", "gpg-agent"]) {
             return None;
         }
         let mut signer =

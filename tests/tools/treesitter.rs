@@ -7,7 +7,6 @@ use std::process::{Command, Output};
 
 use tempfile::TempDir;
 
-use super::program;
 use crate::support::repository;
 use crate::support::tool;
 
@@ -20,10 +19,11 @@ struct Grammar {
 impl Grammar {
     /// Generates the parser. Returns `None` if `tree-sitter` is missing.
     fn generated() -> Option<Grammar> {
-        let Some(program) = program("conda/bin/tree-sitter") else {
-            tool::missing("tree-sitter");
+        let program = tool::pinned("conda/bin/tree-sitter")?;
+        // It reads the grammar with node.
+        if !tool::has(&["node"]) {
             return None;
-        };
+        }
         let folder = TempDir::new().unwrap();
         copy(&repository().join("editors/tree-sitter-kup"), folder.path());
         let grammar = Grammar { program, folder };

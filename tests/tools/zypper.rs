@@ -13,9 +13,9 @@ use engine::inventory::{Inventory, Node, PackageManager};
 use runtime::action::{Check, Context};
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 
+use super::context;
 use super::dnf::{build_rpms, minor, packages, version};
 use super::signer::Signer;
-use super::{context, program};
 use crate::support::tool;
 
 const REPOSITORY: &str = "/etc/zypp/repos.d/kubernetes.repo";
@@ -26,11 +26,8 @@ struct System(Arc<tempfile::TempDir>);
 
 impl System {
     fn new() -> Option<System> {
-        for name in ["zypper", "rpmbuild", "createrepo_c", "curl"] {
-            if program(name).is_none() {
-                tool::missing(name);
-                return None;
-            }
+        if !tool::has(&["zypper", "rpmbuild", "createrepo_c", "curl"]) {
+            return None;
         }
         let system = System(Arc::new(tempfile::tempdir().unwrap()));
         fs::create_dir_all(system.file("/etc/zypp/repos.d")).unwrap();

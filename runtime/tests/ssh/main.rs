@@ -3,6 +3,7 @@
 mod bastion;
 mod sshd;
 mod sudo;
+#[allow(dead_code, reason = "the tests of the command use the rest")]
 #[path = "../../../tests/support/tool.rs"]
 mod tool;
 

@@ -31,9 +31,7 @@ impl Sshd {
     /// Starts an sshd for the user `ops`, whose password has this hash, with these lines in sudoers.
     pub(crate) fn with_sudo(hash: &str, sudoers: &str) -> Option<Sshd> {
         let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../tests/support/with-ops.sh");
-        let can = Process::new("unshare").args(["--mount", "sudo", "-V"]).stdout(Stdio::null()).status();
-        if !can.is_ok_and(|status| status.success()) {
-            tool::missing("sudo in a mount namespace");
+        if !tool::has(&["sudo"]) || !tool::can_mount() {
             return None;
         }
         Sshd::begin("ops", &[script, "FOLDER", hash, sudoers], &[])
@@ -48,6 +46,9 @@ impl Sshd {
             tool::missing("sshd");
             return None;
         };
+        if !tool::has(&["ssh"]) {
+            return None;
+        }
         let folder = tempfile::Builder::new().prefix("kup-sshd").tempdir_in("/tmp").unwrap();
         let at = |name: &str| folder.path().join(name).display().to_string();
         for key in ["host", "user"] {
@@ -155,7 +156,7 @@ impl Sshd {
     /// Ends the connections like a reboot, by killing the processes that serve them.
     pub(crate) fn cut(&self) {
         for pid in self.connections() {
-            assert!(Process::new("kill").args(["-9", &pid]).status().unwrap().success());
+            assert!(tool::kill().args(["-9", &pid]).status().unwrap().success());
         }
     }
 }

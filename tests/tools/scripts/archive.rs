@@ -2,12 +2,11 @@
 
 use super::{script, shells};
 use crate::support::tool;
-use crate::tools::program;
 
 #[test]
 fn an_archive_with_the_right_hash_replaces_the_programs_and_the_old_ones_return() {
-    if program("curl").is_none() {
-        return tool::missing("curl");
+    if !tool::has(&["curl"]) {
+        return;
     }
     let code = script("stdlib/src/container_runtime/archive.sh");
     for sh in shells() {

@@ -39,8 +39,8 @@ fn script(path: &str) -> String {
 
 impl Shell {
     fn new(program: &'static str) -> Option<Shell> {
-        if Command::new(program).args(["-c", ":"]).status().is_err() {
-            tool::missing(program);
+        // `timeout` stands for the GNU tools of a node.
+        if !tool::has(&[program, "timeout"]) {
             return None;
         }
         Some(Shell { program, folder: tempfile::tempdir().unwrap() })

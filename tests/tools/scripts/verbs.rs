@@ -4,7 +4,6 @@ use std::net::UdpSocket;
 
 use super::{Shell, script, shells};
 use crate::support::tool;
-use crate::tools::program;
 
 /// Prints its arguments.
 const SYSTEMCTL: &str = r#"systemctl() { printf '[%s]' "$@"; echo; }"#;
@@ -129,8 +128,8 @@ fn the_socket_of_the_kubelet_is_found_although_some_files_are_missing() {
 
 #[test]
 fn processes_and_manifests_are_listed_although_a_folder_is_missing() {
-    if program("ps").is_none() {
-        return tool::missing("ps");
+    if !tool::has(&["ps"]) {
+        return;
     }
     let code = script("stdlib/src/inventory/processes.sh").replace("/etc/kubernetes", ".");
     for sh in shells() {
@@ -179,8 +178,8 @@ fn a_silent_dns_server_gives_no_output_and_leaves_no_file() {
 /// `tests/tools/downloaded.rs` asks the real kubeadm and kubelet, also in an rpm.
 #[test]
 fn a_program_runs_from_its_package_and_leaves_no_file() {
-    if program("dpkg-deb").is_none() {
-        return tool::missing("dpkg-deb");
+    if !tool::has(&["dpkg-deb"]) {
+        return;
     }
     let code = format!("exec < input; {}", script("stdlib/src/packages/ask.sh"));
     let control = "Package: tool\nVersion: 1\nArchitecture: all\nMaintainer: kup\nDescription: a test\n";
