@@ -261,7 +261,7 @@ fn a_killed_upgrade_of_the_runtime_continues_or_goes_back_with_its_hold() {
 
     let program = shipped(JOB.playbook, "");
     let mut cases = Vec::new();
-    for change in (1..=30).step_by(if tier::is_quick() { 5 } else { 1 }) {
+    for change in tier::sample(1..=30, 3) {
         for goes_back in [false, true] {
             cases.extend([PACKAGES, PLAIN].map(|shape| (shape, change, goes_back)));
         }

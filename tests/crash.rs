@@ -5,8 +5,8 @@
 //! other playbooks are only killed at some points. Afterwards, a second run must find nothing to do.
 //! Upgrades with a way back are also rolled back from such points.
 //!
-//! The main playbook is tested at all points, except in the quick tier. There, and for the other playbooks,
-//! one point in `SPARSE` is tested.
+//! The main playbook is tested at all points. For the other playbooks, one point in `SPARSE` is tested. The quick tier
+//! tries only a few of these points.
 
 use std::path::Path;
 use std::time::Duration;
@@ -102,14 +102,15 @@ fn killed(job: &Job, program: &Program, point: Point) -> End {
     })
 }
 
-/// Kills a playbook at every `step`th point. Each run must end like an undisturbed one.
+/// Kills a playbook at every `step`th point. The quick tier tries `quick` of them. Each run must end like an
+/// undisturbed one.
 #[track_caller]
-fn survives(job: &Job, program: &Program, whole: &End, step: usize) {
+fn survives(job: &Job, program: &Program, whole: &End, step: usize, quick: usize) {
     // The last record marks the end of the run. After it there is nothing to resume.
     let records = (1..whole.records).flat_map(|written| {
         [true, false].map(|before_the_effects| Point::Record { written, before_the_effects })
     });
-    let points: Vec<Point> = records.chain((1..=whole.changes).map(Point::Change)).step_by(step).collect();
+    let points = tier::sample(records.chain((1..=whole.changes).map(Point::Change)).step_by(step), quick);
     let wrong = side_by_side(&points, |point| {
         let difference = match std::panic::catch_unwind(|| killed(job, program, *point)) {
             Err(_) => Some("the run did not succeed".to_string()),
@@ -136,7 +137,7 @@ fn a_run_that_is_killed_at_any_point_ends_like_an_undisturbed_one() {
     assert_eq!(undisturbed(&job, &program), whole, "two equal runs must have the same result");
     let kubeadm = whole.begun.iter().filter(|line| line.contains("kubeadm upgrade")).count();
     assert_eq!(kubeadm, 6, "one for each node: {:#?}", whole.begun);
-    survives(&job, &program, &whole, if tier::is_quick() { SPARSE } else { 1 });
+    survives(&job, &program, &whole, 1, 12);
 }
 
 /// Upgrades with all that takes a control plane node out of service.
@@ -161,7 +162,7 @@ fn no_kill_leaves_a_control_plane_node_out_of_service() {
         let is_left =
             |line: &&String| line.ends_with("balancer true") || line.contains("out-of-service Some");
         assert_eq!(whole.state.iter().find(is_left), None);
-        survives(job, &program, &whole, if tier::is_quick() { SPARSE } else { 1 });
+        survives(job, &program, &whole, 1, 4);
     }
 }
 
@@ -170,7 +171,7 @@ fn the_other_playbooks_can_be_resumed_and_have_nothing_to_do_afterwards() {
     let others = playbooks::jobs();
     for job in others.iter().filter(|job| job.playbook != MAIN).chain(&VARIANTS) {
         let program = shipped(job.playbook, "");
-        survives(job, &program, &undisturbed(job, &program), SPARSE);
+        survives(job, &program, &undisturbed(job, &program), SPARSE, 1);
         if !ANEW.contains(&job.playbook) {
             assert_eq!(twice(job, &program), [""; 0], "{}", job.playbook);
         }
@@ -276,7 +277,7 @@ async fn settled(run: &SimulatedRun) -> Vec<String> {
 fn an_upgrade_with_a_way_back_can_be_resumed_from_every_point() {
     for job in &OTHER_WAYS_BACK {
         let program = shipped(job.playbook, "");
-        survives(job, &program, &undisturbed(job, &program), SPARSE);
+        survives(job, &program, &undisturbed(job, &program), SPARSE, 1);
     }
 }
 
@@ -302,7 +303,7 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
         });
         let is_smooth = job.given.contains(&LEAVE);
         let most = if tier::is_quick() {
-            4
+            3
         } else if is_smooth {
             ends
         } else {

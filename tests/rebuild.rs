@@ -144,7 +144,7 @@ fn the_next_command_finds_the_cluster_that_each_fault_has_left() {
         }
     }
 
-    let wrong = side_by_side(&cases, |(shape, fault)| differences(shape, fault));
+    let wrong = side_by_side(&tier::sample(cases, 10), |(shape, fault)| differences(shape, fault));
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

@@ -1,6 +1,7 @@
 //! The plan and the rehearsal know what a run does for applications.
 
 use super::*;
+use crate::support::tier;
 
 const JOB: &str = "std/node-reboot --set always=true --sim c.toml";
 
@@ -85,9 +86,10 @@ fn no_application_loses_its_last_pod_in_a_default_upgrade() {
         r#"name = "db", kind = "StatefulSet", replicas = 2, startup = "90s""#,
         r#"name = "web", replicas = 3, startup = "20s""#,
     ];
+    let seeds = if tier::is_quick() { "--seeds 2" } else { "" };
     for workers in [2, 5] {
         let rehearsal = with(workers, &workloads)
-            .run("rehearse std/kubeadm-minor --set target=v1.34.2 --sim c.toml --json");
+            .run(&format!("rehearse std/kubeadm-minor --set target=v1.34.2 --sim c.toml --json {seeds}"));
         assert_eq!(rehearsal.exits(0).json().pop().unwrap()["lost_last_pod"], Value::Null);
     }
 }

@@ -3,6 +3,7 @@
 use serde_json::json;
 
 use super::*;
+use crate::support::tier;
 
 const SINGLE: &str = r#"name = "web", startup = "20s""#;
 const SURGE: Given = &[("surge", "true"), ("batch", "1")];
@@ -60,7 +61,8 @@ async fn two_pods_never_run_if_the_application_cannot_have_this() {
 
 #[tokio::test(start_paused = true)]
 async fn the_deployment_is_as_it_was_after_a_kill_at_any_change() {
-    for (changes, goes_back) in (1..).flat_map(|changes| [(changes, false), (changes, true)]) {
+    let step = if tier::is_quick() { 4 } else { 1 };
+    for (changes, goes_back) in (1..).step_by(step).flat_map(|changes| [(changes, false), (changes, true)]) {
         let trial = Trial::prepared(&shape(2, &[SINGLE]), SURGE, |_| ()).await;
         let before = trial.world(deployment);
         let lowest = trial.lowest("web");

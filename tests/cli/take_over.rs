@@ -10,7 +10,7 @@ use stdlib::hosts;
 
 use super::{actions_on, changes, nodes_of, position};
 use crate::support::simulation::{Job, Point, SimulatedRun, ann, shipped};
-use crate::support::{Kup, service_hosts};
+use crate::support::{Kup, service_hosts, tier};
 
 const HARD_WAY: &str = "version = \"v1.33.4\"\ncontrol_plane = 3\ncomponents = \"hard-way\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
 
@@ -217,7 +217,7 @@ fn an_interrupted_installation_of_files_continues_or_is_undone() {
                  [[pool]]\nname = \"w\"\ncount = 1\nversion = \"v1.33.4\"\n";
     let job = Job { playbook: "workers-only", given: &[("mirror", "https://mirror.example/release")], shape };
     let program = shipped(job.playbook, "");
-    for change in (1..40).step_by(3) {
+    for change in tier::sample((1..40).step_by(3), 4) {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
             let store = Store::new(root.path());

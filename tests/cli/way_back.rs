@@ -111,26 +111,24 @@ fn a_broken_control_plane_node_gets_its_old_kubelet_before_the_snapshot() {
 
 #[test]
 fn a_cluster_goes_back_from_any_step_of_an_upgrade() {
-    let wrong =
-        side_by_side(&tier::seeds(6)[..if tier::is_quick() { 2 } else { tier::seeds(6).len() }], |seed| {
-            let kup = Kup::new().with("look.kup", HAS_OLD_FILES);
-            kup.run(&format!("{UPGRADE} --sim {}@v1.33.4", ["3+2", "1+2"][*seed as usize % 2])).exits(0);
-            let sim = format!("--sim run:{}", run_id(&kup));
+    let wrong = side_by_side(&tier::seeds(6), |seed| {
+        let kup = Kup::new().with("look.kup", HAS_OLD_FILES);
+        kup.run(&format!("{UPGRADE} --sim {}@v1.33.4", ["3+2", "1+2"][*seed as usize % 2])).exits(0);
+        let sim = format!("--sim run:{}", run_id(&kup));
 
-            // The seeds spread over the starts and the ends of all changes.
-            let journal = std::fs::read_to_string(run_dir(&kup).join("journal.jsonl")).unwrap();
-            let is_change = |(_, line): &(usize, &str)| {
-                line.contains("\"changed\":true") || line.contains("\"work_began\"")
-            };
-            let ends: Vec<usize> = journal.lines().enumerate().filter(is_change).map(|(at, _)| at).collect();
-            let end = ends[ends.len() - 1 - (*seed as usize / 2 * 7 + 4) % ends.len()];
-            killed_after(&run_dir(&kup), end);
-            kup.run("abort --why back --yes");
+        // The seeds spread over the starts and the ends of all changes.
+        let journal = std::fs::read_to_string(run_dir(&kup).join("journal.jsonl")).unwrap();
+        let is_change =
+            |(_, line): &(usize, &str)| line.contains("\"changed\":true") || line.contains("\"work_began\"");
+        let ends: Vec<usize> = journal.lines().enumerate().filter(is_change).map(|(at, _)| at).collect();
+        let end = ends[ends.len() - 1 - (*seed as usize / 2 * 7 + 4) % ends.len()];
+        killed_after(&run_dir(&kup), end);
+        kup.run("abort --why back --yes");
 
-            let ran = cluster_back(&kup, &sim);
-            let result = if ran.code == 0 { is_as_before(&kup, &sim) } else { Err(ran.stderr) };
-            Vec::from_iter(result.err().map(|why| format!("seed {seed}, after record {end}: {why}")))
-        });
+        let ran = cluster_back(&kup, &sim);
+        let result = if ran.code == 0 { is_as_before(&kup, &sim) } else { Err(ran.stderr) };
+        Vec::from_iter(result.err().map(|why| format!("seed {seed}, after record {end}: {why}")))
+    });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 

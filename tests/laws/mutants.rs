@@ -5,7 +5,7 @@ use dsl::program::{Block, Each, Effect, If, Program, StageId, Step, Stmt, TaskBo
 
 use super::{inventory, judge};
 use crate::support::simulation::{Given, shipped};
-use crate::support::{playbooks, side_by_side};
+use crate::support::{playbooks, side_by_side, tier};
 
 /// The playbooks that get other parameters than in their table.
 const PARAMETERS: &[(&str, Given)] = &[
@@ -402,7 +402,12 @@ fn a_shipped_playbook_with_a_mistake_is_refused() {
             return vec![format!("{} must be accepted: {:?}", job.playbook, original.broken)];
         }
         let mut accepted = Vec::new();
+        let mut count = 0_usize;
         Mutator(&program).programs(job.playbook, |place, change, mutant| {
+            count += 1;
+            if tier::is_quick() && !count.is_multiple_of(7) {
+                return;
+            }
             let judged = judge(mutant, job.given, &inventory);
             // The plan is the same if this cluster does not need the changed steps.
             let is_accepted = judged.broken.is_empty() && judged.digest != original.digest;

@@ -467,11 +467,9 @@ fn an_impatient_operator_gets_through_a_bad_night() {
 
 #[test]
 fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
-    try_seeds(
-        Night::Usual,
-        &[
-            1057, 1108, 1232, 1324, 1364, 1595, 1787, 2672, 2853, 2927, 3085, 3525, 3533, 5031, 6481, 6925,
-            7442, 7544, 8800, 10441, 10465, 10604, 11822, 18357,
-        ],
-    );
+    let seeds = [
+        1057, 1108, 1232, 1324, 1364, 1595, 1787, 2672, 2853, 2927, 3085, 3525, 3533, 5031, 6481, 6925, 7442,
+        7544, 8800, 10441, 10465, 10604, 11822, 18357,
+    ];
+    try_seeds(Night::Usual, &tier::sample(seeds, 3));
 }

@@ -1,7 +1,7 @@
 //! Runs every shipped playbook on three shapes of clusters and with faults. Each must succeed and make the
 //! expected number of changes, and a second run must change nothing. A rollback must restore what the header
 //! of the playbook promises, and drain each node before it gets its old kubelet back. With a fault, the run
-//! must succeed or pause with a clear reason.
+//! must succeed or pause with a clear reason. The quick tier tries one shape and one fault for each playbook.
 
 mod move_once;
 mod playbooks;
@@ -18,7 +18,7 @@ use sim::{Fault, Observer};
 use self::playbooks::{FaultResult, REHEARSALS, Rehearsal, Rollback};
 use crate::support::playbooks::{job, jobs};
 use crate::support::simulation::{Given, Job, SimulatedRun, ann, shipped};
-use crate::support::{Kup, side_by_side};
+use crate::support::{Kup, side_by_side, tier};
 
 /// Runs a test for all playbooks and reports all errors together.
 #[track_caller]
@@ -63,7 +63,7 @@ fn every_playbook_succeeds_and_a_second_run_has_nothing_to_do() {
                 format!("{} on {:?}: {came:?}, not {wanted:?}: {failed:?}", rehearsal.playbook, job.shape)
             })
         };
-        (0..3).filter_map(go).collect()
+        tier::sample(0..3, 1).into_iter().filter_map(go).collect()
     });
 }
 
@@ -76,7 +76,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
     for_all_playbooks(|rehearsal| {
         let program = shipped(rehearsal.playbook, FAILS);
         let mut wrong = Vec::new();
-        for (shape, back) in rehearsal.rollback.into_iter().enumerate() {
+        for (shape, back) in tier::sample(rehearsal.rollback.into_iter().enumerate(), 1) {
             let job = rehearsal.job(shape);
             let name = format!("{} on {:?}", rehearsal.playbook, job.shape);
             let (mut before, mut held, mut after, outcome) = sim::runtime().block_on(async {
@@ -131,7 +131,7 @@ fn every_rollback_restores_what_the_playbook_promises() {
     });
     let promised = REHEARSALS
         .iter()
-        .flat_map(|rehearsal| rehearsal.rollback)
+        .flat_map(|rehearsal| tier::sample(rehearsal.rollback, 1))
         .filter(|back| matches!(back, Rollback::Nodes(_)));
     assert_eq!(undone.into_inner(), promised.count(), "playbooks whose rollback restores the nodes");
 }
@@ -197,7 +197,7 @@ fn every_playbook_survives_a_fault_or_pauses_with_the_reason() {
             (!is_well)
                 .then(|| format!("{name}: {outcome:?}, struck: {struck}, {:?}", failed.map(|at| &events[at])))
         };
-        rehearsal.faults.iter().filter_map(met).collect()
+        tier::sample(rehearsal.faults, 1).into_iter().filter_map(met).collect()
     });
 }
 

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use super::playbooks::{REHEARSALS, Rehearsal};
 use crate::support::simulation::{CONFIG_MAP, CONFIGURATION};
-use crate::support::{Kup, Ran, binary, side_by_side, snapshot};
+use crate::support::{Kup, Ran, binary, side_by_side, snapshot, tier};
 
 /// One case in this number is tested, unless `KUP_NEXT` contains another number; 1 tests all. Because the
 /// number is a prime, all playbooks and faults are covered.
@@ -138,8 +138,10 @@ fn every_suggested_command_works_and_continues_the_run() {
             cases.push(Case { rehearsal, fault: format!("{fault}@{node}") });
         }
     }
-    let step = std::env::var("KUP_NEXT").ok().and_then(|step| step.parse::<usize>().ok()).unwrap_or(STEP);
-    let cases: Vec<Case> = cases.into_iter().step_by(step.max(1)).collect();
+    let cases = match std::env::var("KUP_NEXT").ok().and_then(|step| step.parse::<usize>().ok()) {
+        Some(step) => cases.into_iter().step_by(step.max(1)).collect(),
+        None => tier::sample(cases.into_iter().step_by(STEP), 6),
+    };
     let wrong = side_by_side(&cases, Case::wrong);
     assert!(wrong.is_empty(), "{} of {} cases:\n{}", wrong.len(), cases.len(), wrong.join("\n"));
 }

@@ -6,6 +6,17 @@ pub(crate) fn is_quick() -> bool {
     std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick")
 }
 
+/// Returns all cases. The quick tier gets only `most` of them, from the middles of equal parts.
+pub(crate) fn sample<T>(cases: impl IntoIterator<Item = T>, most: usize) -> Vec<T> {
+    let cases = Vec::from_iter(cases);
+    let count = cases.len();
+    if !is_quick() || count <= most {
+        return cases;
+    }
+    let places: Vec<usize> = (0..most).map(|part| (2 * part + 1) * count / (2 * most)).collect();
+    cases.into_iter().enumerate().filter(|(at, _)| places.contains(at)).map(|(_, case)| case).collect()
+}
+
 /// Returns the seeds of a random test that has `full` seeds in the full check. `KUP_SEEDS` sets another number,
 /// `KUP_FIRST_SEED` the first seed, and `KUP_SEED` selects a single seed.
 pub(crate) fn seeds(full: u64) -> Vec<u64> {
@@ -14,7 +25,8 @@ pub(crate) fn seeds(full: u64) -> Vec<u64> {
         Some(seed) => vec![seed],
         None => {
             let first = number("KUP_FIRST_SEED").unwrap_or(0);
-            (first..first + number("KUP_SEEDS").unwrap_or(if is_quick() { 20 } else { full })).collect()
+            let usual = if is_quick() { (full / 20).clamp(2, 20) } else { full };
+            (first..first + number("KUP_SEEDS").unwrap_or(usual)).collect()
         }
     }
 }

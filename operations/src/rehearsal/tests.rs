@@ -4,6 +4,9 @@ mod broken_builds;
 mod every_fault;
 mod judge;
 mod many_seeds;
+#[allow(dead_code, reason = "the tests of the command use the rest")]
+#[path = "../../../tests/support/tier.rs"]
+mod tier;
 
 use std::sync::{Arc, Mutex};
 

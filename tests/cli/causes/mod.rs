@@ -7,7 +7,7 @@ use sim::Fault;
 use sim::faults::FaultKind;
 
 use super::watch::live_page;
-use crate::support::{Kup, repository, side_by_side};
+use crate::support::{Kup, repository, side_by_side, tier};
 
 /// The height of a small terminal.
 const SCREEN: usize = 24;
@@ -111,6 +111,7 @@ fn mistakes(row: &Row, exit: i32) -> Vec<String> {
 fn check(end: &str, exit: i32) {
     let mut rows = rows();
     rows.retain(|row| row.end == end);
+    let rows = tier::sample(rows, 4);
     let wrong = side_by_side(&rows, |row| mistakes(row, exit));
     assert!(!rows.is_empty() && wrong.is_empty(), "{}", wrong.join("\n\n"));
 }

@@ -718,9 +718,11 @@ fn random_runs_keep_every_promise() {
     let mut ends: HashMap<String, usize> = HashMap::new();
     // tests/long.sh tries more seeds.
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
+    let is_quick = std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick");
+    let usual = if is_quick { 400 } else { 2_000 };
     let seeds = match number("KUP_SEED") {
         Some(one) => one..one + 1,
-        None => 0..number("KUP_SEEDS").unwrap_or(2_000),
+        None => 0..number("KUP_SEEDS").unwrap_or(usual),
     };
     for seed in seeds {
         let mut world = World::new(seed);
@@ -767,7 +769,7 @@ fn random_runs_keep_every_promise() {
         return;
     }
     for end in ["Done", "Paused", "Compensated", "Failed"] {
-        assert!(ends.get(&format!("Finished({end})")).is_some_and(|n| *n > 50), "{ends:?}");
+        assert!(ends.get(&format!("Finished({end})")).is_some_and(|n| *n as u64 > usual / 40), "{ends:?}");
     }
 }
 

@@ -16,7 +16,7 @@ use runtime::port::Command;
 use serde_json::json;
 use sim::Fault;
 
-use super::{BINARIES, Job, MINOR, REBOOT};
+use super::{BINARIES, Job, MINOR, REBOOT, tier};
 use crate::rehearsal::{Build, Records, choose};
 
 /// The number of seeds with which a broken build must be caught.
@@ -432,7 +432,8 @@ impl Broken {
 #[test]
 fn the_observers_catch_every_broken_build_and_nothing_else() {
     let wrong: Vec<String> = thread::scope(|scope| {
-        let judges: Vec<_> = BUILDS.iter().map(|build| scope.spawn(move || build.judge())).collect();
+        let judges: Vec<_> =
+            tier::sample(&BUILDS, 4).into_iter().map(|build| scope.spawn(move || build.judge())).collect();
         judges.into_iter().filter_map(|judge| judge.join().unwrap()).collect()
     });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));

@@ -6,7 +6,7 @@ use sim::Fault;
 use sim::faults::FaultKind;
 
 use super::judge::mistakes;
-use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT};
+use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
 use crate::rehearsal::{Build, Rehearsal};
 
 /// Playbooks and the faults that they reach, one in each run. The second column has a fault that occurs in all runs of the row.
@@ -71,7 +71,7 @@ fn judge((job, always, faults): &(Job, &str, &str)) -> Vec<String> {
         let outcome = |one: &Rehearsal| (one.end, one.reason.clone(), one.time);
         let without = rehearsals.rehearse(0, parse(always));
         let mut wrong = Vec::new();
-        for fault in parse(faults) {
+        for fault in tier::sample(parse(faults), 3) {
             let name = fault.to_string();
             let one = rehearsals.rehearse(0, [parse(always), vec![fault]].concat());
             wrong.extend(mistakes(&one).iter().map(|mistake| format!("{name}: {mistake}")));

@@ -6,11 +6,12 @@ use std::collections::BTreeMap;
 use std::time::Instant;
 
 use super::judge::mistakes;
-use super::{EKS, HOPS, Job, K3S, MINOR, REBOOT};
+use super::{EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
 use crate::rehearsal::{Build, End, Rehearsal, choose, side_by_side};
 
-/// The number of rehearsals in a normal test.
+/// The number of rehearsals in the full check, and in the quick tier.
 const REHEARSALS: u64 = 200;
+const FEW: u64 = 16;
 
 /// The number of seeds after which the test prints its progress. Each of them has a rehearsal of every job.
 const PART: usize = 500;
@@ -53,7 +54,7 @@ fn every_run_ends_or_stops_because_of_its_faults() {
     let (first, count) = match number("KUP_SEED") {
         Some(seed) => (seed, 1),
         None => {
-            let rehearsals = number("KUP_SEEDS").unwrap_or(REHEARSALS);
+            let rehearsals = number("KUP_SEEDS").unwrap_or(if tier::is_quick() { FEW } else { REHEARSALS });
             (number("KUP_FIRST_SEED").unwrap_or(1), rehearsals.div_ceil(JOBS.len() as u64))
         }
     };
