@@ -38,6 +38,8 @@ pub struct Program {
     pub attachments: Vec<Attachment>,
     /// The step that waits for the applications of a drained node, if the playbook drains. The planner adds it.
     pub recovery: Option<Step>,
+    /// The step that tests a node before it returns to service, if the playbook returns one. The planner adds it.
+    pub node_test: Option<Step>,
     /// The steps that record an unfinished `after` on the cluster, if an attachment needs them.
     pub records: Option<Records>,
     /// The IDs of those of [`RUN_SETTINGS`] that the module of this step declares.
@@ -225,6 +227,8 @@ pub enum Kind {
     DrainCheck,
     /// Waits for the applications of its node. The planner adds the one of the standard library after each drained node.
     Recovery,
+    /// Tests its node. The planner adds the one of the standard library before a changed node returns to service.
+    NodeTest,
     /// Records that the `before` of an attachment begins to change something. The planner adds the one of the standard library.
     AttachmentBegin,
     /// Removes this record at the end of the `after`. If it has work before the run, an earlier run has left the `after` unfinished.
@@ -626,7 +630,7 @@ impl Program {
         let policies = self.stages.iter().map(|s| &s.policy).chain([&self.policy]);
         let undos = policies.filter_map(|policy| policy.undo.as_ref());
         let mut next: Vec<TaskId> = bodies.chain(undos).flat_map(called_by).collect();
-        next.extend(self.recovery.as_ref().map(|step| step.task));
+        next.extend(self.recovery.iter().chain(&self.node_test).map(|step| step.task));
         next.extend(self.records.iter().flat_map(|records| [records.begin.task, records.end.task]));
         self.called_from(next)
     }

@@ -12,6 +12,7 @@ use crate::culprit::Culprit;
 use crate::finding::{Accepted, Finding};
 use crate::harm::Measured;
 use crate::keys::{known_hook, omits};
+use crate::node_test::Tested;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::stop::{StopAction, StopCause};
@@ -319,6 +320,12 @@ pub enum Event {
     /// `{"type":"applications_noted","node":"w1","before":{"takes":{"shop/StatefulSet/db":1}},
     /// "counts":{"shop/StatefulSet/db":{"ready":3,"wanted":3}}}`
     ApplicationsNoted(Box<Noted>),
+    /// The run has tested a node. Before its first change, `before` has its facts. When it has passed the step `try node`,
+    /// `differences` has the changes that no earlier node has shown, and `untested` what kup could not test.
+    /// `{"type":"node_tested","node":"w1","before":{"limit":{"open-files":"1048576"},"test":{"dns":"ok","pod":"ok"}}}`
+    /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
+    /// "untested":["the network of pods: the node has no nsenter"]}`
+    NodeTested(Box<Tested>),
     /// Something that the run measures has changed, `ago` milliseconds before the event. `of` is `API`, an address,
     /// `workloads` or one workload. `state` is `ok`, `failed`, `not_measured`, or `low` while a workload has its lowest number of
     /// ready pods so far: `ready` instead of `before`. It is `short` while the workload lacks pods, but has had fewer.

@@ -73,7 +73,7 @@ pub struct Node {
     pub labels: IndexMap<String, String>,
     /// The taints, written as `key=value:Effect`.
     pub taints: Vec<String>,
-    /// The number of allocatable GPUs of all vendors.
+    /// The number of GPUs of all vendors: the allocatable ones, and those that are offered through DRA.
     pub gpu: u64,
     /// The value of `status.nodeInfo.osImage`.
     pub os: String,

@@ -19,6 +19,7 @@ pub mod inventory;
 pub mod keys;
 pub mod law;
 mod local_path;
+pub mod node_test;
 pub mod params;
 pub mod plan;
 pub mod reason;

@@ -389,6 +389,7 @@ mod tests {
         };
         Program {
             recovery: None,
+            node_test: None,
             records: None,
             run_settings: Vec::new(),
             title: String::new(),

@@ -42,6 +42,8 @@ pub enum Awaited {
     AnotherDrain,
     /// Applications must recover. This wait has its own time limit, so the timeout of the step does not run.
     Applications,
+    /// kup tests the node before its first change. This test has its own time limit too.
+    NodeTest,
 }
 
 impl Reason {

@@ -330,6 +330,7 @@ fn stage(name: String, after: Vec<StageId>, body: Vec<Stmt>) -> Stage {
 fn program(tasks: Vec<Task>, stages: Vec<Stage>) -> Program {
     Program {
         recovery: None,
+        node_test: None,
         records: None,
         run_settings: Vec::new(),
         attachments: Vec::new(),

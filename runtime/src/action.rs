@@ -11,6 +11,7 @@ use indexmap::IndexMap;
 
 use crate::applications::{Applications, NewApplications};
 use crate::download::Download;
+use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::session::Session;
 pub use engine::check::Check;
@@ -134,6 +135,8 @@ pub struct Context {
     pub accepted: Vec<String>,
     /// The watch of the run's applications. A plan has none, and neither has the run of an older version.
     pub applications: Option<Arc<dyn Applications>>,
+    /// The tests of the run's nodes. A plan has none.
+    pub node_tests: Option<Arc<dyn NodeTests>>,
 }
 
 impl Deref for Context {
@@ -250,6 +253,7 @@ pub struct Actions {
     pub(crate) background_work: Option<Arc<dyn BackgroundWork>>,
     pub(crate) announcer: Option<Arc<dyn Announcer>>,
     pub(crate) new_applications: Option<NewApplications>,
+    pub(crate) new_node_tests: Option<NewNodeTests>,
     pub(crate) measures_harm: bool,
 }
 
@@ -295,7 +299,12 @@ impl Actions {
         Actions { new_applications: Some(new), ..self }
     }
 
-    /// Lets this watch also measure the harm of the run.
+    /// Lets each run have its [`NodeTests`].
+    pub fn with_node_tests(self, new: NewNodeTests) -> Actions {
+        Actions { new_node_tests: Some(new), ..self }
+    }
+
+    /// Lets the watch also measure the harm of the run.
     pub fn measuring_harm(self) -> Actions {
         Actions { measures_harm: true, ..self }
     }

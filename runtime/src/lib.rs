@@ -17,6 +17,7 @@ pub mod journal;
 pub mod local_files;
 pub mod lock;
 pub mod merge_patch;
+pub mod node_tests;
 mod obstacle;
 pub mod pod;
 pub mod port;

@@ -49,7 +49,7 @@ fn only_reads(method: &Method, uri: &http::Uri) -> bool {
         Method::POST => {
             let review = path.starts_with("/apis/authorization.k8s.io/") && last.ends_with("reviews");
             let who = path.starts_with("/apis/authentication.k8s.io/") && last == "selfsubjectreviews";
-            review || who || (last == "eviction" && dry())
+            review || who || (matches!(last, "eviction" | "pods") && dry())
         }
         Method::PATCH => dry(),
         _ => false,

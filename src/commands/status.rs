@@ -17,6 +17,7 @@ use operations::wording::{count, first_of, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
+use crate::report::ending;
 use crate::report::{
     Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
     warn_of_exceptions, warning_lines,
@@ -66,7 +67,7 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
         console.wrapped(&(harm.join("\n") + "\n"));
     }
     print_joined(console, saved);
-    for line in node_lines(saved, run.alive) {
+    for line in node_lines(saved, run.alive).into_iter().chain(ending::untested(saved)) {
         console.wrapped(&line);
     }
 

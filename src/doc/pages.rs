@@ -38,7 +38,7 @@ static PAGES: &[Page] = docs![
     "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "fleet-file"
     "forecast-rules" "gates" "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request"
     "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
-    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json"
+    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "node-test"
     "metrics" "security" "simulator" "troubleshooting" "tutorial"
 ];
 

@@ -11,7 +11,7 @@ use operations::one_line;
 use operations::plan::estimate::about;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
 use operations::record::run_record::RunRecord;
-use operations::wording::{count, took};
+use operations::wording::{count, first_of, took};
 
 use super::Snapshot;
 use super::harm::harm_sentences;
@@ -147,8 +147,19 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
 /// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real.
 pub(crate) fn effects(saved: &RunRecord) -> Vec<String> {
     let mut sentences = harm_sentences(&saved.summary().harm, saved.is_over());
+    sentences.extend(untested(saved));
     if saved.is_simulated() {
         sentences.push("All times are simulated.".to_string());
+    }
+    sentences
+}
+
+/// Says what the tests of nodes had to leave out. Without this, the end of a run would promise more than kup has seen.
+pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (gap, nodes) in &saved.summary().untested {
+        let nodes = first_of(&Vec::from_iter(nodes.iter().cloned()));
+        sentences.push(one_line(&format!("On {nodes}, kup has not tested {}.", gap.trim_end_matches('.'))));
     }
     sentences
 }

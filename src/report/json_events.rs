@@ -107,7 +107,7 @@ impl Object {
             "failure" => self.put("failure", failure(&read(value))),
             "value" => self.put("value", plain(&read::<Value>(value))),
             "warnings" if value == json!([]) => {}
-            "before" if matches!(event, Event::Measured(_)) => self.put(name, value),
+            "before" if matches!(event, Event::Measured(_) | Event::NodeTested(_)) => self.put(name, value),
             // Only kup needs these, to continue the work or to undo it.
             "before" | "handle" | "edits" | "awaited" | "causes" => {}
             _ => self.put(name, value),
@@ -220,7 +220,8 @@ mod tests {
     /// Returns the event of an example: a journal has the same fields, and writes some of them in another form.
     fn event(plan: &Plan, mut example: Json) -> Event {
         example["hook"] = 0.into();
-        for field in ["before", "handle", "value"] {
+        let is_of_step = example["type"] != "node_tested";
+        for field in ["before", "handle", "value"].into_iter().filter(|_| is_of_step) {
             example.as_object_mut().unwrap().entry(field).or_insert("none".into());
         }
         if let Some(gate) = example.get_mut("gate") {

@@ -51,6 +51,8 @@ pub(super) struct Results {
     parts: Parts,
     /// Whether each step gets a row instead. A playbook that only checks has no other results, nor has one with a single small stage.
     shows_steps: bool,
+    /// The steps that test a node.
+    tests: Vec<StepId>,
     layout: Layout,
     /// The pools in which a lane has ended since their last row.
     open_pools: IndexSet<usize>,
@@ -90,13 +92,18 @@ impl Results {
         }
 
         let parts = Parts::of(saved.plan(), &saved.stored.inventory);
+        // The tests of all nodes share one row.
+        let plan = saved.plan();
+        let is_test = |id: &StepId| plan.step(*id).kind == Kind::NodeTest;
+        let rows_of = |part: &Part| part.steps.iter().filter(|id| !is_test(id)).count();
         let is_small =
-            matches!(&parts.all[..], [one] if one.form == Form::Stage && one.steps.len() <= MOST_STEPS);
+            matches!(&parts.all[..], [one] if one.form == Form::Stage && rows_of(one) <= MOST_STEPS);
         Results {
             scheduler: saved.scheduler().clone(),
             summary,
             shows_steps: only_checks(saved.plan()) || is_small,
             parts,
+            tests: plan.ids().filter(|id| is_test(id) && plan.step(*id).work.is_wanted()).collect(),
             layout: Layout::UNLIMITED,
             open_pools: IndexSet::new(),
             troubles: HashMap::new(),
@@ -122,6 +129,9 @@ impl Results {
                 return open.iter().filter_map(|index| self.result(plan, &self.parts.all[*index])).collect();
             }
 
+            Event::StepDone { step, .. } if self.shows_steps && plan.step(*step).kind == Kind::NodeTest => {
+                self.row_of_tests(plan, *step)
+            }
             Event::StepDone { step, .. } if self.shows_steps => Some(self.step_row(plan, *step)),
             Event::StepDone { step, .. } => {
                 let mut rows = self.warnings(plan, *step);
@@ -142,6 +152,7 @@ impl Results {
                 self.trouble(plan, *step, " is slow", &text)
             }
             Event::Measured(measured) => self.outage(measured),
+            Event::NodeTested(tested) if tested.differences.is_empty() => None,
 
             Event::ApprovalGiven { gate, by, .. } => {
                 let text = one_line(&format!("approved by {by}"));
@@ -155,6 +166,7 @@ impl Results {
 
             // These are rare, and have the same words as with `--verbose`.
             Event::UnplannedWork { .. }
+            | Event::NodeTested(_)
             | Event::DrainGaveWay { .. }
             | Event::StepWaived { .. }
             | Event::RetryAsked { .. }
@@ -218,6 +230,17 @@ impl Results {
         }
         let mark = if warnings.is_empty() { WENT_WELL } else { TROUBLE };
         self.rows().long(mark, &self.parts.name_for(plan, id), &text)
+    }
+
+    /// Returns the row for the tests of all nodes, if this one was the last.
+    fn row_of_tests(&self, plan: &Plan, last: StepId) -> Option<String> {
+        let state_of = |id: &StepId| self.scheduler.state().step(*id).state;
+        if !self.tests.iter().rev().all(|id| matches!(state_of(id), StepState::Done | StepState::Skipped)) {
+            return None;
+        }
+        let passed = self.tests.iter().filter(|id| state_of(id) == StepState::Done).count();
+        let text = format!("{}: {DIM}{} passed{RESET}", plan.step(last).action, count(passed, "node"));
+        Some(self.rows().long(WENT_WELL, &self.parts.all[self.parts.of_step(last)].name, &text))
     }
 
     /// Returns the row of the part that ends with a scope.

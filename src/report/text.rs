@@ -212,6 +212,23 @@ impl Text {
                 let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
                 out.of_run(YELLOW, &text, "cordoned", &text)
             }
+            Event::NodeTested(tested) => {
+                let mut lines = Vec::new();
+                for difference in tested.differences.iter().map(|text| one_line(text)) {
+                    lines.push(out.entry(
+                        &tested.node,
+                        (CYAN, "»"),
+                        &format!("differs now: {difference}"),
+                        "differs",
+                        &difference,
+                    ));
+                }
+                // The end of the run names them for a person, once for all nodes.
+                for gap in tested.untested.iter().filter(|_| self.is_log) {
+                    lines.push(out.line(&tested.node, "untested", &one_line(gap)));
+                }
+                lines.join("\n")
+            }
             Event::ServersLost { nodes } => {
                 let text = one_line(&format!("no answer from {}", nodes.join(", ")));
                 out.of_run(RED, &text, "lost", &text)

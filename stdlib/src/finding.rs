@@ -161,6 +161,8 @@ kinds! {
     DATA_LOSS: "data-loss", Applications;
     /// A workload, a node or the object of an operator is not as healthy as before a drain.
     NOT_RECOVERED: "not-recovered", Object;
+    /// A node has lost something that it had before its change. The place names the loss, so it is the same for all nodes.
+    NODE_TEST: "node-test", Object;
     /// An earlier run has taken something from a node or from the cluster, and has not returned it.
     LEFTOVER: "leftover", Object;
     /// The rehearsal of a plan could not judge some of its steps.

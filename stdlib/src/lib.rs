@@ -30,6 +30,7 @@ pub mod validate;
 pub mod applications;
 pub mod health;
 pub mod inventory;
+mod node_test;
 pub mod sudo;
 
 // Knowledge that verbs share.
@@ -61,7 +62,7 @@ mod testing;
 pub const PRELUDE: &[&str] = &["std/run", "std/node"];
 
 /// Returns all verbs that are implemented in Rust, with the lookups for removed nodes, drained nodes and work in the background,
-/// and with the watch of applications.
+/// with the watch of applications and the tests of nodes.
 pub fn actions() -> Actions {
     let verbs = [
         preflight::verbs(),
@@ -82,6 +83,7 @@ pub fn actions() -> Actions {
         .with_quarantine(Arc::new(node::drain::left_out::CordonBrokenNode))
         .with_background_work(Arc::new(host::background::Units))
         .with_applications(applications::new)
+        .with_node_tests(node_test::new)
 }
 
 /// The modules written in kup, as pairs of the path for `use` and the source text.

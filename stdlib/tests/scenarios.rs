@@ -91,6 +91,7 @@ impl Scenario {
             repairs_node: false,
             accepted: Vec::new(),
             applications: None,
+            node_tests: None,
         }
     }
 

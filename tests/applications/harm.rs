@@ -39,7 +39,8 @@ fn the_last_screen_the_status_and_the_report_have_the_figures() {
 fn the_pods_that_are_missing_now_come_first() {
     // The drains of a batch take more pods for a moment than stay away on the broken node.
     let kup = Kup::new().with("c.toml", shape(8, &[r#"name = "web", replicas = 24, startup = "30s""#]));
-    kup.run("upgrade v1.34.2 --sim c.toml --fault F25@w7 --set batch=3 --yes").exits(3);
+    kup.run("upgrade v1.34.2 --sim c.toml --fault F25@w7 --set turn_off=node_test --set batch=3 --yes")
+        .exits(3);
 
     let web = harm(&kup)["workloads"][0].take();
     let [lowest, now] = [&web["lowest"], &web["now"]["ready"]].map(|pods| pods.as_u64().unwrap());

@@ -9,6 +9,7 @@ mod jobs;
 mod last_pod;
 mod last_wait;
 mod marks;
+mod node_test;
 mod random_shapes;
 mod recovery;
 mod rights;

@@ -7,7 +7,7 @@ use serde_json::json;
 use super::*;
 
 /// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
-fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
+pub(super) fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
     refuse_if(trial, StatusCode::FORBIDDEN, move |address| refused.iter().any(|text| address.contains(text)))
 }
 

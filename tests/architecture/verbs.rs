@@ -22,6 +22,19 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ),
     // It does not repeat the warnings of a check that the plan has.
     ("stdlib/src/drain_forecast/warnings.rs", &["check addons", "check webhooks"]),
+    // A change that one of these verbs asks for is no loss of the node.
+    (
+        "stdlib/src/node_test/turn.rs",
+        &[
+            "os upgrade",
+            "restart runtime",
+            "restore kubelet configuration",
+            "restore static pods",
+            "run script",
+            "write kubelet configuration",
+            "write static pods",
+        ],
+    ),
     // A plan gets the checks that its verbs need, unless it has them.
     (
         "stdlib/src/preflight/of_plan/mod.rs",

@@ -19,7 +19,9 @@ fn proposed_without(status: &Value) -> Vec<&str> {
 fn the_node_that_breaks_pods_is_blamed_and_not_the_one_that_waits_for_them() {
     let kup = Kup::new();
     let repair = "to repair: node w2; waiting does not help";
-    kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F25@w2 --yes").exits(3).says(repair);
+    kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F25@w2 --set turn_off=node_test --yes")
+        .exits(3)
+        .says(repair);
 
     let status = status(&kup);
     assert_eq!(status["culprits"], json!([{ "kind": "node", "name": "w2", "waiting_helps": false }]));
@@ -36,7 +38,10 @@ fn the_node_that_breaks_pods_is_blamed_and_not_the_one_that_waits_for_them() {
 fn a_broken_node_that_is_left_out_gets_no_more_pods() {
     for fault in ["F25", "F52"] {
         let kup = Kup::new();
-        kup.run(&format!("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault {fault}@w2 --yes")).exits(3);
+        kup.run(&format!(
+            "upgrade v1.37.3 --sim 1+3@v1.36.8 --fault {fault}@w2 --set turn_off=node_test --yes"
+        ))
+        .exits(3);
         let ran = kup.run("resume --without w2 --yes").exits(0);
         ran.prints("kup has cordoned w2, so that it gets no pods").says("kubectl uncordon w2");
         assert_eq!(status(&kup)["cordoned"], json!(["w2"]), "{fault}");

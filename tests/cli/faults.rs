@@ -376,12 +376,13 @@ fn the_neighbors_of_a_failed_worker_are_finished_and_failures_lets_the_others_fo
 
 #[test]
 fn a_worker_that_is_lost_during_the_downloads_comes_last_if_failures_are_allowed() {
-    let line = "run std/kubeadm-minor --set target=v1.34.2 --sim 1+3@v1.33.4 --set failures=1 --yes --json";
-    let ran = Kup::new().run(&format!("{line} --fault F56@w1")).exits(3);
+    let line = "run std/kubeadm-minor --set target=v1.34.2 --sim c.toml --set failures=1 --yes --json";
+    let kup = || Kup::new().with("c.toml", crate::support::stateless(1, 3));
+    let ran = kup().run(&format!("{line} --fault F56@w1")).exits(3);
     assert_eq!(done_on(&ran, "uncordon"), ["w2", "w3"]);
     // Too many workers, a control plane node, and an image that kube-proxy would lack.
     for faults in ["F56@w1 --fault F56@w2", "F56@cp1", "F59@w2"] {
-        let ran = Kup::new().run(&format!("{line} --fault {faults}")).exits(3);
+        let ran = kup().run(&format!("{line} --fault {faults}")).exits(3);
         assert!(!ran.json().iter().any(|e| e["action"] == "etcd snapshot"), "{faults}");
     }
 }

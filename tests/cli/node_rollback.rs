@@ -78,7 +78,7 @@ fn a_refused_rollback_has_commands_that_work() {
 fn a_rollback_sends_no_pods_to_a_node_whose_network_is_broken() {
     let shape = "version = \"v1.37.3\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 3\nversion = \"v1.36.8\"\n";
     let kup = Kup::new().with("c.toml", shape);
-    kup.run("run std/workers-only --sim c.toml --fault F25@w2 --yes").exits(3);
+    kup.run("run std/workers-only --sim c.toml --fault F25@w2 --set turn_off=node_test --yes").exits(3);
     kup.run("rollback --yes")
         .exits(6)
         .says("w2 could not run pods, so it stays cordoned")

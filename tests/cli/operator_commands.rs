@@ -221,8 +221,8 @@ fn a_rollback_without_an_id_ends_a_paused_run_that_has_only_downloaded() {
 
 #[test]
 fn a_run_can_continue_without_a_broken_worker() {
-    let kup = Kup::new();
-    let run = "run std/kubeadm-minor --set target=v1.34.2 --sim 3+3@v1.33.4 --fault F56@w2 --yes";
+    let kup = Kup::new().with("c.toml", crate::support::stateless(3, 3));
+    let run = "run std/kubeadm-minor --set target=v1.34.2 --sim c.toml --fault F56@w2 --yes";
     let ran = kup.run(run).exits(3);
     let name = run_id(&kup);
     let next = format!("kup resume {name} --without w2");

@@ -24,18 +24,18 @@ fn the_plan_for_43_nodes_fits_on_one_screen() {
 
         impact:
           application          fewest ready pods          in total for  first at
-          shop/billing         0 of 1: down               about 2m      app11, after 22m
+          shop/billing         0 of 1: down               about 2m      app11, after 23m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
           db/kafka             2 of 3                     about 7m      data1, after 21m
-          db/postgres          2 of 3                     about 7m      data4, after 26m
+          db/postgres          2 of 3                     about 7m      data4, after 27m
           ml/train             3 of 4                     about 22m     gpu1, after 31m
           shop/web             18 to 23 of 24, likely 19  less than 1m  app13, after 23m
           pods on 37 nodes stop, and start again on other nodes
           the API server on 3 nodes may stop and start again
 
-        duration: about 53m (between 42m and 3h30m)
-          43m of work (26m of it waiting for pods), 10m of soak time
-          stages: control_plane about 10m; workers about 43m
+        duration: about 54m (between 42m and 3h30m)
+          44m of work (26m of it waiting for pods), 10m of soak time
+          stages: control_plane about 11m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 
         way back: (RUN is the ID of the run)
@@ -49,15 +49,15 @@ fn the_plan_for_43_nodes_fits_on_one_screen() {
           steps: download packages; download images; etcd snapshot (on cp1); package repository; install kubeadm;
                  wait healthy control_plane; leave service; kubeadm upgrade apply (on cp1);
                  kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; wait healthy;
-                 uncordon; return to service; wait applications
+                 try node; uncordon; return to service; wait applications
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
           order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
-                 install kubelet, kubectl; restart kubelet; wait healthy; uncordon; wait applications
+                 install kubelet, kubectl; restart kubelet; wait healthy; try node; uncordon; wait applications
         workers with GPUs: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
           order: after the others, one at a time
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
-                 install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; uncordon; wait pods;
+                 install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods;
                  wait applications
         other steps: note workloads; wait healthy control_plane; wait healthy cluster
 

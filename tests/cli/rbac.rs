@@ -63,6 +63,9 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
         - apiGroups: ["policy"]
           resources: ["poddisruptionbudgets"]
           verbs: [list]
+        - apiGroups: ["resource.k8s.io"]
+          resources: ["resourceslices"]
+          verbs: [list]
         - apiGroups: ["storage.k8s.io"]
           resources: ["volumeattachments"]
           verbs: [list]
@@ -146,8 +149,10 @@ fn rbac_includes_the_rights_of_a_task_that_only_orders_the_nodes() {
         stage one {\n  each node in workers order by busy(node) last { run command \"true\" }\n}\n\n\
         task busy (node: node) {\n  let noted = note pods node\n  gives noted.pods > 10\n}\n";
     // Every run can list the pods in kube-system, but `note pods` needs those of all namespaces.
-    let rule = "resources: [\"pods\"]\n  verbs: [list]\n---\napiVersion: rbac.authorization.k8s.io/v1\nkind: ClusterRoleBinding";
-    Kup::new().with("busy.kup", text).run("rbac busy.kup").exits(0).prints(rule);
+    let rule = "resources: [\"pods\"]\n  verbs: [list]";
+    let ran = Kup::new().with("busy.kup", text).run("rbac busy.kup").exits(0);
+    let (cluster_role, _) = ran.stdout.split_once("kind: ClusterRoleBinding").unwrap();
+    assert!(cluster_role.contains(rule), "{cluster_role}");
 }
 
 #[test]

@@ -192,9 +192,7 @@ fn an_outage_without_faults_and_the_warnings_of_checks_are_among_the_things_to_p
     let job = "std/kubeadm-minor --set target=v1.34.2 --set health=warn --sim 1+2@v1.33.4";
     let ran = Kup::new().run(&format!("rehearse {job} --seeds 1"));
     let prepare = ran.stdout.split_once("\nto prepare:\n").expect(&ran.stdout).1;
-    for text in
-        ["  - shop/api has no ready replica for ", "  - check etcd ", "  - look at a pause: `kup run "]
-    {
+    for text in [" has no ready replica for ", "  - check etcd ", "  - look at a pause: `kup run "] {
         assert!(prepare.contains(text), "{prepare}");
     }
 }

@@ -130,7 +130,9 @@ fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
 #[test]
 fn a_narrow_terminal_without_colors_and_utf8_gets_whole_words_in_ascii() {
     let kup = Kup::new();
-    let line = format!("export LC_ALL=C NO_COLOR=1\n{SMALL} --fault F25@w2; kup status; kup why");
+    let line = format!(
+        "export LC_ALL=C NO_COLOR=1\n{SMALL} --fault F25@w2 --set turn_off=node_test; kup status; kup why"
+    );
     let Some(terminal) = Terminal::open(&kup, (60, 24), &line) else { return };
     terminal.shows("exit 0");
 

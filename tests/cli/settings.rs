@@ -94,7 +94,8 @@ fn all_upgrades_of_a_whole_cluster_treat_its_nodes_alike() {
         let all = plan["steps"].as_array().unwrap();
         let uncordon =
             all.iter().position(|step| step["action"] == "uncordon" && step["node"] == "cp2").unwrap();
-        assert_eq!(all[uncordon - 1]["action"], "wait healthy", "{upgrade:?}");
+        assert_eq!(all[uncordon - 2]["action"], "wait healthy", "{upgrade:?}");
+        assert_eq!(all[uncordon - 1]["action"], "try node", "{upgrade:?}");
         assert_eq!(plan["questions"][0]["question"], "Well?", "{upgrade:?}");
     }
 }

@@ -57,7 +57,7 @@ fn the_plan_shows_both_branches_of_a_condition_as_possible_changes() {
         .prints("    when now == \"Kubernetes v1.33.4\" is false\n      ~ run command")
         .prints("\n0 to 8 changes");
     let plan = kup.run("plan mend.kup --sim shape.toml --json").exits(0).json();
-    assert_eq!((&plan[0]["maybe"], &plan[0]["wanted"]), (&Value::from(10), &Value::from(12)));
+    assert_eq!((&plan[0]["maybe"], &plan[0]["wanted"]), (&Value::from(12), &Value::from(14)));
     assert_eq!(plan[0]["steps"][1]["maybe"], true);
 }
 
@@ -72,12 +72,13 @@ fn a_run_executes_one_branch_and_skips_the_other_one() {
             "read command \"kubelet --version\"",
             "drain",
             "run command \"mend '‹now›'\"",
+            "try node",
             "uncordon",
             "wait applications"
         ]
     );
     assert_eq!(actions(&events, "step_skipped", "old1"), ["run command \"logger old1 is new\""]);
-    assert_eq!(actions(&events, "step_skipped", "new1").len(), 3);
+    assert_eq!(actions(&events, "step_skipped", "new1").len(), 4);
     let decided = of(&events, "when_decided");
     assert_eq!(decided.len(), 4);
     assert_eq!(decided[2]["reason"], "`now == \"Kubernetes v1.33.4\"` is true");
@@ -150,7 +151,10 @@ fn a_killed_run_continues_with_the_branch_that_it_had_chosen() {
         std::fs::write(&simulation, &kept).unwrap();
         let events = kup.run("resume --yes --json").exits(0).json();
         let done = actions(&events, "step_done", "old1");
-        assert_eq!(done, ["drain", "run command \"mend '‹now›'\"", "uncordon", "wait applications"]);
+        assert_eq!(
+            done,
+            ["drain", "run command \"mend '‹now›'\"", "try node", "uncordon", "wait applications"]
+        );
         assert_eq!(of(&events, "when_decided").len(), 1, "only the condition that was not evaluated before");
     }
 }
@@ -163,7 +167,7 @@ fn a_drain_is_skipped_if_the_command_after_it_has_nothing_to_do() {
     let done = |command: &str| -> Ran {
         kup(&text(command)).run("run mend.kup --sim shape.toml --yes --json").exits(0)
     };
-    assert_eq!(actions(&done("run command \"reboot-later\"").json(), "step_done", "old1").len(), 4);
+    assert_eq!(actions(&done("run command \"reboot-later\"").json(), "step_done", "old1").len(), 5);
     let idle = done("run command \"reboot-later\" unless=\"true\"");
     assert_eq!(actions(&idle.json(), "step_done", "old1"), [""; 0]);
     idle.says("nothing to change");

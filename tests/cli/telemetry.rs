@@ -158,7 +158,7 @@ fn a_run_and_its_continuation_are_one_trace() {
     assert_eq!(attributes(look)["error.type"], "final");
 
     for (metric, value) in [
-        ("kup.steps.done", 8),
+        ("kup.steps.done", 10),
         ("kup.steps.failed", 1),
         ("kup.steps.retried", 0),
         ("kup.nodes.done", 2),
@@ -183,7 +183,7 @@ fn a_run_and_its_continuation_are_one_trace() {
         first.spans.iter().chain(&second.spans).map(|span| text(span, "traceId")).collect();
     assert_eq!(traces, BTreeSet::from(["4bf92f3577b34da6a3ce929d0e0e4736"]));
     assert!(second.named("drain").is_empty(), "the first process has sent them");
-    assert_eq!((second.number("kup.steps.done"), second.number("kup.steps.failed")), (8, 2));
+    assert_eq!((second.number("kup.steps.done"), second.number("kup.steps.failed")), (10, 2));
 }
 
 #[test]

@@ -134,8 +134,8 @@ fn a_cluster_goes_back_from_any_step_of_an_upgrade() {
 
 #[test]
 fn kube_proxy_goes_back_before_the_api_servers_although_a_worker_is_dead() {
-    let kup = Kup::new();
-    kup.run(&format!("{UPGRADE} --sim 1+3@v1.33.4 --fault F68@w3")).exits(3);
+    let kup = Kup::new().with("c.toml", crate::support::stateless(1, 3));
+    kup.run(&format!("{UPGRADE} --sim c.toml --fault F68@w3")).exits(3);
     let sim = format!("--sim run:{}", run_id(&kup));
     kup.run("resume --without w3 --yes").exits(0);
 
@@ -150,8 +150,8 @@ fn kube_proxy_goes_back_before_the_api_servers_although_a_worker_is_dead() {
 #[test]
 fn the_commands_for_going_back_include_a_broken_worker_that_was_left_out_but_not_a_dead_one() {
     for (fault, is_left_out) in [("F23", false), ("F68", true)] {
-        let kup = Kup::new();
-        kup.run(&format!("{UPGRADE} --sim 1+3@v1.33.4 --fault {fault}@w3")).exits(3);
+        let kup = Kup::new().with("c.toml", crate::support::stateless(1, 3));
+        kup.run(&format!("{UPGRADE} --sim c.toml --fault {fault}@w3")).exits(3);
         kup.run("resume --without w3 --yes").exits(0);
 
         let refused = kup.run("rollback").says("`kup run std/rollback-worker --set to=v1.33.4");

@@ -53,8 +53,9 @@ const ELSEWHERE: [&str; 8] =
 
 /// Verbs that the contract cannot cover: helm runs on the user's computer, and the only member of an etcd
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
-const ALONE: [&str; 5] =
-    ["check release", "helm upgrade", "wait release", "etcd remove member", "wait applications"];
+/// `try node` needs them too, and has the row `node-faults`.
+const ALONE: [&str; 6] =
+    ["check release", "helm upgrade", "wait release", "etcd remove member", "wait applications", "try node"];
 
 #[test]
 fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {

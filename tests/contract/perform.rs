@@ -54,7 +54,9 @@ pub(super) async fn perform(
     let actions = operations::library::actions();
     let mut all = Vec::new();
     // The wait for applications needs the notes of a run.
-    for step in plan.steps.iter().filter(|step| step.recovered_node().is_none()) {
+    for step in
+        plan.steps.iter().filter(|step| step.recovered_node().is_none() && step.tested_node().is_none())
+    {
         // Approvals have no action.
         let Some(action) = actions.get(&step.action) else { continue };
         let cx = context(step, ports, &inventory, folder);
@@ -98,6 +100,7 @@ fn context(step: &Step, ports: &Ports, inventory: &Arc<Inventory>, folder: &Path
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,
+        node_tests: None,
     }
 }
 

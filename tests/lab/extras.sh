@@ -2,6 +2,7 @@
 # extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository that also has the old one
 #           kernel         the same, and unpacks User-mode Linux
 #           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
+#           gpu            builds the image of tools/gpu-plugin as a file, which the nodes see as /srv/gpu-plugin.tar
 #           keepalived     downloads the packages of keepalived that the nodes lack
 #           tutorial       builds flannel and the real crictl, and downloads needrestart and unattended-upgrades
 # Only some clusters need these parts. Each one is built once.
@@ -41,6 +42,13 @@ etcd() {
   mv "$W/image.tar" "$out/"
 }
 
+gpu() {
+  [ ! -e "$LAB/shared/gpu-plugin.tar" ] || return 0
+  (cd "$HERE/tools/gpu-plugin" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o "$LAB/bin/gpu-plugin" .)
+  mkdir -p "$LAB/shared"
+  python3 "$HERE/images.py" "$LAB/shared/gpu-plugin.tar" "localhost/gpu-plugin:1=bin:$LAB/bin/gpu-plugin:/gpu-plugin"
+}
+
 download() { # download FOLDER PACKAGE...: downloads these packages, with the dependencies that the nodes lack
   [ ! -e "$LAB/$1" ] || return 0
   mkdir -p "$W/debs/partial"
@@ -59,6 +67,6 @@ tutorial() {
 }
 
 case ${1:-} in
-  containerd | etcd | kernel | keepalived | tutorial) "$@";;
-  *) die "usage: extras.sh containerd|etcd RELEASE|kernel|keepalived|tutorial";;
+  containerd | etcd | gpu | kernel | keepalived | tutorial) "$@";;
+  *) die "usage: extras.sh containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial";;
 esac

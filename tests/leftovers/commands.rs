@@ -10,7 +10,7 @@ fn next(ran: &Ran, text: &str) -> String {
 }
 
 /// Returns the option for the simulated cluster of the last run.
-fn same_cluster(kup: &Kup) -> String {
+pub(crate) fn same_cluster(kup: &Kup) -> String {
     let runs = kup.run("runs --json").json();
     format!("--sim run:{}", runs.last().unwrap()["run"].as_str().unwrap())
 }
@@ -124,7 +124,7 @@ fn abort_names_the_pod_of_an_interrupted_surge() {
 fn release_keeps_the_cordon_that_a_rollback_has_kept() {
     let shape = "version = \"v1.34.2\"\ncontrol_plane = 1\npool = [{ name = \"w\", count = 3, version = \"v1.33.4\" }]\n";
     let kup = Kup::new().with("shape.toml", shape);
-    kup.run("run std/workers-only --sim shape.toml --fault F25@w2 --yes").exits(3);
+    kup.run("run std/workers-only --sim shape.toml --fault F25@w2 --set turn_off=node_test --yes").exits(3);
     kup.run("rollback --yes").exits(6);
     let release = kup.run(&format!("run std/release {} --yes", same_cluster(&kup))).exits(3);
     release.says("w2 stays cordoned by run simulated, because pods did not run there");

@@ -1,7 +1,7 @@
 //! What a run takes from a cluster comes back without its journal. The state of the simulation is the judge, and not what
 //! kup reports.
 
-mod commands;
+pub(crate) mod commands;
 
 use std::path::Path;
 use std::time::Duration;
@@ -372,7 +372,7 @@ async fn a_node_that_could_not_run_pods_stays_cordoned_until_a_person_uncordons_
 #[tokio::test(start_paused = true)]
 async fn a_broken_node_stays_cordoned_and_out_of_its_load_balancer() {
     let job = Job { given: &[("target", "v1.34.2"), OUT, IN], shape: "1+3@v1.33.4", ..UPGRADE };
-    for fault in ["F23@w1", "F25@w1"] {
+    for (fault, why) in [("F23@w1", "w1 is not healthy"), ("F25@w1", "no pod starts")] {
         let root = tempfile::tempdir().unwrap();
         let run = SimulatedRun::with(vec![Fault::parse(fault).unwrap()], &job, &extended(job.playbook)).await;
         let before = state(&run);
@@ -384,7 +384,7 @@ async fn a_broken_node_stays_cordoned_and_out_of_its_load_balancer() {
 
         let (outcome, failures) =
             elsewhere(&run, &Job { given: &[OUT, IN], ..RELEASE }, &extended("release")).await;
-        assert!(outcome == Outcome::Paused && failures.contains("w1 is not healthy"), "{fault}: {failures}");
+        assert!(outcome == Outcome::Paused && failures.contains(why), "{fault}: {failures}");
         let left = left(&before, &run);
         assert!(left.contains(&"w1 cordoned true".to_string()), "{fault}: {left:?}");
         assert!(fault != "F23@w1" || left.contains(&"w1 balancer false".to_string()), "{left:?}");

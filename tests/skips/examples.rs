@@ -92,7 +92,7 @@ impl Run {
 fn a_local_command_is_a_change_for_a_drain_and_a_wait() {
     let steps = "drain; run command \"set\" unless=\"true\"; run command \"cycle ${node}\" on=local; wait healthy; uncordon";
     let run = run(&workers("", steps), "", 0);
-    assert_eq!(run.work("workers/w2/"), ["drain", "run-command#2", "wait-healthy", "uncordon"]);
+    assert_eq!(run.work("workers/w2/"), ["drain", "run-command#2", "wait-healthy", "try-node", "uncordon"]);
 }
 
 #[test]
@@ -121,8 +121,8 @@ fn a_snapshot_and_a_drain_that_only_a_when_can_need_wait_for_its_first_change() 
             .collect::<Vec<_>>()
     };
     assert_eq!(changes(""), [""; 0]);
-    let of_w3 =
-        ["run-command", "drain", "restart-kubelet", "uncordon"].map(|step| format!("workers/w3/{step}"));
+    let of_w3 = ["run-command", "drain", "restart-kubelet", "try-node", "uncordon"]
+        .map(|step| format!("workers/w3/{step}"));
     let changed = changes(&answer("is-old", "output = \"yes\"\nnode = \"w3\""));
     assert_eq!((changed[0].as_str(), &changed[1..]), ("backup/etcd-snapshot", &of_w3[..]));
 }
@@ -148,7 +148,7 @@ fn each_restart_happens_after_a_change_of_its_node() {
     let written = run(&workers("", steps), "", 0);
     assert_eq!(
         written.work("workers/w1/"),
-        ["drain", "write-file", "restart-kubelet", "restart-kubelet#2", "uncordon"]
+        ["drain", "write-file", "restart-kubelet", "restart-kubelet#2", "try-node", "uncordon"]
     );
     let local = run(
         &workers("", "run command \"configure ${node}\" on=local; drain; restart kubelet; uncordon"),
@@ -166,7 +166,7 @@ fn a_kubelet_that_is_older_than_its_flags_restarts_once() {
     let restart = format!("playbook \"r\"\n{}", workers("", "drain; restart kubelet; uncordon"));
     let again = format!("run r.kup --sim run:{} --yes", first.id());
     let second = enter(first.kup.with("r.kup", restart), &again, 0);
-    assert_eq!(second.work("workers/"), ["w2/drain", "w2/restart-kubelet", "w2/uncordon"]);
+    assert_eq!(second.work("workers/"), ["w2/drain", "w2/restart-kubelet", "w2/try-node", "w2/uncordon"]);
     assert_eq!(enter(second.kup, &again, 0).work(""), [""; 0]);
 }
 
@@ -178,7 +178,7 @@ const AGENT: &str =
 fn unplanned_work_gets_its_preparations_and_followers() {
     let run = run(&format!("{SLOW}{}", workers("", AGENT)), &lost_on_w1("pgrep agent"), 0);
     assert_eq!(run.steps("unplanned_work"), ["workers/w1/run-command"]);
-    let late = ["wait-healthy", "drain", "wait-healthy", "run-command", "soak", "uncordon"];
+    let late = ["wait-healthy", "drain", "wait-healthy", "run-command", "soak", "try-node", "uncordon"];
     assert_eq!(run.work("workers/w1/"), late);
     assert!(!run.work("workers/w2/").contains(&"drain"));
 }

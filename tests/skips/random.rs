@@ -179,6 +179,21 @@ impl Story {
                 let has_ended = skipped_at.is_some() || has_run;
                 has_ended.then(|| format!("did not restart after `{}`", self.plan.step(change).key))
             }
+            "try node" if !has_run => {
+                let lane = |step: StepId| self.plan.lane_of(self.plan.step(step).scope);
+                let is_own = |change: StepId| {
+                    let step = self.plan.step(change);
+                    change < id && lane(change) == lane(id) && step.changed_node().is_some() && !step.prepares
+                };
+                // After a test, only a new change needs another one.
+                let is_tested = |change: StepId| {
+                    let mut between = self.plan.ids().filter(|other| change < *other && *other < id);
+                    between.any(|other| self.action(other) == "try node" && lane(other) == lane(id))
+                };
+                let (.., change) =
+                    self.changes().find(|(.., change)| is_own(*change) && !is_tested(*change))?;
+                skipped_at.map(|_| format!("was skipped after `{}`", self.plan.step(change).key))
+            }
             "wait applications" if !has_run => {
                 let is_own_drain = |change: StepId| {
                     let is_near = self.plan.lane_of(self.plan.step(change).scope)

@@ -24,6 +24,14 @@ use tempfile::TempDir;
 /// The maximum duration of a command. A test fails if it takes longer.
 const LIMIT: Duration = Duration::from_secs(300);
 
+/// Returns the shape of a cluster without a StatefulSet. A pod of one stays on a dead node, and its budget then blocks each drain.
+pub(crate) fn stateless(control_plane: usize, workers: usize) -> String {
+    format!(
+        "version = \"v1.33.4\"\ncontrol_plane = {control_plane}\npool = [{{ name = \"w\", count = {workers} }}]\n\
+         workload = [{{ name = \"web\", namespace = \"shop\", replicas = 4 }}]\n"
+    )
+}
+
 /// Returns the path of the kup binary. `KUP` can select another build.
 pub(crate) fn binary() -> String {
     std::env::var("KUP").unwrap_or_else(|_| env!("CARGO_BIN_EXE_kup").to_string())

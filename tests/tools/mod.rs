@@ -131,5 +131,6 @@ fn context(ports: Ports, playbook_dir: &Path, key: &str, args: &[(&str, Value)])
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,
+        node_tests: None,
     }
 }

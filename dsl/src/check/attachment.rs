@@ -321,7 +321,7 @@ fn own_blocks(program: &Program) -> Vec<&Block> {
 fn own_steps(program: &Program) -> Vec<&Step> {
     let stmts = own_blocks(program).into_iter().flat_map(|block| &block.0);
     let steps = stmts.filter_map(|stmt| if let Stmt::Step(step) = stmt { Some(step) } else { None });
-    steps.chain(&program.recovery).collect()
+    steps.chain(&program.recovery).chain(&program.node_test).collect()
 }
 
 fn role_names<'n>() -> impl Iterator<Item = &'n str> {

@@ -159,7 +159,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     (
         "kind",
         "the role of the verb: restart, command, query, file, object, restore, drain, soak, wait, \
-         drain_check, recovery, attachment_begin, attachment_end or release",
+         drain_check, recovery, node_test, attachment_begin, attachment_end or release",
     ),
     ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),
     (

@@ -97,6 +97,7 @@ impl OutOfService {
             | Event::NodeCordoned { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
+            | Event::NodeTested(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

@@ -93,7 +93,7 @@ impl<'p> Match<'p> {
 pub(super) struct Matches<'p> {
     all: Vec<Match<'p>>,
     /// The id of the first step of the point.
-    first_step: u32,
+    pub(super) first_step: u32,
     /// The id of the first step of its `before` blocks.
     first_attached: u32,
     /// The index of the first of their lines in the effects.

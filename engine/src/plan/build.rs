@@ -24,6 +24,7 @@ use super::attach::Outages;
 use super::effects::{Effects, Source};
 use super::expand::Place;
 use super::missing_facts::{none_in_text, refuse_missing_facts};
+use super::node_tests::Untested;
 use super::policies::{self, Policies};
 use super::{
     Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts,
@@ -135,6 +136,7 @@ pub(super) struct Draft<'p> {
     params: &'p [Value],
     pub(super) outages: Outages,
     pub(super) effects: Effects,
+    pub(super) untested: Untested,
     /// The settings for applications that attachments give to nodes.
     pub(super) node_settings: BTreeMap<String, NodeSettings>,
     /// How many times each key was wanted. The hash of the key stands for it, so no key is copied.
@@ -247,6 +249,7 @@ impl<'p> Draft<'p> {
             params,
             outages: Outages::default(),
             effects: Effects::new(program),
+            untested: Untested::default(),
             node_settings: BTreeMap::new(),
             cluster: Cluster::new(program, inventory),
             plan: Plan {

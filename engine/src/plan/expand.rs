@@ -233,9 +233,15 @@ impl<'p> Draft<'p> {
 
     /// Returns the place for a point and its attached blocks. They keep their order even inside a `parallel` block.
     pub(super) fn around_point(&mut self, matches: &Matches<'p>, place: &Place<'p>) -> Place<'p> {
-        match self.is_parallel(place) && !matches.is_empty() {
-            true => self.inner(ScopeKind::Task("in order".to_string()), "attached", place),
-            false => place.clone(),
+        if matches.is_empty() { place.clone() } else { self.kept_in_order("attached", place) }
+    }
+
+    /// Returns a place whose steps keep their order even inside a `parallel` block.
+    fn kept_in_order(&mut self, name: &str, place: &Place<'p>) -> Place<'p> {
+        if self.is_parallel(place) {
+            self.inner(ScopeKind::Task("in order".to_string()), name, place)
+        } else {
+            place.clone()
         }
     }
 
@@ -244,10 +250,22 @@ impl<'p> Draft<'p> {
         let first = self.plan.steps.len();
         let mut matches = self.matches_of_call(step, Some(place.stage), frame);
         let result = if matches.is_empty() {
-            self.point(step, place, frame, &matches)
+            match self.untested_node(step, frame) {
+                Some(node) => {
+                    let place = self.kept_in_order("tested", place);
+                    self.test_node(node, step, &place, frame);
+                    self.point(step, &place, frame, &matches)
+                }
+                None => self.point(step, place, frame, &matches),
+            }
         } else {
             let place = self.around_point(&matches, place);
             self.attach_before(&mut matches, &place);
+            // The test comes after the `before` blocks, because they can change or repair the node.
+            if let Some(node) = self.untested_node(step, frame) {
+                self.test_node(node, step, &place, frame);
+                matches.first_step = self.plan.steps.len() as u32;
+            }
             let inner = self.frame_at(&matches, frame);
             let result = self.point(step, &place, &inner, &matches);
             self.attach_after(matches, &place, result.as_ref());

@@ -98,6 +98,8 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         step.work = work;
     }
 
+    super::node_tests::expect_before_returns(plan);
+
     // Record the claims that hold already, and the checks that fail now but get another try after a change.
     plan.holds = holding(plan, probes);
     let runs_again = |i: usize| is_after_change[i] && !too_early[i] && plan.steps[i].work.is_wanted();

@@ -20,6 +20,7 @@ mod hooks;
 mod lanes;
 mod missing_facts;
 mod new_settings;
+mod node_tests;
 mod old_plans;
 mod policies;
 mod pools;

@@ -85,6 +85,7 @@ impl State {
         self.changes.add(plan, event);
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
+        self.node_tests.add(plan, event);
 
         match event {
             Event::RunStarted => self.started = true,
@@ -209,6 +210,7 @@ impl State {
             | Event::NodeCordoned { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
+            | Event::NodeTested(_)
             | Event::Measured(_) => {}
         }
         Vec::new()

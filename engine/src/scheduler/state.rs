@@ -14,6 +14,7 @@ use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::finding::Accepted;
 use crate::law::OutOfService;
+use crate::node_test;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
 use crate::reason::Reason;
 use crate::retry::Tries;
@@ -53,6 +54,8 @@ pub struct State {
     pub accepted: Vec<Accepted>,
     /// How healthy the applications were before the drains.
     pub applications: Notes,
+    /// The facts of the nodes before their first change.
+    pub node_tests: node_test::Notes,
     /// The gates whose approval was given.
     pub(super) approved: BTreeSet<Gate>,
     /// The nodes that the run has taken out of service.

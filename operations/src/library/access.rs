@@ -11,9 +11,10 @@ use stdlib::PRELUDE;
 use crate::library::{Modules, modules};
 
 /// The rights that every run needs, for the inventory and the lock.
-const RIGHTS_OF_EVERY_RUN: [&str; 5] = [
+const RIGHTS_OF_EVERY_RUN: [&str; 6] = [
     "get namespaces",
     "list nodes",
+    "list resourceslices.resource.k8s.io",
     "list pods in kube-system",
     "list endpointslices.discovery.k8s.io in default",
     "get create patch leases.coordination.k8s.io in kube-system",

@@ -13,7 +13,7 @@ use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
 use engine::reason::{Awaited, Note};
 use engine::scheduler::State;
-use indexmap::IndexMap;
+use indexmap::{IndexMap, IndexSet};
 
 use crate::one_line;
 use crate::options::hint::{Hint, Kind};
@@ -48,6 +48,10 @@ pub struct RunSummary {
     pub evicted: HashMap<String, BTreeSet<String>>,
     /// What the run has measured.
     pub harm: Harm,
+    /// What the changes have made different on nodes, each with the first node that has shown it.
+    pub differences: IndexMap<String, String>,
+    /// What the tests of nodes had to leave out, each with its nodes.
+    pub untested: IndexMap<String, IndexSet<String>>,
     /// The time of the last event.
     pub end: u64,
     /// The number of failed attempts.
@@ -329,6 +333,14 @@ impl RunSummary {
             Event::ApplicationsNoted(noted) => {
                 let workloads = noted.before.iter().flat_map(|before| before.takes.keys().cloned());
                 self.evicted.entry(noted.node.clone()).or_default().extend(workloads);
+            }
+            Event::NodeTested(tested) => {
+                for difference in &tested.differences {
+                    self.differences.entry(difference.clone()).or_insert_with(|| tested.node.clone());
+                }
+                for gap in &tested.untested {
+                    self.untested.entry(gap.clone()).or_default().insert(tested.node.clone());
+                }
             }
             Event::RunStarted
             | Event::ScopeOpened { .. }

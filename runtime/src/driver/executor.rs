@@ -20,6 +20,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
 use crate::applications::Applications;
 use crate::download::Download;
+use crate::node_tests::NodeTests;
 use crate::session::Session;
 use engine::event::{Failure, HookEnd};
 use engine::inventory::{Inventory, Node};
@@ -75,6 +76,8 @@ pub(super) struct Executor {
     pub(super) results: UnboundedSender<Input>,
     /// The watch of the run's applications.
     pub(super) applications: Option<Arc<dyn Applications>>,
+    /// The tests of its nodes.
+    pub(super) node_tests: Option<Arc<dyn NodeTests>>,
 }
 
 impl Executor {
@@ -101,6 +104,7 @@ impl Executor {
             first_polls: Arc::default(),
             results,
             applications: None,
+            node_tests: None,
         }
     }
 
@@ -309,6 +313,8 @@ impl Executor {
         }
 
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
+        let untested = self.node_tests.as_ref().and_then(|tests| tests.untested_node(step));
+        let test_context = untested.map(|_| Box::new(job.cx.clone()));
         let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
         let check = match drained {
             Some(node) => {
@@ -318,6 +324,9 @@ impl Executor {
             }
             None => self.check_with_pods(job, claimed).await,
         };
+        if let (Ok(Check::Needs { .. }), Some(cx)) = (&check, test_context) {
+            Box::pin(self.test_before_change(step, attempt, &cx)).await;
+        }
 
         self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
     }
@@ -548,6 +557,7 @@ impl Executor {
             repairs_node,
             accepted,
             applications: self.applications.clone(),
+            node_tests: self.node_tests.clone(),
         }
     }
 

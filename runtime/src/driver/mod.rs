@@ -18,6 +18,7 @@ mod culprits;
 mod downloads;
 mod executor;
 mod hook;
+mod node_tests;
 mod probe;
 mod question;
 mod rebuild;
@@ -103,6 +104,7 @@ pub async fn drive(
     sink: &mut (dyn FnMut(u64, &Event) + Send),
 ) -> Result<Outcome, RunError> {
     let mut driver = Driver::new(run, inputs, sink);
+    driver.executor.remove_test_pods().await;
     loop {
         let is_full = driver.collect_round().await?;
         driver.record()?;
@@ -167,6 +169,7 @@ impl<'a> Driver<'a> {
         let (sender, results) = mpsc::unbounded_channel();
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
+        executor.start_node_tests(scheduler.state());
         // The driver chooses the next node by its applications. That gains little in a large cluster, where few of the next
         // nodes share a small workload.
         if executor.applications.is_some() && !is_large {
@@ -277,6 +280,9 @@ impl<'a> Driver<'a> {
             if let Some(applications) = &self.executor.applications {
                 applications.note(&event);
             }
+            if let Some(tests) = &self.executor.node_tests {
+                tests.note(&event);
+            }
             (self.sink)(at, &event);
             if let Event::RunFinished { outcome } = event {
                 self.outcome = Some(outcome);
@@ -299,6 +305,7 @@ impl<'a> Driver<'a> {
     /// Aborts the tasks of a run that has ended, and waits for its clean-ups.
     async fn end_tasks(&mut self) {
         self.tasks.set.shutdown().await;
+        self.executor.remove_test_pods().await;
         // Each clean-up has a timeout. kup does not wait for them if the user sends another request.
         tokio::select! {
             biased;

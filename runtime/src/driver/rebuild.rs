@@ -70,6 +70,9 @@ pub async fn rebuild(
         under_way.at = *at;
         failed.extend(end_work(event, &mut under_way, &executor, &scheduler).await);
         scheduler.apply(*at, event);
+        if let Some(tests) = &executor.node_tests {
+            tests.note(event);
+        }
         if let Some(applications) = &executor.applications {
             applications.note(event);
             let state = scheduler.state();
@@ -102,6 +105,7 @@ pub async fn rebuild(
     }
 
     under_way.end_process().await;
+    executor.remove_test_pods().await;
     failed
 }
 
@@ -115,6 +119,7 @@ fn start_executor(
     let mut executor = Executor::new(scheduler.plan().clone(), actions.clone(), session.clone(), results);
     // A drain evicts its pods in the same rounds as before.
     let watch = executor.watch_applications(&scheduler.state().applications);
+    executor.start_node_tests(scheduler.state());
     match scheduler.state().excluded_nodes.as_slice() {
         [] => (Arc::new(executor), watch),
         excluded => (Arc::new(executor.without(excluded)), watch),
@@ -180,6 +185,7 @@ async fn end_work(
         | Event::NodeCordoned { .. }
         | Event::ServersLost { .. }
         | Event::ApplicationsNoted(_)
+        | Event::NodeTested(_)
         | Event::Measured(_)
         | Event::UnplannedWork { .. }
         | Event::PreparationNeeded { .. }

@@ -41,6 +41,7 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
             (true, "") => list(world, &target, &params),
             (false, "" | "status" | "scale") => get(world, &target),
             (false, "proxy") if target.kind.resource == "pods" => proxy(world, &target, path),
+            (false, "log") if target.kind.resource == "pods" => log(world, &target),
             _ => Err(ApiError::no_such_method()),
         };
     }
@@ -123,6 +124,15 @@ fn proxy(world: &World, target: &Target, path: &str) -> Answer {
         "readyz" if world.etcd.answers(node) => respond(StatusCode::OK, "ok"),
         "readyz" => Err(ApiError::new(500, "InternalError", "[-]etcd failed: reason withheld")),
         _ => Err(ApiError::no_such_path()),
+    }
+}
+
+/// Answers with the log of a pod, which is empty. The apiserver gets it from the kubelet.
+fn log(world: &World, target: &Target) -> Answer {
+    let pod = find(world, target)?;
+    match world.nodes.get(pod::node(&pod)) {
+        Some(node) if node.up && node.kubelet_active => respond(StatusCode::OK, ""),
+        _ => Err(ApiError::new(500, "", "dial tcp: connect: connection refused")),
     }
 }
 

@@ -40,7 +40,9 @@ pub(super) fn program(node: &Node, argv: &[&str]) -> Option<Output> {
     let (name, release) = container_runtime::release_at(node, path).or_else(unknown)?;
     match (name.as_str(), args) {
         ("crictl", ["--version"]) => Some(success(format!("crictl version v{release}\n"))),
-        ("containerd", ["--version" | "-v"] | [.., "config", "dump"]) => Some(run(node, &release, args)),
+        ("containerd", ["--version" | "-v"] | [.., "config", "dump" | "default"]) => {
+            Some(run(node, &release, args))
+        }
         _ => None,
     }
 }
@@ -62,6 +64,7 @@ fn run(node: &Node, release: &str, args: &[&str]) -> Output {
             return success(format!("containerd github.com/containerd/{module} v{release} 05044ec0a9a7\n"));
         }
         ["config", "dump"] => CONFIGURATION,
+        ["config", "default"] => "/dev/null",
         ["--config", path, "config", "dump"] => *path,
         _ => return unsupported("containerd", args),
     };

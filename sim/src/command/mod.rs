@@ -19,6 +19,7 @@ mod installation;
 mod journalctl;
 mod kubeadm;
 mod kubectl;
+mod node_test;
 pub(crate) mod outline;
 mod pod_logs;
 mod rancher;
@@ -128,7 +129,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["sh", "-c", _, "kup-ask", file, "containerd", args @ ..] => {
             process.on(|n| containerd::downloaded(n, file, args))
         }
-        [program, .., "--version" | "dump"]
+        [program, .., "--version" | "dump" | "default"]
             if program.ends_with("containerd") || program.ends_with("/crictl") =>
         {
             process.on(|n| containerd::program(n, argv)).unwrap_or_else(|| not_found(argv))

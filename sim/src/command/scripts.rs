@@ -4,7 +4,7 @@
 use runtime::port::{Command, Output};
 
 use super::sh::{self, Machine};
-use super::{containerd, crictl, dns, etcd, pod_logs, run_instant};
+use super::{containerd, crictl, dns, etcd, node_test, pod_logs, run_instant};
 use crate::cli::{ToolResult, success};
 use crate::node::process::Process;
 
@@ -32,6 +32,11 @@ pub(super) async fn run(
         }
         ("kup-pull", images) => crictl::pull_all(process, images).await,
         ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
+        ("kup-test-host", []) => node_test::host(process).await,
+        ("kup-test-process", [_]) => node_test::process(process).await,
+        ("kup-test-reach", [pid, targets @ ..]) => node_test::reach(process, pid, targets).await,
+        ("kup-test-registries", repositories) => node_test::registries(process, repositories).await,
+        ("kup-test-tools", []) => node_test::tools(process).await,
         _ => Ok(sh::run(Machine::Node(process), code, args, command).await?),
     }
 }

@@ -126,7 +126,12 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         | FaultKind::MissingImage
         | FaultKind::BusyMirror
         | FaultKind::SilentMember
-        | FaultKind::SilentNode => {}
+        | FaultKind::SilentNode
+        | FaultKind::Firewall
+        | FaultKind::BrokenRuntime
+        | FaultKind::OpenFiles
+        | FaultKind::LostMount
+        | FaultKind::FailedService => {}
     }
 }
 

@@ -101,7 +101,12 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         | FaultKind::SlowMirror
         | FaultKind::BusyMirror
         | FaultKind::SilentMember
-        | FaultKind::SilentNode => return None,
+        | FaultKind::SilentNode
+        | FaultKind::Firewall
+        | FaultKind::BrokenRuntime
+        | FaultKind::OpenFiles
+        | FaultKind::LostMount
+        | FaultKind::FailedService => return None,
     };
     Some(setup)
 }

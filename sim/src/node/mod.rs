@@ -9,6 +9,7 @@ pub(crate) mod keyring;
 pub(crate) mod kubelet;
 pub(crate) mod kubelet_sync;
 pub(crate) mod kubespray;
+pub(crate) mod network;
 pub(crate) mod power;
 pub(crate) mod process;
 pub(crate) mod rancher;

@@ -12,6 +12,7 @@ use rustc_hash::FxHashMap;
 use serde_json::Value;
 
 use crate::cluster::Cluster;
+use crate::node::kubelet_sync::unreachable::is_marked;
 use crate::node::symptoms::stale_reports::has_lost_member;
 use crate::object::{self, pod};
 use crate::release::Release;
@@ -84,6 +85,8 @@ struct Findings {
     changed: String,
     /// The hosts that lost their power, and are not running again.
     lost: BTreeSet<String>,
+    /// Whether pods have stopped being Ready because their node was silent. A budget can then lack pods without any eviction.
+    has_lost_pods: bool,
 }
 
 /// The last known state of a host.
@@ -419,7 +422,11 @@ impl Findings {
         let [healthy, desired] =
             ["currentHealthy", "desiredHealthy"].map(|field| object::count(budget, field));
         // The pods of a lost host are missing, and the run did not evict them.
-        if healthy < desired && self.lost.is_empty() && !world.has_own_drains {
+        if healthy < desired && !self.has_lost_pods {
+            self.has_lost_pods =
+                world.store.list_in("pods", object::namespace(budget)).any(|pod| is_marked(pod));
+        }
+        if healthy < desired && self.lost.is_empty() && !self.has_lost_pods && !world.has_own_drains {
             let reason = format!("{} needs {desired} healthy pods and has {healthy}", object::name(budget));
             self.breaks(Law::Budget, "", reason);
         }

@@ -155,8 +155,13 @@ catalogue! {
     NoCrictl, "F65", ALWAYS, Node, "the node has no crictl";
     Renamed, "F66", ALWAYS, Node, "the node was renamed, and the API still has a node with its old name, which is not Ready";
     // The member starts again when its host reboots.
-    SilentMember, "F67", 1, ControlPlane, "the etcd member stops between two steps, and its pod stays Ready, because its kubelet cannot report this; once";
+    SilentMember, "F67", 1, ControlPlane, "the etcd member stops between two steps, and its pod stays Ready for 50 s, because its kubelet cannot report this; once";
     SilentNode, "F68", 1, Node, "the node loses power between two steps, and stays Ready for 50 s; once";
+    Firewall, "F69", 1, Node, "from the next start of the kubelet on, a firewall drops the packets of pods, which stay Ready";
+    BrokenRuntime, "F70", 1, Node, "from the next start of the kubelet on, the runtime starts no new pod, and the node stays Ready";
+    OpenFiles, "F71", 1, Node, "from the next start of the kubelet on, new pods may open only 1024 files";
+    LostMount, "F72", 1, Node, "from the next start of the kubelet on, the disk of the container runtime is not mounted";
+    FailedService, "F73", 1, Node, "from the next start of the kubelet on, the service iscsid has failed";
 }
 
 impl FaultKind {

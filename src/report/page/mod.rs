@@ -56,6 +56,7 @@ pub(crate) fn page(
     // Then the record of the run.
     harm::totals(&mut out, plan, history);
     facts(&mut out, snapshot, history);
+    differences(&mut out, history);
     timeline(&mut out, plan, history);
     pauses(&mut out, history);
     failures(&mut out, plan, history);
@@ -105,6 +106,7 @@ fn state(
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
+    notices.extend(super::ending::untested(snapshot.saved));
     notices.extend_from_slice(remaining);
     let is_all_well = why.causes.is_empty() && next.is_empty() && notices.is_empty();
     // A live page needs the section for its progress.
@@ -422,6 +424,13 @@ fn failures(out: &mut String, plan: &Plan, history: &History) {
         rows.push(vec![history.clock(failed.at), node(plan, id), name, which, message]);
     }
     table(out, "Failures", &["at", "node", "step", "which", "why"], rows);
+}
+
+/// Lists what the tests of nodes have found to be different after the changes.
+fn differences(out: &mut String, history: &History) {
+    let all = history.summary.differences.iter();
+    let rows = all.map(|(difference, node)| vec![line(node), line(difference)]).collect();
+    table(out, "Differences on nodes", &["first node", "after its change"], rows);
 }
 
 /// Lists the decisions of users.

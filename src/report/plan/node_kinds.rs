@@ -69,7 +69,8 @@ pub(super) fn all(planned: &Planned) -> Vec<NodeKind> {
 /// Returns whether a reviewer needs a step: a change, a wait, or a step of the user.
 fn is_shown(plan: &Plan, id: StepId) -> bool {
     let step = plan.step(id);
-    let is_notable = matches!(step.kind, Kind::Wait | Kind::Soak | Kind::Recovery | Kind::Query);
+    let is_notable =
+        matches!(step.kind, Kind::Wait | Kind::Soak | Kind::Recovery | Kind::NodeTest | Kind::Query);
     step.changes() || (step.work.is_wanted() && (is_notable || plan.is_attached(id)))
 }
 

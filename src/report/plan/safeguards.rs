@@ -70,6 +70,14 @@ fn after_a_failure(plan: &Plan) -> String {
 /// Returns a sentence for each thing that the run verifies.
 pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let mut all = Vec::new();
+    if let Some(test) = plan.steps.iter().find(|step| step.kind == Kind::NodeTest && step.work.is_wanted()) {
+        let text = if test.is_turned_off() {
+            "kup does not test whether a changed node works, because `turn_off` has `node_test`."
+        } else {
+            "Before a changed node gets pods again, kup starts a test pod there, and compares the node with the time before."
+        };
+        all.push(text.to_string());
+    }
     if let Some(settings) = &plan.applications {
         let waits_for_recovery = plan
             .steps
@@ -88,7 +96,7 @@ pub(super) fn verifications(plan: &Plan) -> Vec<String> {
     let after_changes = plan.steps.iter().rposition(Step::changes).map_or(0, |last| last + 1);
     let mut last_checks = IndexSet::new();
     for step in &plan.steps[after_changes..] {
-        if is_check(step) && step.kind != Kind::Recovery && step.later.is_empty() {
+        if is_check(step) && !matches!(step.kind, Kind::Recovery | Kind::NodeTest) && step.later.is_empty() {
             last_checks.insert(format!("`{}`", step.action));
         }
     }

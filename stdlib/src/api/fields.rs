@@ -9,6 +9,9 @@ use kube::api::ObjectMeta;
 /// The annotation that a kubelet sets on the mirror of a static pod.
 pub(crate) const MIRROR: &str = "kubernetes.io/config.mirror";
 
+/// The label and the annotation of a test pod of kup. Their value stands for the run.
+pub(crate) const TEST_POD: &str = "kup.dev/node-test";
+
 /// The annotation in which `kubectl apply` stores the applied file.
 pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 

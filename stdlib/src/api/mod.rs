@@ -37,7 +37,11 @@ pub const SYSTEM: &str = "kube-system";
 /// The label that kubeadm sets on the static pods of a control plane.
 pub(crate) const STATIC: &str = "tier=control-plane";
 
-/// Selects all other pods.
+/// The label of the cluster's DNS, on its Service and its pods. kubeadm, k3s and RKE2 all set it
+/// (kubernetes/dns: docs/specification.md defines the name of the Service, but not its label).
+pub(crate) const DNS_LABEL: &str = "k8s-app=kube-dns";
+
+/// Selects all other pods than the static ones.
 const NOT_STATIC: &str = "tier!=control-plane";
 
 /// Returns the client of the cluster, or a failure if kup has none.

@@ -238,6 +238,11 @@ impl Pods {
         self.workloads[workload].unready.iter().map(|uid| &self.by_uid[uid])
     }
 
+    /// Returns the pods of a workload that are ending. This reads all pods, so it is only for a workload that is stuck.
+    pub(super) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
+        self.by_uid.values().filter(move |pod| pod.workload == workload && pod.is_ending)
+    }
+
     /// Returns the node of a pod, if it has one.
     pub(super) fn node_of(&self, pod: &Pod) -> Option<&str> {
         let (name, _) = self.nodes.get_index(pod.node?)?;
@@ -309,7 +314,9 @@ impl Pods {
     ) {
         let PodObject { metadata, status, .. } = object;
         let mut old = self.by_uid.get(&*metadata.uid).cloned();
-        let is_gone = is_deleted || api::has_ended(status.phase.as_deref());
+        // A test pod of kup is no application.
+        let is_gone =
+            is_deleted || api::has_ended(status.phase.as_deref()) || metadata.annotations.test.is_some();
         let new = if is_gone { None } else { Some(self.read(object, old.as_ref(), (now, wall))) };
 
         // A new version alone does not change the workload.
@@ -570,6 +577,8 @@ struct Annotations {
     replaced: Option<String>,
     #[serde(rename = "kubernetes.io/config.mirror")]
     mirror: Option<IgnoredAny>,
+    #[serde(rename = "kup.dev/node-test")]
+    test: Option<IgnoredAny>,
 }
 
 #[derive(Default, Deserialize)]

@@ -13,6 +13,9 @@ use super::{State, Watch};
 use crate::verb::*;
 use crate::workload::has_equal_pods;
 
+/// Most pods end within this time, and need no explanation.
+const USUAL_END: Duration = Duration::from_secs(60);
+
 /// How many controllers are read at the same time.
 const AT_ONCE: usize = 8;
 
@@ -144,6 +147,10 @@ impl State {
 
         // A pod that is Ready for a moment after each crash must not hide its cause.
         let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
+        // A pod on a dead node never ends, and a StatefulSet does not replace it before.
+        let is_stuck = unready.is_none() && is_ending && !has_all_pods && now >= since + USUAL_END;
+        let unready =
+            if is_stuck { self.pods.ending(index).min_by_key(|pod| pod.name.clone()) } else { unready };
         let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
 
         // Say what the workload waits for. `pod` is one that is not Ready, if there is any.

@@ -282,6 +282,7 @@ pub(super) fn stuck(cx: &Context, pod: &Pod) -> Problem {
 pub(super) fn must_run(cx: &Context, pod: &Pod) -> bool {
     pod.metadata.namespace.as_deref() == Some(api::SYSTEM)
         && !api::is_finished(pod)
+        && api::label(&pod.metadata, api::TEST_POD).is_none()
         && !cx.inventory.unhealthy.contains(&owner(pod))
 }
 

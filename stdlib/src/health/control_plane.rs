@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::coordination::v1::Lease;
 use k8s_openapi::api::core::v1::Pod;
 
-use super::blame::with_verdict;
+use super::blame::{self, with_verdict};
 use super::pod::{not_ready, runs};
 use super::{PodStarts, is_left_out, node, ready, renewed, restarted, servers};
 use crate::verb::*;
@@ -30,6 +30,13 @@ pub(crate) async fn check(cx: &Context, starts: &mut PodStarts) -> Result<Proble
     let kube = &api::client(&cx.ports)?;
     let ((api, now), pods) = futures::try_join!(ready(&cx.ports, kube), api::static_pods(kube))?;
     if let Some(problem) = api.or_else(|| of_all(cx, &pods, starts, &unfit)) {
+        // The status of such a pod says nothing about the cause, but its host can.
+        if let Some(pod) =
+            pods.iter().find(|pod| has_silent_kubelet(pod) && unfit(pod).is_some_and(|own| *own == *problem))
+        {
+            let found = servers::check_all(cx).await?;
+            return Ok(found.or(Some(problem.because(blame::judge(cx, pod).await))));
+        }
         let pods: Vec<&Pod> = pods.iter().collect();
         return Ok(with_verdict(cx, Some(problem), &pods).await);
     }
@@ -84,6 +91,11 @@ fn unfit(pod: &Pod) -> Problem {
     let is_asked = is_server && runs(pod) && pod.metadata.deletion_timestamp.is_none();
     let may_start = stands_by && is_starting(pod);
     not_ready(pod).filter(|_| !is_asked && !may_start)
+}
+
+/// Returns whether a pod is not Ready only because its node does not report. Its containers keep their last status then.
+fn has_silent_kubelet(pod: &Pod) -> bool {
+    !api::is_ready(pod) && runs(pod) && api::statuses(pod).iter().all(|status| status.ready)
 }
 
 /// Returns whether all containers of the pod are running but have not passed their first probe.

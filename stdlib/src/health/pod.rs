@@ -11,7 +11,7 @@ use crate::api;
 const LONGEST_MESSAGE: usize = 200;
 
 /// The reasons that a kubelet reports while it creates a container. They are normal, unless they last long.
-pub(super) const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+pub(crate) const STARTING: [&str; 2] = ["ContainerCreating", "PodInitializing"];
 
 /// The reasons that a kubelet reports if it cannot get an image.
 pub(super) const NO_IMAGE: [&str; 4] =
@@ -48,7 +48,7 @@ pub(crate) fn not_ready_anywhere(pod: &Pod) -> Problem {
 
 /// Returns the events of a pod. They say why the kubelet cannot create its containers, which its status does not. They only explain
 /// a problem, so errors are ignored.
-pub(super) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
+pub(crate) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
     let (Some(namespace), Some(uid)) = (&pod.metadata.namespace, &pod.metadata.uid) else {
         return Vec::new();
     };
@@ -58,12 +58,18 @@ pub(super) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
 }
 
 /// Returns the causes in the last event of a pod, if it is a warning.
-pub(super) fn last_warning(events: &[Event]) -> Reason {
+pub(crate) fn last_warning(events: &[Event]) -> Reason {
     let Some(warning) = current_warning(events) else { return Reason::default() };
     match network_error(warning) {
         Some(error) => Reason::from("the network plugin of its node does not work").because(short(error)),
-        None => short(warning.message.as_deref().unwrap_or_default()).into(),
+        None => short(without_preamble(warning.message.as_deref().unwrap_or_default())).into(),
     }
+}
+
+/// Returns the error of the runtime in a message of the kubelet, so that its cause fits into a short quote.
+fn without_preamble(message: &str) -> &str {
+    let is_of_sandbox = message.starts_with("Failed to create pod sandbox");
+    message.split_once(" desc = ").filter(|_| is_of_sandbox).map_or(message, |(_, error)| error)
 }
 
 /// Returns whether the last event of a pod says that it gets no network.

@@ -20,6 +20,7 @@ use crate::release::RELEASES;
 use crate::verb::*;
 
 mod destination;
+pub(crate) mod devices;
 mod error;
 mod listing;
 mod live_cluster;
@@ -81,6 +82,11 @@ pub async fn read_with_lost(
             let read = futures::try_join!(read_api(kube), health::cluster::stuck_pods(kube));
             let (mut shown, sick) = read.map_err(error::api)?;
             shown.inventory.unhealthy = sick;
+            for (name, gpus) in devices::gpus_by_node(kube, &shown.inventory).await.map_err(error::api)? {
+                if let Some(node) = shown.inventory.nodes.get_mut(&name) {
+                    node.gpu += gpus;
+                }
+            }
             shown
         }
         (None, Some(hosts)) => ApiInventory { inventory: bare(hosts), ..ApiInventory::default() },

@@ -8,6 +8,7 @@ use super::{Leftover, attachments};
 use crate::api::{LiveNode, Source};
 use crate::node::drain::pods::pods_on;
 use crate::node::drain::surge::REVISION;
+use crate::node_test;
 use crate::scheduling::cordon::{CORDONED, other_taints};
 use crate::scheduling::marks;
 use crate::verb::*;
@@ -42,8 +43,12 @@ pub(super) async fn find_all(session: &Session) -> Vec<Result<Found>> {
         let afters = attachments::unfinished(kube).await?.into_iter();
         Ok(afters.map(|after| (after.node.clone(), Leftover::After(after))).collect())
     };
-    let (nodes, pods, afters) = futures::join!(nodes, pods, afters);
-    vec![nodes, pods, afters]
+    let test_pods = async {
+        let pods = node_test::pod::of_other_runs(kube, &session.run_id).await?.into_iter();
+        Ok(pods.map(|(node, pod)| (node, Leftover::TestPod(pod))).collect())
+    };
+    let (nodes, pods, test_pods, afters) = futures::join!(nodes, pods, test_pods, afters);
+    vec![nodes, pods, test_pods, afters]
 }
 
 /// Returns the leftovers of one node.
@@ -57,6 +62,8 @@ pub(super) async fn find(session: &Session, node: &Node) -> Result<Vec<Leftover>
         for pod in pods.iter().filter(|pod| pod.replaced.is_some() && pod.end.is_none()) {
             found.push(Leftover::Pod(ReleasedPod { name: pod.target.to_string(), node: name.clone() }));
         }
+        let test_pods = node_test::pod::of_other_runs(kube, &session.run_id).await?.into_iter();
+        found.extend(test_pods.filter(|(node, _)| node == name).map(|(_, pod)| Leftover::TestPod(pod)));
         found.extend(object.iter().flat_map(of_node));
     }
 

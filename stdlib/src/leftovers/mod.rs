@@ -4,6 +4,7 @@
 //! ```text
 //! cordon, marks, soft taint      the Node
 //! pod outside its ReplicaSet     an annotation of the pod
+//! test pod                       its label
 //! unfinished `after`             the Lease kube-system/kup-unfinished
 //! holds, out of service          files in /var/lib/kup
 //! list of etcd members           the file for "out of service"
@@ -53,6 +54,8 @@ enum Leftover {
     /// The parts of its service that a control plane node has left.
     OutOfService(Vec<String>),
     Pod(ReleasedPod),
+    /// The name of a test pod in kube-system.
+    TestPod(String),
     Taint,
     /// The labels and annotations of a node that is not cordoned by kup any more.
     Marks(Vec<String>),
@@ -75,6 +78,7 @@ impl fmt::Display for Leftover {
             Leftover::OutOfService(parts) if parts.is_empty() => "out of service".to_string(),
             Leftover::OutOfService(parts) => format!("out of service ({})", parts.join(", ")),
             Leftover::Pod(pod) => format!("pod {} is outside of its ReplicaSet", pod.name),
+            Leftover::TestPod(name) => format!("the test pod kube-system/{name} still exists"),
             Leftover::Taint => format!("has the taint {}", crate::scheduling::cordon::OLD),
             Leftover::Marks(marks) => format!("still has {}", marks.join(" and ")),
             Leftover::Cordon { run, broken: Some(why), .. } => {

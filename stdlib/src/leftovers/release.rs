@@ -1,5 +1,5 @@
 //! `release leftovers`: returns those of a node. Each poll looks for them again, so the step can begin anew at any point.
-//! The cordon comes last, and stays unless the node is healthy.
+//! The cordon comes last, and stays unless the node is healthy and passes its test.
 
 use std::sync::Arc;
 
@@ -12,6 +12,8 @@ use crate::node::drain::{left_out, surge};
 use crate::node::old_workers;
 use crate::node::service::{ReturnToService, graceful_stop};
 use crate::node::wait_healthy::WaitHealthy;
+use crate::node_test;
+use crate::node_test::step::{self, TryNode};
 use crate::scheduling::cordon;
 use crate::verb::*;
 
@@ -32,6 +34,8 @@ struct History {
     needs_health: bool,
     /// The handle of `wait healthy`.
     health: Option<Value>,
+    /// The handle of `try node`.
+    test: Option<Value>,
 }
 
 impl History {
@@ -112,7 +116,7 @@ impl Action for ReleaseLeftovers {
 /// What the step does after a poll.
 enum Next {
     Done,
-    /// It waits for a command, until the timeout of the step.
+    /// It waits for a command or for the test of the node, until the timeout of the step.
     Follow(Reason),
     /// It waits for the node, for [`PATIENCE`].
     Wait(Reason),
@@ -144,21 +148,34 @@ async fn release(cx: &Context, history: &mut History) -> Result<Next> {
         return Ok(Next::Wait(reason));
     }
 
-    // No pod starts on a cordoned node, so only a person knows whether such a node is repaired.
+    // If the pods of an application have failed on a node, only a person knows whether it is repaired.
+    let name = args::node_of(cx)?;
     let is_broken = |leftover: &&Leftover| matches!(leftover, Leftover::Cordon { broken: Some(_), .. });
-    if let Some(cordon) = leftovers.iter().find(is_broken) {
-        let name = args::node_of(cx)?;
+    if let Some(cordon) = leftovers.iter().find(is_broken)
+        && !(args::is_on(cx, "tests") && step::has_failed_test(cx, name).await?)
+    {
         let hint = format!("repair {name}, and run `kubectl uncordon {name}`; then: kup resume");
         return Err(Failure::last(format!("{name} stays {cordon}")).with_hint(hint));
     }
     if history.needs_health
+        && history.test.is_none()
         && let Some(problem) = health(cx, history).await
     {
         return Ok(Next::Wait(problem));
     }
-    if leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
-        cordon::uncordon_step(cx).await?;
+    if !leftovers.iter().any(|leftover| matches!(leftover, Leftover::Cordon { .. })) {
+        return Ok(Next::Done);
     }
+
+    // The earlier run may have changed the node, and has not seen it pass its test.
+    if args::is_on(cx, "tests") {
+        let handle = history.test.clone().unwrap_or(Value::None);
+        if let Progress::Pending { handle, reason, .. } = TryNode.poll(cx, &handle).await? {
+            history.test = Some(handle);
+            return Ok(Next::Follow(reason));
+        }
+    }
+    cordon::uncordon_step(cx).await?;
     Ok(Next::Done)
 }
 
@@ -180,6 +197,7 @@ async fn give_back(cx: &Context, leftover: &Leftover) -> Result<Problem> {
             Err(failure) => return Err(failure),
         },
         Leftover::Pod(_) => surge::restore(&api::client(&cx.ports)?, name).await?,
+        Leftover::TestPod(pod) => node_test::pod::delete(&api::client(&cx.ports)?, pod).await?,
         Leftover::Taint => old_workers::unmark_one(&api::client(&cx.ports)?, name).await?,
         Leftover::Marks(_) => cordon::uncordon_step(cx).await?,
         // The `after` is in the next steps of the plan.

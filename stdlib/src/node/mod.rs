@@ -4,6 +4,7 @@ use runtime::action::{Verb, verb};
 
 use crate::applications::recovery::WaitApplications;
 use crate::node::package_repository::PackageRepository;
+use crate::node_test::step::TryNode;
 use crate::packages::Project;
 use crate::packages::files::{self, BySource};
 
@@ -38,6 +39,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("restart kubelet", restart_kubelet::RestartKubelet),
         verb("wait healthy", wait_healthy::WaitHealthy),
         verb("wait applications", WaitApplications),
+        verb("try node", TryNode),
         verb("wait gpus", wait_gpus::WaitGpus),
         verb("note pods", wait_pods::NotePods),
         verb("wait pods", wait_pods::WaitPods),

@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Node, Pod};
 
 use crate::api::Source;
 use crate::health::pod::not_ready;
-use crate::inventory;
+use crate::inventory::{self, devices};
 use crate::verb::*;
 
 /// How often the node is polled.
@@ -51,7 +51,8 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
     let kube = api::client(&cx.ports)?;
     let name = args::node_of(cx)?;
     let pods = api::pods_of(&kube, name, Source::Cache);
-    let (node, pods) = match futures::try_join!(api::node(&kube, name), pods) {
+    let devices = devices::of_node(&kube, &cx.inventory, name);
+    let (node, pods, devices) = match futures::try_join!(api::node(&kube, name), pods, devices) {
         Ok(seen) => seen,
         // If the API does not answer for a moment, this is not a failure.
         Err(failure) => return Ok(Some(failure.reason())),
@@ -60,7 +61,7 @@ async fn missing(cx: &Context, wanted: u64) -> Result<Problem> {
         return Ok(Some(why.into()));
     }
     let sick = pods.iter().filter(|pod| is_vendors(pod) && !api::is_finished(pod)).find_map(not_ready);
-    let offered = node.status.as_ref().map_or(0, inventory::gpus);
+    let offered = node.status.as_ref().map_or(0, inventory::gpus) + devices.as_ref().map_or(0, devices::gpus);
     if offered >= wanted {
         return Ok(sick);
     }

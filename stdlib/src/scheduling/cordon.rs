@@ -16,6 +16,9 @@ pub(crate) const CORDONED: &str = "kup.dev/cordoned";
 /// The annotation that says why a node must stay cordoned, although it looks healthy.
 pub(crate) const BROKEN: &str = "kup.dev/broken";
 
+/// The annotation with the facts that a node has lost in its test, as JSON. It comes and goes with [`BROKEN`].
+pub(crate) const LOST: &str = "kup.dev/lost";
+
 /// The taint of a cordoned node.
 pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
@@ -63,6 +66,8 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
         if let Some(taints) = other_taints(node) {
             patch["spec"]["taints"] = json!(taints);
         }
+        // Whoever has uncordoned a broken node has repaired it.
+        remove_broken(node, &mut patch);
         (cordon_owner(node) == CordonOwner::None).then_some(patch)
     })
     .await
@@ -76,13 +81,18 @@ pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
         if node.cordoned_by.is_some() {
             patch = json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
         }
-        if node.broken.is_some() {
-            patch["metadata"]["annotations"][BROKEN] = Json::Null;
-        }
+        remove_broken(node, &mut patch);
         marks::remove(node, &mut patch);
         (patch != json!({})).then_some(patch)
     })
     .await
+}
+
+fn remove_broken(node: &LiveNode, patch: &mut Json) {
+    if node.broken.is_some() {
+        patch["metadata"]["annotations"][BROKEN] = Json::Null;
+        patch["metadata"]["annotations"][LOST] = Json::Null;
+    }
 }
 
 /// Uncordons the node of a step if kup cordoned it.

@@ -58,6 +58,7 @@ pub(crate) fn with(ports: Ports, inventory: Inventory, node: &str, args: &[(&str
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,
+        node_tests: None,
     }
 }
 

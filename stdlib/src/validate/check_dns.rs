@@ -8,6 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 use runtime::shell_script::ShellScript;
 
+use crate::api::DNS_LABEL;
 use crate::host::everywhere;
 use crate::verb::*;
 
@@ -27,16 +28,13 @@ const DOMAIN_PLACES: [(&str, &str, &str); 3] = [
     ("rke2-coredns-rke2-coredns", "Corefile", "kubernetes "),
 ];
 
-/// The label of the Service for the cluster's DNS. kubeadm, k3s and RKE2 all set it
-/// (kubernetes/dns: docs/specification.md defines the name of the Service, but not its label).
-const LABEL: &str = "k8s-app=kube-dns";
-
 /// Implements `check dns`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let Some(server) = server(&kube).await? else {
-        let text =
-            format!("kube-system has no Service with the label {LABEL}, so there is no DNS server to ask");
+        let text = format!(
+            "kube-system has no Service with the label {DNS_LABEL}, so there is no DNS server to ask"
+        );
         return Ok(text.into());
     };
     let name = format!("{NAME}.{}", domain(&kube).await?);
@@ -66,7 +64,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 async fn server(kube: &kube::Client) -> Result<Option<IpAddr>> {
     let kind = ApiResource::erase::<Service>(&());
     let services = Api::<DynamicObject>::namespaced_with(kube.clone(), api::SYSTEM, &kind);
-    let of_dns = ListParams::default().labels(LABEL);
+    let of_dns = ListParams::default().labels(DNS_LABEL);
     let services = api::list("list the Services of the cluster's DNS", &services, of_dns).await?;
     Ok(services.iter().find_map(|service| service.data["spec"]["clusterIP"].as_str()?.parse().ok()))
 }

@@ -6,6 +6,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
 
+use crate::node_test::pod::PREFIX as TEST_POD_PREFIX;
 use crate::validate::workloads;
 use crate::verb::*;
 
@@ -45,7 +46,10 @@ pub(super) async fn since(cx: &Context, start: Timestamp) -> Findings {
     let mut findings = Findings::default();
     let mut reasons: IndexMap<String, (IndexSet<String>, String)> = IndexMap::new();
     let add = |event: Event| {
-        if first_time(&event).is_none_or(|first| first >= start) {
+        // The test of a node has its own report.
+        let is_of_test =
+            event.involved_object.name.as_ref().is_some_and(|name| name.starts_with(TEST_POD_PREFIX));
+        if !is_of_test && first_time(&event).is_none_or(|first| first >= start) {
             let message = event.message.as_deref().unwrap_or_default();
             let entry = reasons.entry(event.reason.clone().unwrap_or_default());
             entry.or_insert_with(|| (IndexSet::new(), shortened(message))).0.insert(object(&event));

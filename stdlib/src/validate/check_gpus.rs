@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::Pod;
 
 use crate::health::is_left_out;
 use crate::health::pod::not_ready_anywhere;
-use crate::inventory;
+use crate::inventory::{self, devices};
 use crate::node::wait_gpus::{driver, is_vendors};
 use crate::verb::*;
 
@@ -16,6 +16,7 @@ const PRESENT: &str = "nvidia.com/gpu.present";
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let nodes = api::nodes(&kube).await?;
+    let through_dra = devices::gpus_by_node(&kube, &cx.inventory).await?;
     let mut findings = Findings::default();
     let mut offered = 0;
     let mut culprit = None;
@@ -24,7 +25,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         if cx.inventory.excluded.iter().any(|left_out| left_out == name) {
             continue;
         }
-        let now = node.status.as_ref().map_or(0, inventory::gpus);
+        let now = node.status.as_ref().map_or(0, inventory::gpus) + through_dra.get(name).unwrap_or(&0);
         // The capacity also has the unhealthy GPUs.
         let all = node.status.as_ref().map_or(0, |status| inventory::gpus_of(status.capacity.as_ref()));
         let before = cx.inventory.nodes.get(name).map_or(0, |node| node.gpu);

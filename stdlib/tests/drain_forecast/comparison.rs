@@ -141,6 +141,7 @@ impl Case {
             repairs_node: false,
             accepted: Vec::new(),
             applications: None,
+            node_tests: None,
         }
     }
 

@@ -50,9 +50,9 @@ class Cluster:
     def nodes(self) -> list[dict]:
         return json.loads(self.kubectl("get", "nodes", "-o", "json"))["items"]
 
-    def kup(self, *words: str) -> subprocess.Popen:
-        """Starts kup, which prints JSON."""
-        options = ["--json"]
+    def kup(self, *words: str, as_text: bool = False) -> subprocess.Popen:
+        """Starts kup, which prints JSON. With `as_text`, the pipe has all that a person would see."""
+        options = [] if as_text else ["--json"]
         access = {"--ssh-config": self.vars["SSH_CONFIG"], "--state-dir": "state"}
         if self.vars["LAYOUT"] == "tutorial":
             access |= {"--ssh-config": f"{self.vars['RUN']}/ssh_config", "--sudo-password": f"file({self.vars['RUN']}/sudo-password)"}
@@ -63,7 +63,8 @@ class Cluster:
             (self.folder / "hosts.toml").write_text("".join(f'[[host]]\nname = "{name}"\nroles = ["etcd"]\n' for name in self.vars["ETCDS"].split()))
             options += ["--hosts", "hosts.toml"]
         command = [HERE / "op", self.program, *words, *options]
-        return subprocess.Popen(command, env=self.env, cwd=self.folder, text=True, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE)
+        pipes = {"stdin": subprocess.DEVNULL, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT if as_text else None}
+        return subprocess.Popen(command, env=self.env, cwd=self.folder, text=True, **pipes)
 
     def systems(self) -> list[str]:
         """Returns the names of what the nodes run on, as the nodes report them."""

@@ -26,6 +26,7 @@ CLUSTERS = {
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
+    **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu"]},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"
 

@@ -42,6 +42,14 @@ OTHER_CLUSTERS = {
     "own-steps": ("keepalived, `patches`, a newer CoreDNS and no kube-proxy; `balancer_wait=5s`; kup is killed during a handover", "The node has its address again after {guard[seconds]} s. The resumed upgrade keeps the user's changes. The longest time between two answers of the API was {upgrade[longest_api_gap]} s. Then `members=own` with `turn_off=handover`, and `omitted=remove` work."),
 }
 
+# The same for the rows about the test of a node.
+NODE_TESTS = {
+    "node-test": "A healthy node is rebooted: with the Pod Security level `restricted`, with a policy that refuses the test pod, and with kills of kup.",
+    "node-faults": "Faults begin in a reboot. kup must stop at the first node.",
+    "upgrade-faults": "Faults stop one `kup upgrade`, one after another. It must end after the last repair.",
+    "gpu": "The GPUs of a node are late or broken, from a device plugin and through DRA. It must come last, and stay cordoned without them.",
+}
+
 
 def minor(version: str) -> int:
     return int(version.split(".")[1])
@@ -57,7 +65,7 @@ def upgrades(passed: list[dict]) -> list[str]:
     """Returns a table with each kind of upgrade that has passed, and each hop of kubeadm that has not."""
     rows, runs = {}, collections.defaultdict(list)
     for result in passed:
-        if result["from"] != result["to"] and result.get("row") not in (*NO_WHOLE_UPGRADE, *WAYS_OUT, *OTHER_CLUSTERS):
+        if result["from"] != result["to"] and result.get("row") not in (*NO_WHOLE_UPGRADE, *WAYS_OUT, *OTHER_CLUSTERS, *NODE_TESTS):
             command = result["command"]
             key = (list(LAYOUTS).index(result["layout"]), minor(result["from"]), minor(result["to"]))
             runs[key].append(result)
@@ -218,6 +226,33 @@ def other_clusters(results: list[dict]) -> list[str]:
     return [*lines, ""]
 
 
+def node_tests(results: list[dict]) -> list[str]:
+    """Returns the last run of each row about the test of a node, also if it has failed."""
+    runs = {run["row"]: run for run in results if run.get("row") in NODE_TESTS}
+    lines = ["## The test of a node", "", "| situation | result | command in `tests/lab` |", "| --- | --- | --- |"]
+    for row, situation in NODE_TESTS.items():
+        if run := runs.get(row):
+            passed = "The selected parts passed." if "--only" in run["command"] else "It passed."
+            lines.append(f"| {situation} | {passed if run['passed'] else 'It [failed](#runs-that-failed).'} | `{run['command']}` |")
+        else:
+            lines.append(f"| {situation} | It has not run yet. | |")
+    return [*lines, ""]
+
+
+def planted_faults(results: list[dict]) -> list[str]:
+    """Returns what kup did in the last run with each planted fault."""
+    runs = [run for run in results if run.get("row") in ("node-faults", "upgrade-faults")]
+    last = {(run["row"], name): seen for run in runs for name, seen in run.get("figures", {}).items()}
+    if not last:
+        return []
+    lines = ["| row | fault | found by the test of the node | failed web requests | message of kup |", "| --- | --- | --- | --- | --- |"]
+    for (row, name), seen in sorted(last.items()):
+        found = f"yes, on {seen['node']}" if seen["found"] else "no"
+        message = " ".join((seen["message"] or "").split()).replace("|", "\\|")
+        lines.append(f"| {row} | {name} | {found} | {share([seen], 'failed_requests', 'requests')} | {message} |")
+    return [*lines, ""]
+
+
 def frozen_member(passed: list[dict]) -> list[str]:
     """Returns the last comparison of a frozen member before and after an upgrade."""
     runs = [run for run in passed if "frozen" in run]
@@ -364,7 +399,8 @@ def single_runs(results: list[dict]) -> list[str]:
     passed = [result for result in results if result["passed"]]
     lines = ["## Upgrades", "", f"The nodes had these systems: {systems_of(passed, False)}.", "", *upgrades(passed), ""]
     lines += profile(timed_runs(passed)) + frozen_member(passed)
-    return lines + other_clusters(results) + ways_out(passed) + failures(results) + all_rows(results)
+    lines += other_clusters(results) + ways_out(passed) + node_tests(results) + planted_faults(results)
+    return lines + failures(results) + all_rows(results)
 
 
 # Each page with its measured part.

@@ -5,7 +5,9 @@ import json
 import re
 import subprocess
 import sys
+import threading
 import time
+from collections.abc import Collection
 from pathlib import Path
 from typing import Protocol
 
@@ -15,11 +17,17 @@ from container_runtime import bad_runtime, offer_containerd, refused_runtime, ru
 from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service, kills, renewing_certificates, then_by_hand, way_back
 from faults import Fault
 from first_try import first_try
+from gpu import gpu
 from leader_moves import leader_moves
+from node_faults import node_faults, upgrade_faults
+from node_test import node_test, texts_of_tests
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from own_steps import own_steps
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
 from worker_back import worker_back
+
+# The most differences that an upgrade may show. A person does not read a long list.
+MOST_DIFFERENCES = 5
 
 
 def causes(status: dict) -> str:
@@ -45,10 +53,23 @@ class Trial:
         self.passed: list[str] = []
         self.pauses: list[str] = []
         self.figures: dict[str, dict] = {}
+        self.events: list[dict] = []
+        # The parts of the row that the user has selected.
+        self.only: list[str] = []
+        # After how many seconds a command of kup is killed.
+        self.limit: int | None = None
+
+    def selected(self, parts: Collection[str]) -> list[str]:
+        assert set(self.only) <= set(parts), f"this row has only the parts {', '.join(parts)}"
+        return [part for part in parts if part in self.only or not self.only]
 
     def kup(self, *words: str) -> int:
         print("$ kup", *words, flush=True)
         kup = self.cluster.kup(*words)
+        if self.limit:
+            timer = threading.Timer(self.limit, kup.kill)
+            timer.daemon = True
+            timer.start()
         with open(self.cluster.folder / "events.jsonl", "a") as log:
             for line in kup.stdout:
                 if line.endswith("\n"):
@@ -58,6 +79,7 @@ class Trial:
         return kup.wait()
 
     def see(self, event: dict, kup: subprocess.Popen) -> None:
+        self.events.append(event)
         if self.watcher:
             self.watcher.see(event, kup)
         self.stopwatch.see(event)
@@ -114,6 +136,8 @@ def hop(trial: Trial) -> None:
     """std/kubeadm-minor to the next minor version"""
     with renewing_certificates(trial.cluster):
         trial.upgrade("std/kubeadm-minor")
+    differences = texts_of_tests(trial.events, "differences")
+    assert len(differences) <= MOST_DIFFERENCES, f"kup shows {len(differences)} differences: {differences}"
 
 
 def hops(trial: Trial) -> None:
@@ -248,4 +272,5 @@ ROWS = {
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
+    + [node_test, node_faults, upgrade_faults, gpu]
 }

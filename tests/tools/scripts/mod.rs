@@ -2,6 +2,7 @@
 //! needs a node, such as crictl.
 
 mod archive;
+mod node_test;
 mod ssh;
 mod verbs;
 

@@ -93,6 +93,7 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
         | Kind::Soak
         | Kind::Wait
         | Kind::Recovery
+        | Kind::NodeTest
         | Kind::AttachmentBegin
         | Kind::AttachmentEnd
         | Kind::Release

@@ -305,6 +305,7 @@ pub(crate) fn program(stages: Vec<Stage>) -> Program {
     };
     Program {
         recovery: None,
+        node_test: None,
         records: None,
         run_settings: Vec::new(),
         title: "Upgrade".into(),

@@ -57,12 +57,16 @@ impl Scheduler {
         }
     }
 
-    /// Stops the timeout of a step while it waits for applications, and starts it again afterwards.
+    /// Stops the timeout of a step during a wait that has its own time limit, and starts it again afterwards.
     pub(super) fn time_the_wait(&mut self, step: StepId, reason: &Reason) {
-        if reason.awaited == Some(Awaited::Applications) {
+        let has_own_limit =
+            |reason: &Reason| matches!(reason.awaited, Some(Awaited::Applications | Awaited::NodeTest));
+        if has_own_limit(reason) {
             self.run.timers.clear(Timer::Slow(step));
             self.run.timers.clear(Timer::Timeout(step));
-        } else if self.awaits_applications(step) && self.run.timers.at(Timer::Timeout(step)).is_none() {
+        } else if has_own_limit(&self.state.step(step).reason)
+            && self.run.timers.at(Timer::Timeout(step)).is_none()
+        {
             let timeout = if self.run.undos.contains_key(&step) {
                 self.undo_timeout(step)
             } else {

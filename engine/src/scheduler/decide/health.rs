@@ -19,10 +19,30 @@ impl Scheduler {
         }
 
         let node = service::kept_out(self.plan.step(drain))?;
+        if let Some(test) = self.failed_test(node, drain) {
+            return Some(Health::Wait(test));
+        }
         match self.state.suspects.cause(node) {
             Some(cause) => Some(Health::Unknown(cause.to_string())),
             None => self.wait_before_undo(drain).map(Health::Wait),
         }
+    }
+
+    /// Returns the test that a node has failed after a drain. Such a node looks healthy, so only this test shows whether the
+    /// undos have repaired it.
+    fn failed_test(&self, node: &str, drain: StepId) -> Option<StepId> {
+        if !self.state.node_tests.before.get(node)?.has_failed {
+            return None;
+        }
+        let test = self
+            .plan
+            .ids()
+            .skip(drain.0 as usize)
+            .find(|id| self.plan.step(*id).tested_node() == Some(node))?;
+
+        // A user who skips the test has accepted the node as it is.
+        let is_skipped = self.state.step(test).skipped_by.is_some() && !self.state.is_excluded(node);
+        if is_skipped { None } else { Some(test) }
     }
 
     /// Returns the wait that must succeed before a rollback undoes a drain or a cordon. It is the one with which the playbook

@@ -22,7 +22,7 @@ static REACHED: [(Job, &str, &str); 12] = [
         "",
         "F01@w1 F03@w1 F05@w1 F09@w1 F10@w1 F14@w1 F21@w1 F23@w1 F25@w1 F26@w1 F28@w1 F29@w1 F30@w1 F31@w1 F32@w1 F34@w1 \
          F37@w1 F39@w1 F42@w1 F43@w1 F50@w1 F51@w1 F52@w1 F53@w1 F56@w1 F57@w1 F58@w1 F59@w1 F60@w1 F61@w1 F63@w1 F64@w1 \
-         F66@w1",
+         F66@w1 F69@w1 F70@w1 F71@w1 F72@w1 F73@w1",
     ),
     // The workers are newer than the old API server, so the run first upgrades its node.
     (HOPS, "", "F07@cp1"),

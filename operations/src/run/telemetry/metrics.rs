@@ -148,6 +148,7 @@ impl Metrics {
             | Event::NodeCordoned { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
+            | Event::NodeTested(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

@@ -194,6 +194,7 @@ impl Spans {
             | Event::NodeCordoned { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
+            | Event::NodeTested(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

@@ -228,3 +228,59 @@ fn f64_longhorn_removes_its_budget_after_a_minute() {
         evict(&s, "storage-w1-0").await.unwrap();
     });
 }
+
+#[test]
+fn the_pods_of_a_dead_node_stop_being_ready_and_are_evicted_later() {
+    on_cluster(&[], |s| async move {
+        create(&s, "w1", "app:1").await;
+        seconds(10).await;
+        s.world(|w| crate::node::power::power_off(w, "w1"));
+
+        seconds(45).await;
+        assert!(pod::ready(&get(&s, "new")));
+        seconds(10).await;
+        assert!(!pod::ready(&get(&s, "new")) && !object::terminating(&get(&s, "new")));
+        seconds(300).await;
+        assert!(object::terminating(&get(&s, "new")));
+    });
+}
+
+#[test]
+fn the_pods_of_a_node_that_returns_in_time_are_ready_again() {
+    on_cluster(&[], |s| async move {
+        create(&s, "w1", "app:1").await;
+        seconds(10).await;
+        s.world(|w| crate::node::power::power_off(w, "w1"));
+        seconds(100).await;
+
+        crate::node::power::reboot(&s.cluster.world, "w1");
+        seconds(400).await;
+        assert!(pod::ready(&get(&s, "new")) && !object::terminating(&get(&s, "new")));
+    });
+}
+
+#[test]
+fn f69_pods_start_and_reach_nothing_after_the_next_start_of_the_kubelet() {
+    use crate::node::network::{Connection, connect};
+
+    on_cluster(&["F69@w1"], |s| async move {
+        let to_api = |is_pod| s.world(|w| connect(w, &w.nodes["w1"], is_pod, "10.96.0.1", 443));
+        assert_eq!(to_api(true), Connection::Open);
+
+        s.world(|w| crate::node::kubelet::start(w, "w1"));
+        create(&s, "w1", "app:1").await;
+        seconds(10).await;
+        assert!(pod::ready(&get(&s, "new")));
+        assert_eq!((to_api(true), to_api(false)), (Connection::Silent, Connection::Open));
+    });
+}
+
+#[test]
+fn f70_no_pod_starts_after_the_next_start_of_the_kubelet() {
+    on_cluster(&["F70@w1"], |s| async move {
+        s.world(|w| crate::node::kubelet::start(w, "w1"));
+        create(&s, "w1", "app:1").await;
+        seconds(60).await;
+        assert_eq!(reason(&get(&s, "new")), "ContainerCreating");
+    });
+}

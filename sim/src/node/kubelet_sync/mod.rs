@@ -10,6 +10,7 @@ pub(crate) mod mirror_pods;
 pub(crate) mod node_status;
 pub(crate) mod pods;
 pub(crate) mod renewals;
+pub(crate) mod unreachable;
 
 use std::time::Duration;
 
@@ -21,6 +22,7 @@ use crate::world::{Shared, World, lock};
 /// Watches hosts and static pods for as long as the runtime lives.
 pub(crate) async fn watch_nodes(shared: Shared) {
     show_added_flags(&mut lock(&shared));
+    super::network::begin(&mut lock(&shared));
     let mut changes = lock(&shared).watch_nodes();
     let mut seen = lock(&shared).static_pods.clone();
     let mut accesses = 0;

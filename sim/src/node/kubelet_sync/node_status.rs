@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::renewals::heartbeat_of;
-use super::write_later;
+use super::{unreachable, write_later};
 use crate::node::container_runtime;
 use crate::node::process::Process;
 use crate::node::symptoms::{connection, stale_reports};
@@ -122,6 +122,16 @@ fn report(shared: &Shared, world: &mut World, name: String, heartbeat: Heartbeat
         }
         set_unreachable(node, heartbeat.silent.is_some());
     });
+
+    if heartbeat.silent.is_some() {
+        unreachable::mark_pods(world, &name);
+        return write_later(shared, unreachable::TOLERATION, move |world| {
+            if heartbeat_of(world, &name) == Some(&heartbeat) {
+                unreachable::evict_pods(world, &name);
+            }
+        });
+    }
+    unreachable::unmark_pods(world, &name);
     if gpus && !world.fault_occurs(&name, FaultKind::GpuDriver) {
         let wait = world.random.between(GPU_PLUGIN.0, GPU_PLUGIN.1);
         write_later(shared, wait, move |world| offer_gpus(world, &name, &heartbeat));

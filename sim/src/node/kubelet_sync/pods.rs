@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::kubelet_and_api_up;
 use crate::node::symptoms::pod_start;
+use crate::node::{network, static_pods};
 use crate::object::{self, pod};
 use crate::store::{ChangeKind, PodId};
 use crate::world::deletion::remove_stopped_pod;
@@ -13,6 +14,8 @@ use crate::world::{Shared, World, lock};
 
 /// How long a pod takes from being scheduled until it is Ready.
 const POD_START: (Duration, Duration) = (Duration::from_millis(1500), Duration::from_millis(4500));
+/// The same for the pause image, which needs no pull and has no probe.
+const PAUSE_START: Duration = Duration::from_millis(900);
 /// How often a kubelet tries to start a pod that has a problem.
 const POD_RETRY: Duration = Duration::from_secs(10);
 /// How long a process takes to exit after SIGTERM.
@@ -44,7 +47,9 @@ pub(crate) async fn watch_pods(shared: Shared) {
             }
             let shared = shared.clone();
             let id = PodId::of(object);
-            if begins {
+            if begins && network::runs_pause(object) {
+                tokio::spawn(start_pause(shared, id));
+            } else if begins {
                 let wait = world.random.between(POD_START.0, POD_START.1);
                 tokio::spawn(start_pod(shared, id, wait, pod::startup_delay(object)));
             } else {
@@ -83,7 +88,38 @@ async fn start_pod(shared: Shared, id: PodId, wait: Duration, loads: Duration) {
     }
     let mut world = lock(&shared);
     let set_ready = world.store.ready_setter();
-    update_pod(&mut world, &id, set_ready);
+    // Only pods of kube-system get an address, and a large cluster has few of them.
+    let system_pod = if id.namespace == "kube-system" { id.find(&world.store) } else { None };
+    let address = system_pod.and_then(|pod| network::address_for(&world, pod));
+    update_pod(&mut world, &id, |pod, now| {
+        set_ready(pod, now);
+        if let Some(address) = address {
+            network::set_address(pod, &address);
+        }
+        if network::runs_pause(pod) {
+            pod::set_ready(pod, now, 0);
+            pod["status"]["containerStatuses"][0]["containerID"] =
+                json!(format!("containerd://{}", static_pods::hash(&id.name)));
+        }
+    });
+}
+
+/// Starts a pod with the pause image. It has not passed the scheduler, so only its kubelet looks whether the node has room.
+async fn start_pause(shared: Shared, id: PodId) {
+    kubelet_and_api_up(&shared, &id.node).await;
+    {
+        let mut world = lock(&shared);
+        let room = world
+            .store
+            .get("nodes", "", &id.node)
+            .and_then(|node| node["status"]["allocatable"]["pods"].as_str()?.parse().ok());
+        if room.is_some_and(|room: usize| world.store.count_on(&id.node) > room) {
+            let message = "Pod was rejected: Node didn't have enough resource: pods";
+            let status = json!({"phase": "Failed", "reason": "OutOfpods", "message": message});
+            return update_pod(&mut world, &id, |pod, _| pod["status"] = status);
+        }
+    }
+    start_pod(shared, id, PAUSE_START, Duration::ZERO).await;
 }
 
 /// Updates the status of a pod, unless it was replaced or is being deleted.

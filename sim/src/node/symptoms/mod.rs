@@ -8,5 +8,6 @@ pub(crate) mod mirror;
 pub(crate) mod operator_budget;
 pub(super) mod pod_start;
 pub(crate) mod removed_api;
+pub(crate) mod silent_losses;
 pub(crate) mod stale_reports;
 pub(crate) mod swap;

@@ -1,10 +1,12 @@
-//! F22, F25, F30, F34, F35 and F52: why a kubelet cannot start a new pod yet.
+//! F22, F25, F30, F34, F35, F52 and F70: why a kubelet cannot start a new pod yet.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
+use super::silent_losses;
 use crate::clock;
+use crate::node::network;
 use crate::object;
 use crate::object::pod::{self, Problem};
 use crate::release::Release;
@@ -26,7 +28,22 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
         return waiting("ContainerCreating", String::new());
     }
     if lacks_plugin(world, object) {
-        report_missing_plugin(world, object);
+        let uid = object::uid(object);
+        let plugin =
+            "plugin type=\"flannel\" failed (add): failed to find plugin \"flannel\" in path [/opt/cni/bin]";
+        report_no_sandbox(world, object, &format!("failed to setup network for sandbox \"{uid}\": {plugin}"));
+        return waiting("ContainerCreating", String::new());
+    }
+    if world
+        .nodes
+        .get(pod::node(object))
+        .is_some_and(|node| silent_losses::has(node, FaultKind::BrokenRuntime))
+    {
+        report_no_sandbox(
+            world,
+            object,
+            "failed to create containerd task: failed to create shim task: OCI runtime create failed",
+        );
         return waiting("ContainerCreating", String::new());
     }
     let image = object["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
@@ -37,7 +54,7 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
         let message = "services have not yet been read at least once, cannot construct envvars";
         return waiting("CreateContainerConfigError", message.to_string());
     }
-    if node.fault_occurs(FaultKind::PodImage) {
+    if !network::runs_pause(object) && node.fault_occurs(FaultKind::PodImage) {
         // kubernetes:pkg/kubelet/images/image_manager.go, 1.33
         return waiting("ImagePullBackOff", pull_back_off(image));
     }
@@ -107,15 +124,12 @@ fn lacks_plugin(world: &mut World, object: &Value) -> bool {
     object["spec"]["hostNetwork"] != true && !world.store.pods_on(name).any(|other| installs(other))
 }
 
-/// Creates the event of a pod that gets no network. The status of the pod does not have the cause.
-fn report_missing_plugin(world: &mut World, object: &Value) {
+/// Creates the event of a pod that gets no sandbox. The status of the pod does not have the cause.
+fn report_no_sandbox(world: &mut World, object: &Value, error: &str) {
     let name = object::name(object);
     let namespace = object::namespace(object);
     let uid = object::uid(object);
-    let message = format!(
-        "Failed to create pod sandbox: rpc error: code = Unknown desc = failed to setup network for sandbox \"{uid}\": \
-         plugin type=\"flannel\" failed (add): failed to find plugin \"flannel\" in path [/opt/cni/bin]"
-    );
+    let message = format!("Failed to create pod sandbox: rpc error: code = Unknown desc = {error}");
     let event = json!({
         "apiVersion": "v1", "kind": "Event", "metadata": {"name": format!("{name}.{uid}"), "namespace": namespace},
         "involvedObject": {"kind": "Pod", "name": name, "namespace": namespace, "uid": uid},

@@ -86,15 +86,14 @@ mod tests {
     }
 
     #[test]
-    fn f67_the_pod_of_a_stopped_member_stays_ready() {
+    fn f67_the_pod_of_a_stopped_member_stays_ready_as_long_as_its_node() {
         runtime().block_on(async {
             let cluster = after_return_of("cp1", "F67@cp3").await;
             let node = ["nodes", "", "cp3"];
             let member = ["pods", "kube-system", "etcd-cp3"];
             assert!(!lock(&cluster.world).etcd.is_up("cp3"));
-            assert!(is_ready_after(&cluster, 45, node).await);
-            assert!(!is_ready_after(&cluster, 10, node).await);
-            assert!(is_ready_after(&cluster, 600, member).await);
+            assert!(is_ready_after(&cluster, 45, node).await && is_ready_after(&cluster, 0, member).await);
+            assert!(!is_ready_after(&cluster, 10, node).await && !is_ready_after(&cluster, 0, member).await);
             crate::node::power::reboot(&cluster.world, "cp3");
             assert!(is_ready_after(&cluster, 60, node).await && lock(&cluster.world).etcd.is_up("cp3"));
         });

@@ -33,6 +33,11 @@ pub(crate) fn boot(node: &mut Node) {
     }
 }
 
+/// Returns whether swap is on.
+pub(crate) fn is_on(node: &Node) -> bool {
+    node.files.text(ACTIVE).is_some_and(|text| text.trim_end().lines().count() > 1)
+}
+
 /// Turns swap off.
 pub(crate) fn turn_off(node: &mut Node) {
     node.files.write(ACTIVE, SWAPS, 0o444);
@@ -40,8 +45,7 @@ pub(crate) fn turn_off(node: &mut Node) {
 
 /// Returns the error of a kubelet that does not start because swap is on.
 pub(crate) fn error(node: &Node) -> Option<&'static str> {
-    let is_on = node.files.text(ACTIVE).is_some_and(|text| text.trim_end().lines().count() > 1);
-    (is_on && !is_allowed(node)).then_some(ERROR)
+    (is_on(node) && !is_allowed(node)).then_some(ERROR)
 }
 
 fn is_allowed(node: &Node) -> bool {

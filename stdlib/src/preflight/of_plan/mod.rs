@@ -1,5 +1,6 @@
 //! The checks that follow from the steps of a plan. No playbook has to ask for them, so those of users get them too: a node must
-//! come back after a reboot or a restart, `os upgrade` needs holds, and evicted pods need their webhooks.
+//! come back after a reboot or a restart, `os upgrade` needs holds, and evicted pods need their webhooks. They also
+//! say what the test of a node will leave out.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, S
 use crate::host::{runtimes, together};
 use crate::inventory::other_tools;
 use crate::kubeadm::kubelet_certificate::{self, SOON};
+use crate::node_test;
 use crate::os::holds;
 use crate::scheduling::webhooks;
 use crate::sudo::node_of;
@@ -82,6 +84,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
         repairs_node: false,
         accepted: Vec::new(),
         applications: None,
+        node_tests: None,
     };
     let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
     let knows_kubelets = has_check("check machines");
@@ -104,6 +107,9 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(runtime_left_out(plan, &cx.inventory));
     if !has_check("check webhooks") {
         all.extend(dead_webhooks(&cx, plan).await);
+    }
+    for (step, finding) in node_test::of_plan::warnings(&cx, plan).await {
+        all.push(Found { step, refuses: false, finding });
     }
     all
 }

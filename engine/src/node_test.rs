@@ -1,0 +1,144 @@
+//! What a run knows of its nodes from before their first change. `try node` compares each node with this. The notes follow from
+//! the journal, so a resumed run compares with the same facts.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::program::Kind;
+use dsl::value::Value;
+use serde::{Deserialize, Serialize};
+
+use crate::claim::Name;
+use crate::event::Event;
+use crate::keys::omits;
+use crate::plan::{Plan, StepId};
+
+/// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is
+/// missing. The standard library knows their meaning.
+pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
+
+/// The result of a test, as the journal has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Tested {
+    /// The node.
+    pub node: String,
+    /// Its facts, if this is the test before its first change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub before: Option<Facts>,
+    /// What the change has made different, unless an earlier node has shown it.
+    #[serde(skip_serializing_if = "omits")]
+    pub differences: Vec<String>,
+    /// What kup could not test, each with the reason.
+    #[serde(skip_serializing_if = "omits")]
+    pub untested: Vec<String>,
+}
+
+/// A node before its first change.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Before {
+    /// Its facts.
+    pub facts: Facts,
+    /// Whether a person has had the time to edit its settings: the run has stopped between the change and the test.
+    pub may_be_edited: bool,
+    /// Whether a change of the node has begun since.
+    has_begun: bool,
+    /// Whether the node has failed its test.
+    pub(crate) has_failed: bool,
+}
+
+/// All notes of a run.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notes {
+    /// The nodes from their first test until they pass the second one.
+    pub before: BTreeMap<String, Before>,
+    /// The nodes that have passed it.
+    pub passed: BTreeSet<String>,
+    /// The differences that the run has shown.
+    pub shown: BTreeSet<String>,
+    left_out: BTreeSet<String>,
+}
+
+impl Notes {
+    /// Returns whether a node is between its two tests, or was left out.
+    pub fn is_changing(&self, node: &str) -> bool {
+        self.before.contains_key(node) || self.left_out.contains(node)
+    }
+
+    /// Adds an event of the run.
+    pub fn add(&mut self, plan: &Plan, event: &Event) {
+        match event {
+            Event::NodeTested(tested) => {
+                self.shown.extend(tested.differences.iter().cloned());
+                if let Some(facts) = &tested.before {
+                    self.before
+                        .insert(tested.node.clone(), Before { facts: facts.clone(), ..Before::default() });
+                }
+            }
+            Event::WorkFound { step, .. } => {
+                let changed = plan.step(*step).changed_node();
+                if let Some(before) = changed.and_then(|node| self.before.get_mut(node)) {
+                    before.has_begun = true;
+                }
+            }
+            Event::StepDone { step, .. } => self.step_done(plan, *step),
+            // A rollback can still return a node that was left out, and tests it first.
+            Event::StepSkipped { step, .. } => {
+                if let Some(node) =
+                    plan.step(*step).tested_node().filter(|node| !self.left_out.contains(*node))
+                {
+                    self.before.remove(node);
+                }
+            }
+            Event::StepFailed { step, .. } => {
+                let tested = plan.step(*step).tested_node();
+                if let Some(node) = tested {
+                    let before = self.before.entry(node.to_string()).or_default();
+                    before.has_begun = true;
+                    before.has_failed = true;
+                }
+            }
+            Event::NodeLeftOut { node, .. } => drop(self.left_out.insert(node.clone())),
+            // The wait can take days, so a node that is still unchanged is tested again afterwards.
+            Event::WindowAwaited { .. } => self.before.retain(|_, before| before.has_begun),
+            Event::RunResumed { .. } => {
+                self.before.retain(|_, before| before.has_begun);
+                for before in self.before.values_mut() {
+                    before.may_be_edited |= !before.has_failed;
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn step_done(&mut self, plan: &Plan, id: StepId) {
+        let step = plan.step(id);
+        if let Some(node) = step.tested_node() {
+            self.before.remove(node);
+            self.passed.insert(node.to_string());
+        }
+        // Another machine can join under this name.
+        if let Some(node) = Name::Deleted.subject_in(&step.ensures) {
+            self.before.remove(node);
+        }
+    }
+}
+
+impl crate::plan::Step {
+    /// Returns the node that the step tests.
+    pub fn tested_node(&self) -> Option<&str> {
+        self.node.as_deref().filter(|_| self.kind == Kind::NodeTest)
+    }
+
+    /// Returns whether the step is a test that `turn_off` leaves out.
+    pub fn is_turned_off(&self) -> bool {
+        self.kind == Kind::NodeTest && self.args.get("tests") == Some(&Value::Bool(false))
+    }
+
+    /// Returns the node that the step changes, unless it only downloads, or returns the node to service.
+    pub fn changed_node(&self) -> Option<&str> {
+        if self.only_downloads() || !(self.prepares || self.uses_preparations()) {
+            return None;
+        }
+        Name::Changed.subject_in(&self.ensures)
+    }
+}

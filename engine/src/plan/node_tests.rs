@@ -1,0 +1,104 @@
+//! Adds the test of a node. Each playbook gets it before a step that returns a cordoned node, if the playbook has changed this node.
+
+use std::collections::HashSet;
+
+use dsl::program::{self, Kind};
+
+use super::build::{Draft, Frame};
+use super::expand::Place;
+use super::policies::Policies;
+use super::{Plan, Work, service};
+use crate::claim::{Claim, Name};
+
+/// What the steps so far have done to the nodes.
+#[derive(Default)]
+pub(super) struct Untested {
+    /// The number of steps that it has seen.
+    seen: usize,
+    cordoned: HashSet<String>,
+    /// The nodes with a change after their last test.
+    changed: HashSet<String>,
+}
+
+impl Untested {
+    /// Looks at the new steps of a plan.
+    fn update(&mut self, plan: &Plan) {
+        for step in &plan.steps[self.seen..] {
+            self.cordoned.extend(service::kept_out(step).map(str::to_string));
+            if !step.prepares {
+                self.changed.extend(step.changed_node().map(str::to_string));
+            }
+
+            // The run can skip a step in a `when`.
+            if plan.whens(step.scope).next().is_some() {
+                continue;
+            }
+            if let Some(node) = step.tested_node() {
+                self.changed.remove(node);
+            }
+            if let Some(node) = service::returned(step) {
+                self.cordoned.remove(node);
+            }
+        }
+        self.seen = plan.steps.len();
+    }
+}
+
+impl<'p> Draft<'p> {
+    /// Returns the node that a call returns to service, if it needs a test first.
+    pub(super) fn untested_node(&mut self, call: &program::Step, frame: &Frame) -> Option<String> {
+        let header = &self.task(call).header;
+        let returns = header.ends.iter().any(|claim| matches!(claim.fact.as_str(), "cordoned" | "drained"));
+        if self.program.node_test.is_none() || !returns || self.cluster.inventory.cluster.is_empty() {
+            return None;
+        }
+
+        // The call itself reports an argument without a value.
+        let args = self.args(call, frame).ok()?;
+        let claims = self.claims(header, &args.known, None, frame.here.as_deref());
+        let node = service::cordoned(&claims.ends).filter(|_| !Name::Deleted.is_in(&claims.ensures))?;
+        let is_node = self.cluster.inventory.nodes.get(node).is_some_and(|known| !known.outside_cluster);
+
+        self.untested.update(&self.plan);
+        let needs_test =
+            is_node && self.untested.cordoned.contains(node) && self.untested.changed.contains(node);
+        if needs_test { Some(node.to_string()) } else { None }
+    }
+
+    /// Adds the test of a node. `call` returns the node afterwards.
+    pub(super) fn test_node(&mut self, node: String, call: &program::Step, place: &Place<'p>, frame: &Frame) {
+        let Some(test) = &self.program.node_test else { return };
+        let changed = Claim::from(format!("changed({node})"));
+
+        // The policies of the block are meant for the user's steps.
+        let place =
+            Place { policies: Policies::default(), line: place.line.or(Some(call.span)), ..place.clone() };
+        let first = self.plan.steps.len();
+        self.call(test, &place, &mut Frame { here: Some(node), ..frame.clone() });
+
+        // Unlike a test that the user has written, it needs a reason to run.
+        for step in self.plan.steps[first..].iter_mut().filter(|step| step.kind == Kind::NodeTest) {
+            step.follows.push(changed.clone());
+        }
+    }
+}
+
+/// Lets a test run if its node returns to service, although this run does not change it. An earlier run has changed it then.
+pub(super) fn expect_before_returns(plan: &mut Plan) {
+    let mut returned: HashSet<String> = HashSet::new();
+    for step in plan.steps.iter_mut().rev() {
+        if let Some(node) = service::returned(step) {
+            if step.work.is_wanted() {
+                returned.insert(node.to_string());
+            } else {
+                returned.remove(node);
+            }
+        }
+
+        let precedes_return = step.tested_node().is_some_and(|node| returned.remove(node));
+        if precedes_return && matches!(step.work, Work::Unused(_)) {
+            step.work = Work::Runs;
+            step.follows.clear();
+        }
+    }
+}

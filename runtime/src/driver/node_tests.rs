@@ -1,0 +1,51 @@
+//! Connects a run with the tests of its nodes: the first change of a node waits for a test, and no test pod stays behind.
+
+use engine::event::Event;
+use engine::plan::StepId;
+use engine::reason::{Awaited, Reason};
+use engine::scheduler::{Input, State};
+
+use super::executor::Executor;
+use super::within;
+use crate::action::Context;
+use crate::node_tests::TestedRun;
+
+/// How long kup tries to delete test pods, in milliseconds. The API can be down, and such a pod ends by itself.
+const REMOVAL_TIMEOUT: u64 = 5_000;
+
+impl Executor {
+    /// Prepares the tests of the nodes, if the run has a cluster.
+    pub(super) fn start_node_tests(&mut self, state: &State) {
+        let Some(new) = self.actions.new_node_tests.filter(|_| self.session.ports.kube.is_some()) else {
+            return;
+        };
+        let results = self.results.clone();
+        self.node_tests = Some(new(TestedRun {
+            plan: self.plan.clone(),
+            notes: state.node_tests.clone(),
+            is_resumed: state.started,
+            send: Box::new(move |tested| {
+                drop(results.send(Input::Observed(Box::new(Event::NodeTested(Box::new(tested))))));
+            }),
+        }));
+    }
+
+    /// Tests the node of a step that has work, if this is its first change. The result reaches the scheduler before the answer
+    /// of the probe, so it is on disk before the change begins.
+    pub(super) async fn test_before_change(&self, step: StepId, attempt: u32, cx: &Context) {
+        let Some(tests) = &self.node_tests else { return };
+        let Some(node) = tests.untested_node(step) else { return };
+
+        let reason = Reason::from(format!("kup tests {node} before its first change"));
+        self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
+        tests.test_before(cx, node).await;
+        self.send(Input::Waiting(step, attempt, Reason::default()));
+    }
+
+    /// Deletes the test pods that a killed process or a cancelled step has left.
+    pub(super) async fn remove_test_pods(&self) {
+        if let Some(tests) = self.node_tests.as_ref().filter(|tests| tests.may_have_pods()) {
+            within(&*self.session.ports.clock, REMOVAL_TIMEOUT, tests.remove_pods(&self.session)).await;
+        }
+    }
+}

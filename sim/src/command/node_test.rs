@@ -1,0 +1,99 @@
+//! The scripts with which kup tests a node. Their formats are in `stdlib/src/node_test/*.sh`.
+
+use std::fmt::Write;
+
+use crate::cli::{ToolResult, failure, success};
+use crate::node::network::{self, Connection};
+use crate::node::process::Process;
+use crate::node::symptoms::{silent_losses, swap};
+use crate::world::FaultKind;
+use crate::world::node::CRICTL;
+
+/// The ID of the process of each test pod.
+const PID: &str = "4711";
+
+/// How long a connection waits for an answer, in milliseconds.
+const TIMEOUT: u64 = 2000;
+
+/// Lists the pause image. Each node has one, because each pod needs it.
+pub(super) async fn tools(process: &Process) -> ToolResult {
+    process.sleep(millis(80)).await?;
+    Ok(success("image registry.k8s.io/pause:3.10\n"))
+}
+
+/// Lists the mounts, ports and services of a node.
+pub(super) async fn host(process: &Process) -> ToolResult {
+    process.sleep(millis(200)).await?;
+    Ok(success(process.world(|world| {
+        let node = &world.nodes[&process.node];
+        let mut said = "mount / ext4\nmtu eth0 1500\nport\nservice kubelet running\n".to_string();
+        if !silent_losses::has(node, FaultKind::LostMount) {
+            said.push_str("mount /var/lib/containerd xfs\n");
+        }
+        let state = if silent_losses::has(node, FaultKind::FailedService) { "failed" } else { "running" };
+        let _ = writeln!(said, "service iscsid {state}");
+        let _ = writeln!(said, "system swap {}", if swap::is_on(node) { "on" } else { "off" });
+        for (port, program) in network::listening(world, node) {
+            let _ = writeln!(said, "port {port} {program}");
+        }
+        said
+    })))
+}
+
+/// Shows what the process of a pod has got.
+pub(super) async fn process(process: &Process) -> ToolResult {
+    process.sleep(millis(60)).await?;
+    Ok(success(process.world(|world| {
+        let mut said = format!("given pid {PID}\ngiven api-port 443\nconfinement seccomp\nmtu pods 1450\n");
+        for (name, address) in [("api", network::api_address(world)), ("dns", network::dns_address(world))] {
+            said.extend(address.map(|address| format!("given {name} {address}\n")));
+        }
+        let has_few_files = silent_losses::has(&world.nodes[&process.node], FaultKind::OpenFiles);
+        said + if has_few_files {
+            "limit open-files 1024 524288\n"
+        } else {
+            "limit open-files 1048576 1048576\n"
+        }
+    })))
+}
+
+/// Tries all targets at once.
+pub(super) async fn reach(process: &Process, pid: &str, targets: &[&str]) -> ToolResult {
+    let connections: Vec<Connection> = process.world(|world| {
+        let connect = |target: &&str| {
+            let fields: Vec<&str> = target.split(',').collect();
+            let port = if fields[0] == "dns" { 53 } else { fields[2].parse().unwrap_or(0) };
+            network::connect(world, &world.nodes[&process.node], pid == PID, fields[1], port)
+        };
+        targets.iter().map(connect).collect()
+    });
+    process.sleep(millis(if connections.contains(&Connection::Silent) { TIMEOUT } else { 30 })).await?;
+
+    let mut said = String::new();
+    for (number, connection) in connections.into_iter().enumerate() {
+        let answer = match connection {
+            Connection::Open => "open",
+            Connection::Refused => "refused",
+            Connection::Silent => "silent",
+        };
+        let _ = writeln!(said, "{number} {answer}");
+    }
+    Ok(success(said))
+}
+
+/// Asks the registry of each repository for a tag that does not exist.
+pub(super) async fn registries(process: &Process, repositories: &[&str]) -> ToolResult {
+    if process.on(|node| node.fault(FaultKind::NoCrictl).is_some() && !node.files.exists(CRICTL)) {
+        return Err(failure(127, ""));
+    }
+    process.sleep(millis(400)).await?;
+    let is_denied = process.on(|node| node.fault(FaultKind::PodImage).is_some());
+    let cause = if is_denied { "unexpected status from HEAD request: 403 Forbidden" } else { "not found" };
+    let line =
+        |repository: &&str| format!("{repository} pulling image: failed to resolve reference: {cause}\n");
+    Ok(success(repositories.iter().map(line).collect::<String>()))
+}
+
+fn millis(millis: u64) -> std::time::Duration {
+    std::time::Duration::from_millis(millis)
+}

@@ -1,0 +1,365 @@
+//! Compares two looks at a node. A loss fails the node. Any other difference is only shown.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::node_test::Facts;
+
+use super::facts::{
+    self, ADDRESS, CONFINEMENT, CSI, DEVICE, FAILED, HANDLER, KUBELET, LIMIT, MOUNT, MTU, OK, OWN,
+    OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, RUNTIME, SERVICE, SYSTEM, TEST,
+};
+use super::look::Look;
+use super::registries::{self, LOGIN};
+use super::turn::Asked;
+use crate::verb::*;
+
+/// How long something may be missing. A network plugin needs some seconds after a boot.
+pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+/// The same for what the pod of a driver registers, and for GPUs, whose driver may be built first.
+const DRIVER_PATIENCE: Duration = Duration::from_secs(5 * 60);
+const GPU_PATIENCE: Duration = Duration::from_secs(30 * 60);
+
+/// An amount must keep this share. Memory, and the limits that follow from it, differ a little after each boot.
+const KEPT_SHARE: f64 = 0.9;
+/// A smaller change of an amount is not shown.
+const NOISE: f64 = 0.02;
+
+/// No program needs more open files than this. systemd has lowered its "infinity" to about this number.
+const MANY_FILES: f64 = 1_048_576.0;
+
+/// Something that a node had before, and has no more.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Loss {
+    /// The place in the name of the finding. It is the same on each node.
+    pub(super) name: String,
+    /// What is wrong now, in words that are the same on each node.
+    pub(super) text: String,
+    /// The group and the name of the fact.
+    pub(super) fact: (&'static str, String),
+    /// How long kup waits for its return.
+    pub(super) patience: Duration,
+}
+
+/// The result of a comparison.
+#[derive(Debug, Default)]
+pub(super) struct Comparison {
+    pub(super) losses: Vec<Loss>,
+    pub(super) differences: Vec<String>,
+}
+
+/// One fact before and now.
+struct Change<'f> {
+    group: &'static str,
+    name: &'f str,
+    before: Option<&'f str>,
+    now: Option<&'f str>,
+}
+
+/// Returns the facts of a group that differ. If one side could not read the group, there is nothing to compare.
+fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<Change<'f>> {
+    let (Some(before), Some(now)) = (before.get(group), now.get(group)) else { return Vec::new() };
+    let value = |all: &'f BTreeMap<String, String>, name: &str| all.get(name).map(String::as_str);
+    let names: BTreeSet<&str> = before.keys().chain(now.keys()).map(String::as_str).collect();
+    let all = names.into_iter().map(|name| Change {
+        group,
+        name,
+        before: value(before, name),
+        now: value(now, name),
+    });
+    all.filter(|change| change.before != change.now).collect()
+}
+
+/// Returns whether a mount is gone or read-only, so that the comparison needs the folders of local volumes.
+pub(super) fn has_other_mounts(before: &Facts, now: &Facts) -> bool {
+    changes(before, now, MOUNT).iter().any(|change| change.before.is_some())
+}
+
+/// Compares a node with its earlier facts.
+pub(super) fn compare(before: &Facts, look: &Look, asked: &Asked) -> Comparison {
+    let of = |group| changes(before, &look.facts, group);
+    let mut result = Comparison::default();
+
+    of(TEST).iter().for_each(|change| result.test(change));
+    of(REGISTRY).iter().for_each(|change| result.registry(change));
+    of(LIMIT).iter().for_each(|change| result.limit(change));
+    of(MTU).iter().for_each(|change| result.mtu(change, asked));
+    for group in [RESOURCE, DEVICE] {
+        of(group).iter().for_each(|change| result.resource(change, asked));
+    }
+    for group in [ADDRESS, CONFINEMENT, HANDLER, CSI] {
+        of(group).iter().for_each(|change| result.feature(change, asked));
+    }
+    of(MOUNT).iter().for_each(|change| result.mount(change, &look.folders, asked));
+    for group in [PORT, REACHED_PORT] {
+        of(group).iter().for_each(|change| result.port(change, before, asked));
+    }
+    of(SERVICE).iter().for_each(|change| result.service(change));
+    of(RUNTIME).iter().for_each(|change| result.runtime_setting(change, asked));
+    result.kubelet_settings(before, &look.facts, asked);
+    of(SYSTEM).iter().for_each(|change| result.system(change));
+    result
+}
+
+impl Comparison {
+    fn lose(&mut self, change: &Change, name: &str, text: String, patience: Duration) {
+        // Commas separate the names in `--accept`, and a shell must not need quotes for them.
+        let name = name.replace(|c: char| !c.is_ascii_alphanumeric() && !"./-_:".contains(c), "-");
+        self.losses.push(Loss { name, text, fact: (change.group, change.name.to_string()), patience });
+    }
+
+    /// Adds a loss, or only shows it if `is_harmless`.
+    fn lose_unless(
+        &mut self,
+        is_harmless: bool,
+        change: &Change,
+        name: &str,
+        text: String,
+        patience: Duration,
+    ) {
+        if is_harmless {
+            self.differences.push(text);
+        } else {
+            self.lose(change, name, text, patience);
+        }
+    }
+
+    fn test(&mut self, change: &Change) {
+        let text = facts::failure_of(change.name);
+        match (change.before, change.now) {
+            (Some(OK), Some(FAILED)) => self.lose(change, change.name, text.to_string(), PATIENCE),
+            (Some(FAILED), Some(OK)) => self.differences.push(format!("repaired: {text}")),
+            _ => {}
+        }
+    }
+
+    fn registry(&mut self, change: &Change) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        let registry = registries::registry_of(change.name);
+        let text = match now {
+            LOGIN => format!("the registry {registry} refuses the runtime"),
+            _ => format!("the runtime cannot reach the registry {registry}"),
+        };
+        if registries::rank(now) < registries::rank(before) {
+            self.lose(change, registry, text, PATIENCE);
+        }
+    }
+
+    fn limit(&mut self, change: &Change) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        let most = if change.name == "open-files" { MANY_FILES } else { f64::MAX };
+        let amounts = |text: &str| {
+            text.split(' ').map(|word| word.parse().unwrap_or(f64::MAX).min(most)).collect::<Vec<f64>>()
+        };
+        let pairs: Vec<(f64, f64)> = amounts(before).into_iter().zip(amounts(now)).collect();
+        if !pairs.iter().any(|(before, now)| is_other_amount(*before, *now)) {
+            return;
+        }
+
+        let words = |text: &str| match text.split_once(' ') {
+            Some((soft, hard)) if soft != hard => format!("{soft} (hard: {hard})"),
+            _ => text.split(' ').next().unwrap_or(text).to_string(),
+        };
+        let text = format!(
+            "the limit of pods for {} is {} instead of {}",
+            change.name.replace('-', " "),
+            words(now),
+            words(before)
+        );
+        // No application needs a core file to run.
+        let is_harmless =
+            change.name == "core-file-size" || pairs.iter().all(|(before, now)| *now >= before * KEPT_SHARE);
+        self.lose_unless(is_harmless, change, change.name, text, Duration::ZERO);
+    }
+
+    fn mtu(&mut self, change: &Change, asked: &Asked) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        let text = format!("the MTU of {} is {now} instead of {before}", change.name);
+        let is_harmless = now.parse::<u32>().ok() > before.parse().ok() || asked.words.contains(now);
+        self.lose_unless(is_harmless, change, "mtu", text, PATIENCE);
+    }
+
+    fn resource(&mut self, change: &Change, asked: &Asked) {
+        let amount = |text: Option<&str>| text.and_then(approximate).unwrap_or(0.0);
+        let (before, now) = (amount(change.before), amount(change.now));
+        let name = change.name;
+        let is_device = change.group == DEVICE || name.contains('/');
+        if !is_device && !is_other_amount(before, now) {
+            return;
+        }
+
+        let subject = if change.group == DEVICE { "the number of devices of" } else { "allocatable" };
+        let text =
+            format!("{subject} {name} is {} instead of {}", in_words(name, now), in_words(name, before));
+        if is_device {
+            let patience = if name.contains("gpu") || name.starts_with("nvidia.com/") {
+                GPU_PATIENCE
+            } else {
+                DRIVER_PATIENCE
+            };
+            self.lose_unless(now >= before, change, name, text, patience);
+        } else {
+            let is_asked = asked.kubelet
+                || (name.starts_with("hugepages")
+                    && asked.words.iter().any(|word| word.contains("hugepages")));
+            self.lose_unless(is_asked || now >= before * KEPT_SHARE, change, name, text, PATIENCE);
+        }
+    }
+
+    /// Compares something that a node either has or lacks.
+    fn feature(&mut self, change: &Change, asked: &Asked) {
+        let name = change.name;
+        let (has, lacks) = match change.group {
+            ADDRESS => (format!("pods get an {name} address"), format!("pods get no {name} address")),
+            CONFINEMENT => (format!("{name} confines pods"), format!("{name} does not confine pods")),
+            HANDLER => (
+                format!("the runtime has the handler {name}"),
+                format!("the runtime lacks the handler {name}"),
+            ),
+            _ => (
+                format!("the CSI driver {name} is registered"),
+                format!("the CSI driver {name} is not registered"),
+            ),
+        };
+        if change.now.is_some() {
+            self.differences.push(has);
+            return;
+        }
+        let patience = if change.group == CSI { DRIVER_PATIENCE } else { PATIENCE };
+        let is_asked = change.group == HANDLER && asked.words.contains(name);
+        self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
+    }
+
+    fn mount(&mut self, change: &Change, folders: &[String], asked: &Asked) {
+        let path = change.name;
+        let is_read_only = |value: &str| value.ends_with("read-only");
+        let (text, is_worse) = match (change.before, change.now) {
+            (Some(_), None) => (format!("{path} is not mounted"), true),
+            (Some(before), Some(now)) if is_read_only(now) && !is_read_only(before) => {
+                (format!("{path} is read-only"), true)
+            }
+            (Some(before), Some(now)) => (format!("{path} is {now} instead of {before}"), false),
+            (None, _) => (format!("{path} is mounted"), false),
+        };
+
+        let is_below = |inner: &str, outer: &str| std::path::Path::new(inner).starts_with(outer);
+        let has_data =
+            folders.iter().any(|folder| is_below(folder, path) || (folder != "/" && is_below(path, folder)));
+        self.lose_unless(!is_worse || !has_data || asked.words.contains(path), change, path, text, PATIENCE);
+    }
+
+    fn port(&mut self, change: &Change, before: &Facts, asked: &Asked) {
+        let port = change.name;
+        // The kernel keeps only 15 characters of a name.
+        let program = match facts::get(before, PORT, port).or(change.now).unwrap_or_default() {
+            "kube-controller" => "kube-controller-manager",
+            program => program,
+        };
+        let text = match (change.group, change.before, change.now) {
+            (PORT, Some(_), None) => format!("{program} does not offer port {port} to the network"),
+            (PORT, None, Some(_)) => {
+                return self.differences.push(format!("{program} offers port {port} to the network"));
+            }
+            (REACHED_PORT, Some(OK), Some(FAILED)) => {
+                format!("other nodes cannot reach port {port} of {program}")
+            }
+            _ => return,
+        };
+
+        let has_new_settings = match program {
+            "kubelet" => asked.kubelet,
+            "containerd" | "crio" => asked.runtime,
+            "kube-proxy" => false,
+            _ => asked.static_pods,
+        };
+        let is_asked = (has_new_settings && change.group == PORT) || asked.words.contains(port);
+        self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
+    }
+
+    fn service(&mut self, change: &Change) {
+        let name = change.name;
+        match (change.before, change.now) {
+            (Some("running"), Some(FAILED)) => {
+                self.lose(
+                    change,
+                    &format!("{name}.service"),
+                    format!("the service {name} has failed"),
+                    PATIENCE,
+                );
+            }
+            (None, Some(FAILED)) => {
+                self.differences.push(format!("the service {name}, which did not run before, has failed"))
+            }
+            (Some("running"), None) => {
+                self.differences.push(format!("the service {name} does not run any more"))
+            }
+            (None | Some(FAILED), Some("running")) => {
+                self.differences.push(format!("the service {name} runs"))
+            }
+            _ => {}
+        }
+    }
+
+    fn runtime_setting(&mut self, change: &Change, asked: &Asked) {
+        if change.before == Some(OWN) && change.now.is_none() {
+            let text = format!("containerd does not use your setting {} any more", change.name);
+            self.lose_unless(asked.runtime, change, change.name, text, Duration::ZERO);
+        }
+    }
+
+    /// Compares the settings of the kubelet. Those that are no loss become one difference, because a new version changes several.
+    fn kubelet_settings(&mut self, before: &Facts, now: &Facts, asked: &Asked) {
+        let mut others = Vec::new();
+        for change in changes(before, now, KUBELET) {
+            let name = change.name;
+            let text = match (change.before, change.now) {
+                (_, None) => format!("{name} is gone"),
+                (_, Some(now)) if now.starts_with('#') => format!("{name} has a new value"),
+                (Some(before), Some(now)) if !before.starts_with('#') => {
+                    format!("{name} is {now} instead of {before}")
+                }
+                (_, Some(now)) => format!("{name} is {now}"),
+            };
+
+            // A new value in the user's own file is the work of the user.
+            let file = facts::get(before, OWN_KUBELET, name)
+                .filter(|_| facts::get(now, OWN_KUBELET, name).is_none());
+            match file {
+                Some(file) if !asked.kubelet => {
+                    let text = format!("the kubelet has lost a setting from {file}: {text}");
+                    self.lose(&change, name.trim_start_matches('-'), text, Duration::ZERO);
+                }
+                _ => others.push(text),
+            }
+        }
+        if !others.is_empty() {
+            self.differences.push(format!("settings of the kubelet: {}", first_of(&others, 8)));
+        }
+    }
+
+    fn system(&mut self, change: &Change) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        let is_noise =
+            matches!((before.parse(), now.parse()), (Ok(before), Ok(now)) if !is_other_amount(before, now));
+        if !is_noise {
+            self.differences.push(format!("{} is {now} instead of {before}", change.name));
+        }
+    }
+}
+
+fn is_other_amount(before: f64, now: f64) -> bool {
+    (now - before).abs() > before * NOISE
+}
+
+/// Reads a quantity of Kubernetes.
+fn approximate(quantity: &str) -> Option<f64> {
+    document::thousandths(quantity).map(|amount| amount as f64 / 1000.0)
+}
+
+/// Returns an amount of a resource for a message.
+fn in_words(resource: &str, amount: f64) -> String {
+    let is_size = matches!(resource, "memory" | "ephemeral-storage") || resource.starts_with("hugepages");
+    if is_size { format!("{:.1}Gi", amount / f64::from(1 << 30)) } else { amount.to_string() }
+}
+
+#[cfg(test)]
+mod tests;

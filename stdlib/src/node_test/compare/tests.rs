@@ -1,0 +1,117 @@
+use super::*;
+
+/// Returns the losses as "NAME: TEXT", and the differences.
+fn compared(before: &str, now: &str, asked: &Asked) -> (Vec<String>, Vec<String>) {
+    let look =
+        Look { facts: facts::read(now), folders: vec!["/data/kubelet".to_string()], ..Look::default() };
+    let result = compare(&facts::read(before), &look, asked);
+    (result.losses.iter().map(|loss| format!("{}: {}", loss.name, loss.text)).collect(), result.differences)
+}
+
+#[test]
+fn names_each_kind_of_loss() {
+    let cases = [
+        ("test dns ok", "test dns failed", "dns: pods get no answer from the DNS"),
+        ("address IPv4\naddress IPv6", "address IPv4", "ipv6: pods get no IPv6 address"),
+        ("confinement seccomp", "confinement", "seccomp: seccomp does not confine pods"),
+        (
+            "limit open-files 1048576 1048576",
+            "limit open-files 1024 524288",
+            "open-files: the limit of pods for open files is 1024 (hard: 524288) instead of 1048576",
+        ),
+        (
+            "limit locked-memory unlimited unlimited",
+            "limit locked-memory 65536 65536",
+            "locked-memory: the limit of pods for locked memory is 65536 instead of unlimited",
+        ),
+        ("mtu eth0 9000", "mtu eth0 1500", "mtu: the MTU of eth0 is 1500 instead of 9000"),
+        (
+            "resource memory 16Gi",
+            "resource memory 8Gi",
+            "memory: allocatable memory is 8.0Gi instead of 16.0Gi",
+        ),
+        (
+            "resource a.com/gpu 64",
+            "resource a.com/gpu 63",
+            "a.com/gpu: allocatable a.com/gpu is 63 instead of 64",
+        ),
+        ("device gpu.a.com 2", "device", "gpu.a.com: the number of devices of gpu.a.com is 0 instead of 2"),
+        ("handler kata", "handler", "kata: the runtime lacks the handler kata"),
+        ("csi disk.a.com", "csi", "disk.a.com: the CSI driver disk.a.com is not registered"),
+        ("mount /data xfs", "mount", "/data: /data is not mounted"),
+        ("mount /data xfs", "mount /data xfs, read-only", "/data: /data is read-only"),
+        ("port 2381 etcd", "port", "port-2381: etcd does not offer port 2381 to the network"),
+        (
+            "port 10250 kubelet\nreached-port 10250 ok",
+            "port 10250 kubelet\nreached-port 10250 failed",
+            "port-10250: other nodes cannot reach port 10250 of kubelet",
+        ),
+        ("service iscsid running", "service iscsid failed", "iscsid.service: the service iscsid has failed"),
+        ("registry a.io/b ok", "registry a.io/b login", "a.io: the registry a.io refuses the runtime"),
+        (
+            "runtime config_path own",
+            "runtime",
+            "config_path: containerd does not use your setting config_path any more",
+        ),
+        (
+            "kubelet --node-ip 10.0.0.1\nown-kubelet --node-ip /etc/default/kubelet",
+            "kubelet\nown-kubelet",
+            "node-ip: the kubelet has lost a setting from /etc/default/kubelet: --node-ip is gone",
+        ),
+    ];
+    for (before, now, loss) in cases {
+        assert_eq!(compared(before, now, &Asked::default()), (vec![loss.to_string()], Vec::new()));
+    }
+}
+
+#[test]
+fn is_silent_about_what_changes_by_itself_or_is_unknown() {
+    let cases = [
+        ("test dns failed", "test dns failed"),
+        ("test dns ok", "test pod ok"),
+        ("csi disk.a.com", ""),
+        ("resource memory 16303432Ki", "resource memory 16303120Ki"),
+        ("limit processes 63412 63412", "limit processes 63398 63398"),
+        ("limit open-files 1073741816 1073741816", "limit open-files 1048576 1048576"),
+        ("system fs.inotify.max_user_watches 122425", "system fs.inotify.max_user_watches 122401"),
+        ("service cron running", "service cron starting"),
+        ("registry a.io/b login", "registry a.io/b login"),
+        ("reached-port 2379 failed", "reached-port 2379 ok"),
+        ("runtime snapshotter", "runtime"),
+    ];
+    for (before, now) in cases {
+        assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), Vec::new()), "{before}");
+    }
+}
+
+#[test]
+fn only_shows_a_harmless_change() {
+    let cases = [
+        ("system swap off", "system swap on", "swap is on instead of off"),
+        ("mount /media/iso iso9660", "mount", "/media/iso is not mounted"),
+        ("service cron running", "service", "the service cron does not run any more"),
+        ("resource pods 110", "resource pods 105", "allocatable pods is 105 instead of 110"),
+        ("test dns failed", "test dns ok", "repaired: pods get no answer from the DNS"),
+        (
+            "kubelet --v 2\nkubelet maxPods 110",
+            "kubelet maxPods 150",
+            "settings of the kubelet: --v is gone, maxPods is 150 instead of 110",
+        ),
+    ];
+    for (before, now, difference) in cases {
+        assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), vec![difference.to_string()]));
+    }
+}
+
+#[test]
+fn a_change_that_the_playbook_asks_for_is_no_loss() {
+    let words = ["umount", "/data"].map(String::from).into();
+    let asked = Asked { kubelet: true, runtime: true, static_pods: true, words };
+    let before = "resource pods 110\nport 2381 etcd\nmount /data xfs\nruntime config_path own";
+    let (losses, differences) = compared(before, "resource pods 50\nport\nmount\nruntime", &asked);
+    assert_eq!((losses.len(), differences.len()), (0, 4));
+
+    // No playbook asks for a broken network, or for fewer GPUs.
+    let (losses, _) = compared("test dns ok\nresource a.com/gpu 1", "test dns failed\nresource", &asked);
+    assert_eq!(losses.len(), 2);
+}

@@ -1,0 +1,113 @@
+//! The groups of a node's facts, and the names of its tests. They are in journals, so they never change.
+
+use engine::node_test::Facts;
+
+/// The result of each test: [`OK`] or [`FAILED`]. A test that could not run is missing.
+pub(super) const TEST: &str = "test";
+pub(super) const OK: &str = "ok";
+pub(super) const FAILED: &str = "failed";
+
+/// The families in which the test pod has an address.
+pub(super) const ADDRESS: &str = "address";
+/// The soft and the hard value of each limit of the pod's process.
+pub(super) const LIMIT: &str = "limit";
+/// What confines this process, such as seccomp.
+pub(super) const CONFINEMENT: &str = "confinement";
+/// The size of packets for `pods`, and for each network device of the node.
+pub(super) const MTU: &str = "mtu";
+/// The allocatable resources.
+pub(super) const RESOURCE: &str = "resource";
+/// The number of devices that each driver offers through DRA.
+pub(super) const DEVICE: &str = "device";
+/// The handlers of the runtime.
+pub(super) const HANDLER: &str = "handler";
+/// The CSI drivers.
+pub(super) const CSI: &str = "csi";
+/// The file system of each mount.
+pub(super) const MOUNT: &str = "mount";
+/// The program that listens on each port.
+pub(super) const PORT: &str = "port";
+/// Whether another node reaches each of these ports: [`OK`] or [`FAILED`].
+pub(super) const REACHED_PORT: &str = "reached-port";
+/// The state of each service of systemd: `running`, `starting` or [`FAILED`].
+pub(super) const SERVICE: &str = "service";
+/// The settings of the kubelet.
+pub(super) const KUBELET: &str = "kubelet";
+/// The file of each of these settings, if the user has written it.
+pub(super) const OWN_KUBELET: &str = "own-kubelet";
+/// The settings in the file of containerd that it uses. The value is [`OWN`] if they are not its defaults.
+pub(super) const RUNTIME: &str = "runtime";
+pub(super) const OWN: &str = "own";
+/// The answer for a repository of each registry.
+pub(super) const REGISTRY: &str = "registry";
+/// Versions and settings whose change is no loss.
+pub(super) const SYSTEM: &str = "system";
+/// The image of the test pod, under the name `image`.
+pub(super) const TEST_POD: &str = "test-pod";
+
+// The tests.
+pub(super) const POD: &str = "pod";
+pub(super) const API: &str = "api";
+pub(super) const DNS: &str = "dns";
+pub(super) const TO_OTHER_NODE: &str = "to-other-node";
+pub(super) const LARGE_PACKETS: &str = "large-packets";
+pub(super) const FROM_OTHER_NODE: &str = "from-other-node";
+/// The same for the second address of a pod.
+pub(super) const SECOND_ADDRESS: &str = "second-address";
+pub(super) const NAME_SERVER: &str = "name-server";
+pub(super) const LOGS: &str = "logs";
+pub(super) const CLOCK: &str = "clock";
+
+/// Each test with its subject, and with what it means that it fails.
+const WORDS: [(&str, &str, &str); 10] = [
+    (POD, "pods and their network", "no pod starts"),
+    (API, "the way to the API", "pods cannot reach the Service of the API"),
+    (DNS, "the DNS", "pods get no answer from the DNS"),
+    (TO_OTHER_NODE, "the way to the pods of other nodes", "pods cannot reach the pods of other nodes"),
+    (LARGE_PACKETS, "large packets", "large packets of pods do not reach other nodes"),
+    (FROM_OTHER_NODE, "the way from other nodes", "other nodes cannot reach its pods"),
+    (SECOND_ADDRESS, "the second address of pods", "other nodes cannot reach the second address of its pods"),
+    (NAME_SERVER, "the way out of the cluster", "pods cannot reach the name servers of the node"),
+    (LOGS, "logs and exec", "the API server cannot reach the kubelet, so `kubectl logs` fails"),
+    (CLOCK, "the clock", "its clock differs from that of this machine"),
+];
+
+/// Says what a test tries.
+pub(super) fn subject_of(test: &str) -> &str {
+    WORDS.iter().find(|(name, ..)| *name == test).map_or(test, |(_, subject, _)| subject)
+}
+
+/// Says what it means that a test fails.
+pub(super) fn failure_of(test: &str) -> &str {
+    WORDS.iter().find(|(name, ..)| *name == test).map_or(test, |(.., failure)| failure)
+}
+
+/// Returns one fact.
+pub(super) fn get<'f>(facts: &'f Facts, group: &str, name: &str) -> Option<&'f str> {
+    facts.get(group)?.get(name).map(String::as_str)
+}
+
+/// Sets one fact.
+pub(super) fn set(facts: &mut Facts, group: &str, name: &str, value: impl Into<String>) {
+    facts.entry(group.to_string()).or_default().insert(name.to_string(), value.into());
+}
+
+/// Adds other facts, which replace those of the same name.
+pub(super) fn add(facts: &mut Facts, others: Facts) {
+    for (group, values) in others {
+        facts.entry(group).or_default().extend(values);
+    }
+}
+
+/// Reads the lines "GROUP NAME VALUE" of a script. A line with only a group makes this group known.
+pub(super) fn read(said: &str) -> Facts {
+    let mut facts = Facts::new();
+    for line in said.lines().filter(|line| !line.is_empty()) {
+        let mut words = line.splitn(3, ' ');
+        let group = facts.entry(words.next().unwrap_or_default().to_string()).or_default();
+        if let Some(name) = words.next() {
+            group.insert(name.to_string(), words.next().unwrap_or_default().trim().to_string());
+        }
+    }
+    facts
+}

@@ -1,0 +1,173 @@
+//! Reads the facts of a node that only its host has, and what the host offers to the test.
+
+use std::net::IpAddr;
+
+use engine::node_test::Facts;
+use runtime::shell_script::ShellScript;
+
+use super::facts::{self, PORT, TEST_POD};
+use super::look::{Look, untested};
+use crate::verb::*;
+
+const TOOLS: ShellScript = ShellScript::sh("kup-test-tools", include_str!("tools.sh"));
+const HOST: ShellScript = ShellScript::sh("kup-test-host", include_str!("host.sh"));
+
+/// The programs whose ports count, as the kernel names them. The user's applications come and go with their pods.
+const OF_EACH_NODE: [&str; 4] = ["kubelet", "kube-proxy", "containerd", "crio"];
+const OF_CONTROL_PLANE: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller", "kube-scheduler"];
+
+/// What a host offers to the test.
+#[derive(Default)]
+pub(super) struct Tools {
+    /// Why kup cannot run its scripts there.
+    no_shell: Option<String>,
+    /// The programs that it lacks.
+    missing: Vec<String>,
+    /// Its pause images.
+    images: Vec<String>,
+    /// The image of its sandboxes, if it has no pause image.
+    sandbox: Option<String>,
+}
+
+impl Tools {
+    /// Asks a host.
+    pub(super) async fn of(host: &Host) -> Result<Tools> {
+        let without_shell = |why: &str| Ok(Tools { no_shell: Some(why.to_string()), ..Tools::default() });
+        if host.is_windows() {
+            return without_shell("it runs Windows");
+        }
+        if !host.has_systemd() {
+            return without_shell("this run does not log in to nodes");
+        }
+        let said = match host.ask(Command::read(TOOLS.argv(&[])).as_root()).await {
+            Ok(said) => said,
+            Err(failure) if failure.is_outage() => return Err(failure),
+            Err(failure) => return without_shell(&failure.message),
+        };
+
+        let mut tools = Tools::default();
+        for (kind, name) in said.lines().filter_map(|line| line.split_once(' ')) {
+            match kind {
+                "lacks" => tools.missing.push(name.to_string()),
+                "image" if is_pause(name) => tools.images.push(name.to_string()),
+                "sandbox" => tools.sandbox = Some(name.to_string()),
+                _ => {}
+            }
+        }
+        Ok(tools)
+    }
+
+    /// Returns whether kup can read the host.
+    pub(super) fn reads_host(&self) -> bool {
+        self.no_shell.is_none() && self.lacks(&["awk"]).is_none()
+    }
+
+    /// Returns whether kup can use the network of a pod.
+    pub(super) fn enters_pods(&self) -> bool {
+        self.reads_host() && self.lacks(&["bash", "nsenter", "timeout"]).is_none()
+    }
+
+    /// Says which of these programs the host lacks.
+    fn lacks(&self, programs: &[&str]) -> Option<String> {
+        let missing = self.missing.iter().find(|name| programs.contains(&name.as_str()))?;
+        Some(format!("the node has no `{missing}`"))
+    }
+
+    /// Returns what kup cannot test with these tools.
+    pub(super) fn untested(&self) -> Vec<String> {
+        if let Some(why) = self.no_shell.clone().or(self.lacks(&["awk"])) {
+            return vec![untested("the host and the network of its pods", &why)];
+        }
+        let network =
+            self.lacks(&["bash", "nsenter", "timeout"]).map(|why| untested("the network of pods", &why));
+        let ports = self.lacks(&["ss"]).map(|why| untested("the open ports", &why));
+        network.into_iter().chain(ports).collect()
+    }
+
+    /// Returns an image for the test pod that needs no registry. If the node has lost its pause image, the pod must show that.
+    pub(super) fn image(&self, node: &Json, before: &Facts) -> Option<String> {
+        let reported = node["status"]["images"].as_array().into_iter().flatten();
+        let reported = reported.flat_map(|image| image["names"].as_array().into_iter().flatten());
+        let reported = reported.filter_map(Json::as_str).filter(|name| is_pause(name));
+
+        let stored = self.images.iter().map(String::as_str).max_by_key(|name| release_of(name));
+        let known = || self.sandbox.as_deref().or(facts::get(before, TEST_POD, "image"));
+        stored.or_else(known).or_else(|| reported.max_by_key(|name| release_of(name))).map(str::to_string)
+    }
+}
+
+/// Returns whether an image with a tag is the pause image. kup must never start another one, such as `shop/pause-orders`.
+fn is_pause(image: &str) -> bool {
+    let name = api::without_tag(image).rsplit('/').next().unwrap_or_default();
+    matches!(name, "pause" | "mirrored-pause" | "pause-amd64" | "pause-arm64") && api::tag(image).is_some()
+}
+
+/// Returns the numbers in the tag of an image.
+fn release_of(image: &str) -> Vec<u32> {
+    api::tag(image).unwrap_or_default().split('.').filter_map(|number| number.parse().ok()).collect()
+}
+
+/// Adds the facts of a host to a look. Returns the name servers that its pods can use.
+pub(super) async fn read(host: &Host, tools: &Tools, look: &mut Look) -> Result<Vec<IpAddr>> {
+    if !tools.reads_host() {
+        return Ok(Vec::new());
+    }
+    let said = host.ask(Command::read(HOST.argv(&[])).as_root()).await;
+    let Some(said) = look.unless_refused("the host", said)? else { return Ok(Vec::new()) };
+    let mut read = facts::read(&said);
+
+    let has_servers = host.node.as_ref().is_some_and(|node| node.control_plane || node.etcd);
+    let counts = |program: &str| {
+        OF_EACH_NODE.contains(&program) || (has_servers && OF_CONTROL_PLANE.contains(&program))
+    };
+    if let Some(ports) = read.get_mut(PORT) {
+        ports.retain(|_, program| counts(program));
+    }
+
+    let servers = read.remove("name-server").unwrap_or_default();
+    facts::add(&mut look.facts, read);
+    Ok(servers.keys().filter_map(|server| server.parse().ok()).filter(is_remote).collect())
+}
+
+/// Returns whether an address is not that of the node itself, or of its link. The metadata service of a cloud is on the link.
+fn is_remote(address: &IpAddr) -> bool {
+    match address {
+        IpAddr::V4(address) => {
+            !address.is_loopback() && !address.is_link_local() && !address.is_unspecified()
+        }
+        IpAddr::V6(address) => !address.is_loopback() && !address.is_unicast_link_local(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn takes_the_newest_pause_image_and_no_application() {
+        let names = [
+            "registry.k8s.io/pause:3.9",
+            "registry.k8s.io/pause:3.10",
+            "shop/pause-orders:9",
+            "x/pause@sha256:1",
+        ];
+        let node = json!({"status": {"images": [{"names": names}]}});
+        assert_eq!(
+            Tools::default().image(&node, &Facts::new()).as_deref(),
+            Some("registry.k8s.io/pause:3.10")
+        );
+    }
+
+    #[test]
+    fn a_node_that_has_lost_its_image_gets_a_pod_with_it() {
+        let before = facts::read("test-pod image mirror.example/pause:3.10");
+        assert_eq!(Tools::default().image(&json!({}), &before).as_deref(), Some("mirror.example/pause:3.10"));
+    }
+
+    #[test]
+    fn names_what_a_missing_program_leaves_out() {
+        let tools = Tools { missing: vec!["nsenter".to_string()], ..Tools::default() };
+        assert!(tools.reads_host() && !tools.enters_pods());
+        assert_eq!(tools.untested(), ["the network of pods, because the node has no `nsenter`"]);
+    }
+}

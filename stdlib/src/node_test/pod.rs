@@ -1,0 +1,281 @@
+//! The test pod. It runs the node's own pause image, so it needs no registry, and it names its node, so it starts despite a cordon.
+
+use std::net::IpAddr;
+use std::sync::atomic::Ordering;
+
+use k8s_openapi::api::core::v1::Pod;
+use kube::api::{Api, DeleteParams, ListParams, PostParams};
+use kube::core::Request;
+use runtime::session::Session;
+
+use super::Tester;
+use super::facts::{self, ADDRESS, POD, TEST_POD, subject_of};
+use super::look::Look;
+use crate::api::TEST_POD as MARK;
+use crate::health::pod as health;
+use crate::host::hash;
+use crate::verb::*;
+
+/// The beginning of the name of each test pod.
+pub(crate) const PREFIX: &str = "kup-test-";
+
+pub(super) const NO_IMAGE: &str = "kup finds no pause image on the node";
+
+const PODS: &str = "/api/v1/namespaces/kube-system/pods";
+
+/// How long one look waits for the pod. It usually starts within two seconds.
+const START_LIMIT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The seconds after which a forgotten pod ends by itself.
+const LIFETIME: u32 = 600;
+
+/// A test pod that runs.
+pub(super) struct Running {
+    pub(super) name: String,
+    /// The ID of its container, without the name of the runtime.
+    pub(super) container: Option<String>,
+    pub(super) addresses: Vec<IpAddr>,
+}
+
+/// Returns the name of a step's pod on a node. A resumed step finds its pod again.
+fn name(cx: &Context, node: &str) -> String {
+    let short: String = node.chars().take_while(|c| *c != '.').take(40).collect();
+    format!("{PREFIX}{short}-{}", &hash::of(format!("{} {} {node}", cx.run_id, cx.key))[..8])
+}
+
+fn mark(run: &str) -> String {
+    hash::of(run)[..16].to_string()
+}
+
+/// Returns a pod that the Pod Security level `restricted` and usual quotas admit, and that fits on a full node.
+fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
+    let node_name = node["metadata"]["name"].as_str().unwrap_or_default();
+    json!({
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {
+            "name": name(cx, node_name),
+            "namespace": api::SYSTEM,
+            "labels": { MARK: mark(&cx.run_id) },
+            "annotations": { MARK: mark(&cx.run_id) },
+            // A drain refuses a pod without a controller.
+            "ownerReferences": [
+                { "apiVersion": "v1", "kind": "Node", "name": node_name, "uid": node["metadata"]["uid"], "controller": true },
+            ],
+        },
+        "spec": {
+            "nodeName": node_name,
+            "tolerations": [{ "operator": "Exists" }],
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": LIFETIME,
+            "terminationGracePeriodSeconds": 0,
+            "automountServiceAccountToken": false,
+            "enableServiceLinks": false,
+            "securityContext": { "runAsNonRoot": true, "runAsUser": 65535, "seccompProfile": { "type": "RuntimeDefault" } },
+            "containers": [{
+                "name": "pause",
+                "image": image,
+                "imagePullPolicy": "IfNotPresent",
+                "resources": { "requests": { "cpu": "0", "memory": "0" }, "limits": { "cpu": "1", "memory": "64Mi" } },
+                "securityContext": {
+                    "allowPrivilegeEscalation": false,
+                    "readOnlyRootFilesystem": true,
+                    "capabilities": { "drop": ["ALL"] },
+                },
+            }],
+        },
+    })
+}
+
+/// Creates the pod of a step, unless it exists. Returns why the API refuses it. A plan only asks.
+pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Option<String>> {
+    const WHAT: &str = "create the test pod";
+    let kube = api::client(&cx.ports)?;
+    let pod = manifest(cx, node, image);
+    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+
+    if let Some(why) = missing_right(&kube).await {
+        return Ok(Some(why));
+    }
+    if let Some(tester) = Tester::of(cx) {
+        tester.may_have_pods.store(true, Ordering::Relaxed);
+    }
+    let params = PostParams { dry_run: cx.is_plan(), field_manager: Some("kup".to_string()) };
+    let request = Request::new(PODS).create(&params, pod.to_string().into_bytes());
+    let created = async { kube.request_text(request.map_err(kube::Error::BuildRequest)?).await };
+    let error = match api::raw(created).await.ok_or_else(|| api::silent(WHAT))? {
+        Ok(_) => return Ok(None),
+        Err(error) => error,
+    };
+
+    let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
+    // The webhook of a policy can have its only pod on the drained node. Waiting for it would never end.
+    let is_refusal = matches!(status.code, 400 | 403 | 422) || status.message.contains("webhook");
+    match status.code {
+        409 if !is_refusal => Ok(None),
+        _ if is_refusal => {
+            // The same words for each node let the views name all nodes together.
+            let said = runtime::port::api_message(status).replace(name, "kup-test");
+            Ok(Some(format!("the API refuses the test pod: {}", said.chars().take(300).collect::<String>())))
+        }
+        _ => Err(api::failure(WHAT, &error)),
+    }
+}
+
+/// Says which right kup lacks. It asks first, because a pod that it cannot delete would stay behind. Without an answer, the
+/// requests themselves show it.
+async fn missing_right(kube: &kube::Client) -> Option<String> {
+    for verb in ["create", "get", "delete"] {
+        let review = json!({
+            "apiVersion": "authorization.k8s.io/v1",
+            "kind": "SelfSubjectAccessReview",
+            "spec": { "resourceAttributes": { "namespace": api::SYSTEM, "verb": verb, "resource": "pods" } },
+        });
+        let request = Request::new("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
+        let request = request.create(&PostParams::default(), review.to_string().into_bytes()).ok()?;
+        let answer = api::raw(kube.request::<Json>(request)).await?.ok()?;
+        if answer["status"]["allowed"] == false {
+            return Some(format!("kup may not {verb} pods in kube-system"));
+        }
+    }
+    None
+}
+
+/// Starts the pod of a step on a node. Returns `None` if it does not run; the look then says why.
+pub(super) async fn launch(
+    cx: &Context,
+    node: &Node,
+    object: &Json,
+    image: Option<String>,
+    look: &mut Look,
+) -> Result<Option<Running>> {
+    if node.windows {
+        return Ok(None);
+    }
+    let Some(image) = image else {
+        look.cannot_test(subject_of(POD), NO_IMAGE);
+        return Ok(None);
+    };
+    let kube = api::client(&cx.ports)?;
+    if let Some(why) = create(cx, object, &image).await? {
+        look.cannot_test(subject_of(POD), &why);
+        return Ok(None);
+    }
+    facts::set(&mut look.facts, TEST_POD, "image", image);
+
+    let name = name(cx, &node.name);
+    let Some(pod) = await_start(cx, &kube, &name).await? else {
+        look.tested(POD, Err("someone has deleted the test pod".to_string()));
+        return Ok(None);
+    };
+    if let Some(running) = running(&pod) {
+        look.tested(POD, Ok(()));
+        look.facts.entry(ADDRESS.to_string()).or_default();
+        for address in &running.addresses {
+            facts::set(&mut look.facts, ADDRESS, if address.is_ipv4() { "IPv4" } else { "IPv6" }, "");
+        }
+        return Ok(Some(running));
+    }
+
+    let reason = pod.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
+    if reason.starts_with("OutOf") {
+        look.cannot_test(subject_of(POD), "the node has no room for a pod");
+    } else {
+        look.tested(POD, Err(why_not_running(&kube, &pod).await));
+    }
+    if api::is_finished(&pod) {
+        remove(cx, &node.name).await;
+    }
+    Ok(None)
+}
+
+/// Returns a pod when it runs or has failed, or else after [`START_LIMIT`].
+async fn await_start(cx: &Context, kube: &kube::Client, name: &str) -> Result<Option<Pod>> {
+    let clock = &cx.ports.clock;
+    let began = clock.now();
+    loop {
+        let waited = clock.now().saturating_sub(began);
+        clock.sleep(next_poll(cx, POLL_INTERVAL.max(waited / 5))).await;
+
+        let pod: Option<Pod> = api::find_in("read the test pod", kube, api::SYSTEM, name).await?;
+        let is_starting =
+            |pod: &Pod| running(pod).is_none() && !api::is_finished(pod) && !health::has_failed(pod);
+        if !pod.as_ref().is_some_and(is_starting) || clock.now() >= began + START_LIMIT {
+            return Ok(pod);
+        }
+    }
+}
+
+fn running(pod: &Pod) -> Option<Running> {
+    let status =
+        api::statuses(pod).iter().find(|status| status.name == "pause" && health::is_running(status))?;
+    let addresses =
+        pod.status.as_ref()?.pod_ips.iter().flatten().filter_map(|address| address.ip.parse().ok());
+    Some(Running {
+        name: api::name(&pod.metadata).to_string(),
+        container: status.container_id.as_deref().and_then(|id| id.rsplit('/').next()).map(str::to_string),
+        addresses: addresses.collect(),
+    })
+}
+
+/// Returns the words of the kubelet for a pod that does not run.
+async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
+    let ended = api::statuses(pod).iter().find_map(|status| status.state.as_ref()?.terminated.as_ref());
+    if let Some(ended) = ended {
+        let said = ended.message.as_deref().and_then(|message| message.lines().next());
+        return said.map_or_else(
+            || format!("its container ends with exit code {}", ended.exit_code),
+            str::to_string,
+        );
+    }
+    if let Some(message) = pod.status.as_ref().and_then(|status| status.message.clone()) {
+        return message;
+    }
+
+    let mut causes = health::causes(pod);
+    if causes.is_empty() {
+        causes = health::last_warning(&health::events(kube, pod).await);
+    }
+    if causes.is_empty() {
+        "the kubelet does not start the test pod".to_string()
+    } else {
+        causes.parts().join(": ")
+    }
+}
+
+/// Deletes the pod of a step on a node. If that fails, the end of the run tries again.
+pub(super) async fn remove(cx: &Context, node: &str) {
+    if let Some(kube) = &cx.ports.kube {
+        drop(delete(kube, &name(cx, node)).await);
+    }
+}
+
+/// Deletes a test pod, without waiting for its kubelet.
+pub(crate) async fn delete(kube: &kube::Client, name: &str) -> Result<()> {
+    let request = Request::new(PODS).delete(name, &DeleteParams::default().grace_period(0));
+    let deleted = async { kube.request_text(request.map_err(kube::Error::BuildRequest)?).await };
+    api::find("delete the test pod", deleted).await.map(drop)
+}
+
+/// Deletes the test pods of a run.
+pub(super) async fn remove_all(session: &Session) {
+    let Some(kube) = &session.ports.kube else { return };
+    for (_, name) in list(kube, &format!("{MARK}={}", mark(&session.run_id))).await.unwrap_or_default() {
+        drop(delete(kube, &name).await);
+    }
+}
+
+/// Lists the test pods that other runs have left, each with its node first.
+pub(crate) async fn of_other_runs(kube: &kube::Client, run: &str) -> Result<Vec<(String, String)>> {
+    list(kube, &format!("{MARK},{MARK}!={}", mark(run))).await
+}
+
+async fn list(kube: &kube::Client, labels: &str) -> Result<Vec<(String, String)>> {
+    let pods = Api::<Pod>::namespaced(kube.clone(), api::SYSTEM);
+    let pods = api::list("list the test pods", &pods, ListParams::default().labels(labels)).await?;
+    let place = |pod: &Pod| {
+        (api::node_name(pod).unwrap_or_default().to_string(), api::name(&pod.metadata).to_string())
+    };
+    Ok(pods.iter().map(place).collect())
+}

@@ -1,0 +1,149 @@
+//! Asks the registries of a node's pods through its runtime. A new runtime can lose their certificates, mirrors and passwords, and
+//! the pods that are left have their images already.
+
+use std::collections::BTreeMap;
+
+use runtime::shell_script::ShellScript;
+
+use super::facts::{self, FAILED, OK, REGISTRY};
+use super::look::Look;
+use super::on_host::Tools;
+use super::other_nodes;
+use crate::api::Source;
+use crate::verb::*;
+
+const ASK: ShellScript = ShellScript::sh("kup-test-registries", include_str!("registries.sh"));
+
+/// The answer of a registry that wants a password. It is between [`OK`] and [`FAILED`].
+pub(super) const LOGIN: &str = "login";
+
+/// The maximum number of registries for one node.
+const MOST: usize = 8;
+
+/// Returns one repository for each registry of a node's pods.
+pub(super) async fn of_pods(cx: &Context, node: &Node) -> Result<Vec<String>> {
+    let pods = match api::pods_of(&api::client(&cx.ports)?, &node.name, Source::Cache).await {
+        Err(failure) if !failure.is_outage() => return Ok(Vec::new()),
+        pods => pods?,
+    };
+    let containers = pods.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
+    let mut repositories = BTreeMap::new();
+    for repository in containers.filter_map(|container| container.image.as_deref()).map(api::without_tag) {
+        repositories.entry(registry_of(repository)).or_insert(repository);
+    }
+    Ok(repositories.into_values().take(MOST).map(str::to_string).collect())
+}
+
+/// Returns the registry of a repository. <https://github.com/distribution/reference/blob/main/normalize.go>
+pub(super) fn registry_of(repository: &str) -> &str {
+    match repository.split_once('/') {
+        Some((host, _)) if host.contains(['.', ':']) || host == "localhost" => host,
+        _ => "docker.io",
+    }
+}
+
+/// Asks the registry of each repository.
+pub(super) async fn ask(cx: &Context, node: &Node, tools: &Tools, repositories: &[String]) -> Result<Look> {
+    let mut look = Look::default();
+    if repositories.is_empty() || !tools.reads_host() {
+        return Ok(look);
+    }
+    let Some(errors) = look.unless_refused("the registries", errors(cx, node, repositories).await)? else {
+        return Ok(look);
+    };
+
+    for (repository, error) in errors {
+        let answer = answer_in(&error);
+        facts::set(&mut look.facts, REGISTRY, &repository, answer);
+        if answer != OK {
+            look.details.insert(repository, last_cause(&error));
+        }
+    }
+    Ok(look)
+}
+
+/// Returns whether another node gets no better answer for a repository than this one. The registry itself is at fault then.
+pub(super) async fn fails_elsewhere(cx: &Context, node: &Node, repository: &str, answer: &str) -> bool {
+    let Some(other) = other_nodes(cx, node, 1).pop() else { return false };
+    let errors = errors(cx, other, &[repository.to_string()]).await.unwrap_or_default();
+    errors.iter().any(|(_, error)| rank(answer_in(error)) <= rank(answer))
+}
+
+/// Returns what the runtime of a node says for each repository.
+async fn errors(cx: &Context, node: &Node, repositories: &[String]) -> Result<Vec<(String, String)>> {
+    let args: Vec<&str> = repositories.iter().map(String::as_str).collect();
+    let output = Host::named(cx, node).run(Command::read(ASK.argv(&args)).as_root()).await?;
+    if failure::is_missing(&output) {
+        return Err(Failure::last("the node has no `crictl`"));
+    }
+    let lines = output.stdout.lines().filter_map(|line| line.split_once(' '));
+    Ok(lines.map(|(repository, error)| (repository.to_string(), error.to_string())).collect())
+}
+
+fn answer_in(error: &str) -> &'static str {
+    let error = error.to_lowercase();
+    let has = |words: &[&str]| words.iter().any(|word| error.contains(word));
+    if has(&[
+        "unauthorized",
+        "forbidden",
+        "access denied",
+        "authorization failed",
+        "authentication required",
+        "no basic auth",
+    ]) {
+        LOGIN
+    } else if has(&[
+        "not found",
+        "manifest unknown",
+        "too many requests",
+        "toomanyrequests",
+        "image is up to date",
+    ]) {
+        OK
+    } else {
+        FAILED
+    }
+}
+
+/// Returns how good an answer is.
+pub(super) fn rank(answer: &str) -> u8 {
+    match answer {
+        OK => 2,
+        LOGIN => 1,
+        _ => 0,
+    }
+}
+
+/// Returns the end of an error of the runtime, which has the cause after several long names.
+fn last_cause(error: &str) -> String {
+    let parts: Vec<&str> = error.trim_end_matches(['"', ' ']).split(": ").collect();
+    let cause = parts[parts.len().saturating_sub(2)..].join(": ");
+    if cause.is_empty() { "no answer".to_string() } else { cause }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn tells_a_missing_tag_from_a_missing_password_and_from_no_connection() {
+        let start = "pulling image: failed to resolve reference \"hub.example/shop:kup-node-test\"";
+        let answer = |end: &str| answer_in(&format!("{start}: {end}"));
+        assert_eq!(answer("hub.example/shop:kup-node-test: not found"), OK);
+        assert_eq!(
+            answer("pull access denied, repository does not exist or may require authorization"),
+            LOGIN
+        );
+        assert_eq!(
+            answer("tls: failed to verify certificate: x509: certificate signed by unknown authority"),
+            FAILED
+        );
+        assert_eq!(answer_in(""), FAILED);
+    }
+
+    #[test]
+    fn finds_the_registry_of_a_repository() {
+        let all = ["nginx", "bitnami/redis", "hub.example:5000/a/b", "localhost/a"].map(registry_of);
+        assert_eq!(all, ["docker.io", "docker.io", "hub.example:5000", "localhost"]);
+    }
+}

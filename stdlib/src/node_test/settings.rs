@@ -1,0 +1,178 @@
+//! Reads the settings of a node's kubelet and of its containerd, the folders with their data, and its clock.
+
+use std::collections::BTreeMap;
+
+use super::facts::{self, CLOCK, KUBELET, OWN, OWN_KUBELET, RUNTIME};
+use super::look::Look;
+use super::on_host::Tools;
+use crate::components::settings::{Kubelet, etcd_data};
+use crate::host::facts::{self as queries, Query, TIME};
+use crate::host::flags::MANIFESTS;
+use crate::host::runtimes::{CONTAINERD, Runtime};
+use crate::host::{hash, rancher};
+use crate::verb::*;
+
+/// The seconds by which a clock may differ. More than this breaks new certificates and tokens.
+const CLOCK_LIMIT: f64 = 30.0;
+
+const IN_USE: &str = "containerd config dump";
+const DEFAULTS: &str = "containerd config default";
+
+/// The longest value that the journal gets. It has a hash of the others.
+const LONGEST_VALUE: usize = 60;
+
+/// Reads the settings of a node.
+pub(super) async fn read(cx: &Context, node: &Node, tools: &Tools) -> Result<Look> {
+    let mut look = Look::default();
+    if !tools.reads_host() {
+        return Ok(look);
+    }
+    let runtime = Runtime::of(node);
+    let containerd =
+        runtime.filter(|runtime| runtime.name == CONTAINERD && rancher::distribution(node).is_none());
+
+    let (etcd, _) = MANIFESTS[0];
+    let mut all: Vec<Query> = queries::queries(&[TIME, MANIFESTS[0]]);
+    all.extend(runtime.and_then(Runtime::images_query));
+    if let Some(containerd) = containerd {
+        all.push(queries::file(&containerd.configuration));
+        all.extend(queries::queries(&[(IN_USE, IN_USE), (DEFAULTS, DEFAULTS)]));
+    }
+    // Without the name of the node, the views can name all nodes with this problem together.
+    let read = Kubelet::read(cx, node, all).await.map_err(|failure| {
+        let message = failure.message.trim_start_matches(&format!("{}: ", node.name)).to_string();
+        Failure { message, ..failure }
+    });
+    let Some(kubelet) = look.unless_refused("the settings", read)? else {
+        return Ok(look);
+    };
+    let said = &kubelet.facts;
+
+    if let Some((ahead, uncertainty)) = said.ahead {
+        let is_right = ahead.abs() - uncertainty < CLOCK_LIMIT;
+        look.tested(CLOCK, if is_right { Ok(()) } else { Err(format!("by {:.0}s", ahead.abs())) });
+    }
+    add_kubelet(&kubelet, &mut look);
+    if let Some(used) =
+        containerd.and_then(|c| used_settings(said.of(&c.configuration), said.of(DEFAULTS), said.of(IN_USE)))
+    {
+        look.facts.insert(RUNTIME.to_string(), used);
+    }
+
+    look.folders.push(kubelet.flag("root-dir").unwrap_or("/var/lib/kubelet").to_string());
+    look.folders.extend(runtime.map(|runtime| runtime.images(said)));
+    look.folders.extend(rancher::distribution(node).map(|_| "/var/lib/rancher".to_string()));
+    if node.etcd {
+        look.folders.push(etcd_data(said.of(etcd)).on_node);
+    }
+    Ok(look)
+}
+
+/// Adds the settings of a kubelet. The user's own ones are in files that kubeadm does not write.
+fn add_kubelet(kubelet: &Kubelet, look: &mut Look) {
+    look.facts.entry(OWN_KUBELET.to_string()).or_default();
+    for (name, value) in leaves(&kubelet.configuration) {
+        facts::set(&mut look.facts, KUBELET, &name, storable(&name, &value));
+    }
+    for (path, drop_in) in kubelet.files.iter().skip(1) {
+        for name in leaves(drop_in).into_keys() {
+            facts::set(&mut look.facts, OWN_KUBELET, &name, path);
+        }
+    }
+
+    for source in &kubelet.sources {
+        for (flag, value) in &source.flags {
+            let name = format!("--{flag}");
+            facts::set(&mut look.facts, KUBELET, &name, storable(&name, value));
+            if !source.is_kubeadms && source.place.starts_with('/') {
+                facts::set(&mut look.facts, OWN_KUBELET, &name, &source.place);
+            }
+        }
+    }
+}
+
+/// Returns a value for the journal. A long one, or one that can be a secret, becomes its hash.
+fn storable(name: &str, value: &str) -> String {
+    let name = name.to_lowercase();
+    let is_secret = ["header", "password", "secret", "token"].iter().any(|word| name.contains(word));
+    if is_secret || value.len() > LONGEST_VALUE {
+        format!("#{}", &hash::of(value)[..8])
+    } else {
+        value.to_string()
+    }
+}
+
+/// Returns the values of a document by their paths. It leaves out the empty ones, because they stand for the default.
+fn leaves(document: &Json) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for (key, value) in document.as_object().into_iter().flatten() {
+        let text = match value {
+            Json::Object(_) => {
+                all.extend(leaves(value).into_iter().map(|(path, text)| (format!("{key}.{path}"), text)));
+                continue;
+            }
+            Json::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        if !matches!(text.as_str(), "" | "0" | "0s" | "[]" | "null")
+            && !matches!(key.as_str(), "apiVersion" | "kind")
+        {
+            all.insert(key.clone(), text);
+        }
+    }
+    all
+}
+
+/// Returns the names of the user's settings that containerd uses. It has no values, because they can be passwords. Returns `None`
+/// if containerd does not show its settings.
+fn used_settings(file: &str, defaults: &str, in_use: &str) -> Option<BTreeMap<String, String>> {
+    let read =
+        |text: &str| toml::from_str::<Json>(text).map(|document| leaves(&document)).unwrap_or_default();
+    let (own, defaults, in_use) = (read(file), read(defaults), read(in_use));
+    if defaults.is_empty() || in_use.is_empty() {
+        return None;
+    }
+
+    // The tables of a setting differ between the versions of the format. Some settings with a text also have a new name, or are lists.
+    let key = |path: &str| path.rsplit('.').next().unwrap_or(path).to_string();
+    let is_among = |all: &BTreeMap<String, String>, path: &str, value: &str| {
+        let is_text = value.contains(['/', ':', '.']);
+        all.iter().any(|(other, known)| {
+            if is_text { known.contains(value) } else { known == value && key(other) == key(path) }
+        })
+    };
+
+    let mut used = BTreeMap::new();
+    for (path, value) in &own {
+        if value != "false" && path != "version" && is_among(&in_use, path, value) {
+            // Many files begin as a copy of the defaults.
+            let origin: &mut String = used.entry(key(path)).or_default();
+            if !is_among(&defaults, path, value) {
+                *origin = OWN.to_string();
+            }
+        }
+    }
+    Some(used)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_setting_of_containerd_counts_under_its_new_name() {
+        let file = "version = 2\n[plugins.cri]\nsandbox_image = 'hub.example/pause:3.9'\nmax_line = 99\nsnapshotter = 'overlayfs'";
+        let defaults = "version = 3\n[plugins.images]\nsnapshotter = 'overlayfs'";
+        let in_use =
+            "[plugins.images]\nsnapshotter = 'overlayfs'\npinned = { sandbox = 'hub.example/pause:3.9' }";
+        let used = used_settings(file, defaults, in_use).unwrap();
+        assert_eq!(json!(used), json!({"sandbox_image": "own", "snapshotter": ""}));
+        assert_eq!(used_settings(file, defaults, ""), None);
+    }
+
+    #[test]
+    fn the_journal_gets_no_secret_of_the_kubelet() {
+        assert_eq!(storable("maxPods", "110"), "110");
+        assert!(!storable("staticPodURLHeader.Authorization", "Bearer abc").contains("abc"));
+    }
+}

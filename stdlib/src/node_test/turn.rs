@@ -1,0 +1,80 @@
+//! What a plan does with each node that it tests. A change that the playbook asks for is no loss.
+
+use std::collections::{HashMap, HashSet};
+
+use engine::claim::Name;
+use engine::plan::{Plan, Step, StepId};
+
+use crate::basics::*;
+
+/// What a plan does with one node.
+#[derive(Default)]
+pub(super) struct Turn {
+    /// The last test of the node.
+    pub(super) last_test: Option<StepId>,
+    /// Whether the playbook itself asks for a test, and not only the planner after a change.
+    pub(super) is_always_tested: bool,
+    pub(super) may_restart_runtime: bool,
+    pub(super) asked: Asked,
+    /// Steps that run at the same time wait for the same first test.
+    pub(super) first_test: tokio::sync::Mutex<()>,
+}
+
+/// The changes that a playbook asks for.
+#[derive(Clone, Default)]
+pub(super) struct Asked {
+    /// New settings of the kubelet.
+    pub(super) kubelet: bool,
+    /// New settings of the runtime.
+    pub(super) runtime: bool,
+    /// New static pods.
+    pub(super) static_pods: bool,
+    /// The words in the commands and files of the user.
+    pub(super) words: HashSet<String>,
+}
+
+/// Returns the turn of each node that a plan tests.
+pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
+    let mut turns: HashMap<String, Turn> = HashMap::new();
+    for (id, step) in plan.ids().zip(&plan.steps) {
+        if let Some(node) = step.tested_node().filter(|_| !step.is_turned_off()) {
+            let turn = turns.entry(node.to_string()).or_default();
+            turn.last_test = Some(id);
+            turn.is_always_tested |= step.follows.is_empty();
+        }
+    }
+
+    for step in plan.steps.iter().filter(|step| step.work.is_wanted() || step.maybe) {
+        if let Some(turn) = step.changed_node().and_then(|node| turns.get_mut(node)) {
+            turn.add(step);
+        }
+    }
+    turns
+}
+
+impl Turn {
+    fn add(&mut self, step: &Step) {
+        let action = step.action.as_str();
+        self.may_restart_runtime |= step.is_custom()
+            || Name::Kernel.is_in(&step.ensures)
+            || matches!(action, "restart runtime" | "os upgrade");
+
+        let asked = &mut self.asked;
+        asked.kubelet |= matches!(action, "write kubelet configuration" | "restore kubelet configuration");
+        asked.static_pods |= matches!(action, "write static pods" | "restore static pods");
+        if !step.is_custom() {
+            return;
+        }
+
+        // The plan does not have the text of a script.
+        let is_script = action == "run script";
+        for text in step.args.values().filter_map(Value::as_text) {
+            asked.kubelet |= is_script || text.contains("/kubelet");
+            asked.runtime |= is_script || text.contains("/etc/containerd");
+            asked.static_pods |=
+                text.contains("/etc/kubernetes/manifests") || text.contains("kubeadm init phase");
+            let words = text.split(|c: char| !c.is_alphanumeric() && !"/._-".contains(c));
+            asked.words.extend(words.map(str::to_string));
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! A node shows that it works before it gets pods again, also in a playbook that does not ask for this.
+
+use serde_json::json;
+use sim::world::{ActiveFault, FaultKind};
+
+use super::rights::refuse;
+use super::*;
+use crate::leftovers::commands::same_cluster;
+
+const WEB: &str = r#"name = "web", replicas = 3"#;
+const UPGRADE: &str = "upgrade v1.34.2 --sim 1+3@v1.33.4";
+
+/// Plans [`REBOOT`] for three workers. Some of them get a fault, which begins with their reboot.
+async fn with_fault(kind: FaultKind, nodes: &[&str]) -> Trial {
+    let trial = Trial::new(&shape(3, &[WEB])).await;
+    trial.world(|world| {
+        for node in nodes {
+            world.nodes[*node].faults.push(ActiveFault { kind, occurrences: 0, since: None });
+            world.faults.push(sim::world::Fault { kind, node: node.to_string() });
+        }
+    });
+    trial
+}
+
+fn test_pods(world: &World) -> usize {
+    world.store.list("pods").filter(|pod| pod["metadata"]["labels"]["kup.dev/node-test"].is_string()).count()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_has_lost_something_stays_cordoned() {
+    let losses = [
+        (FaultKind::Firewall, "pods get no answer from the DNS", "node-test@api,dns,from-other-node"),
+        (FaultKind::BrokenRuntime, "no pod starts", "node-test@pod"),
+        (FaultKind::OpenFiles, "the limit of pods for open files is 1024", "node-test@open-files"),
+        (FaultKind::LostMount, "/var/lib/containerd is not mounted", "node-test@/var/lib/containerd"),
+        (FaultKind::FailedService, "the service iscsid has failed", "node-test@iscsid.service"),
+    ];
+    for (kind, text, finding) in losses {
+        let trial = with_fault(kind, &["w1", "w2", "w3"]).await;
+        assert_eq!(trial.begin().await, Outcome::Paused, "{kind:?}");
+
+        assert_eq!(trial.drained(), ["w1"]);
+        trial.world(|world| assert!(is_cordoned(world, "w1") && test_pods(world) == 0));
+        trial.status_has(&["w1 does not work as it did before its change", text, finding]);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_accept_counts_for_all_nodes_and_only_for_this_loss() {
+    let trial = with_fault(FaultKind::OpenFiles, &["w1", "w2", "w3"]).await;
+    let kind = FaultKind::LostMount;
+    trial.world(|world| world.nodes["w3"].faults.push(ActiveFault { kind, occurrences: 0, since: None }));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    assert_eq!(trial.accept("node-test@open-files").await, Outcome::Paused);
+    assert_eq!(trial.drained(), ["w1", "w2", "w3"]);
+    trial.status_has(&["w3 does not work as it did before its change: /var/lib/containerd is not mounted"]);
+
+    assert_eq!(trial.accept("node-test@/var/lib/containerd").await, Outcome::Done);
+    assert_eq!(trial.journal().matches("accepted: the limit of pods for open files").count(), 1);
+    trial.world(|world| assert!(node(world, "w1")["metadata"]["annotations"]["kup.dev/lost"].is_null()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_resumed_run_compares_with_the_same_facts() {
+    let trial = with_fault(FaultKind::OpenFiles, &["w1"]).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.resume().await, Outcome::Paused);
+
+    trial.world(|world| world.nodes["w1"].faults.clear());
+    assert_eq!(trial.resume().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_does_not_return_a_node_that_has_failed_its_test() {
+    let trial = with_fault(FaultKind::Firewall, &["w1"]).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    assert_ne!(trial.roll_back().await, Outcome::Compensated);
+    assert!(trial.world(|world| is_cordoned(world, "w1")));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_test_that_failed_before_the_change_is_only_named() {
+    let trial = with_fault(FaultKind::Firewall, &["w2"]).await;
+    trial.world(|world| world.nodes["w2"].faults[0].since = Some(Duration::ZERO));
+
+    assert_eq!(trial.begin().await, Outcome::Done);
+    trial.status_has(&["On w2, kup has not tested the DNS, because this failed before the change too"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn kup_is_killed_at_any_change_and_no_test_pod_stays() {
+    let mut kills_with_a_pod = 0;
+    for changes in 1..16 {
+        let trial = with_fault(FaultKind::OpenFiles, &["w1"]).await;
+        if trial.is_killed_after(changes).await {
+            kills_with_a_pod += trial.world(|world| test_pods(world));
+            assert_eq!(trial.resume().await, Outcome::Paused, "{changes}");
+        }
+        assert_eq!(trial.world(|world| (test_pods(world), is_cordoned(world, "w1"))), (0, true), "{changes}");
+    }
+    assert!(kills_with_a_pod > 0, "{kills_with_a_pod}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_a_pod_the_run_says_so_and_still_compares_the_host() {
+    let mut trial = with_fault(FaultKind::LostMount, &["w3"]).await;
+    refuse(&mut trial, &["/kube-system/pods?&fieldManager", "/csinodes", "/resourceslices"]);
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    trial.status_has(&[
+        "On w1, w2, kup has not tested pods and their network, because the API refuses the test pod",
+        "kup may not read CSINodes",
+        "/var/lib/containerd is not mounted",
+    ]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_stays_cordoned_while_its_devices_of_dra_are_missing() {
+    let slice = || {
+        let spec = json!({"nodeName": "w1", "driver": "net.example.com", "pool": {"name": "w1"}, "devices": [{"name": "a"}]});
+        json!({"apiVersion": "resource.k8s.io/v1", "kind": "ResourceSlice", "metadata": {"name": "w1"}, "spec": spec})
+    };
+    let shape = shape(2, &[WEB]).replace("v1.33.4", "v1.34.2");
+    let trial = Trial::prepared(&shape, &[], |world| drop(world.store.create(slice()))).await;
+    trial.at_cordon("w1", |world| drop(world.store.remove("resourceslices", "", "w1")));
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.status_has(&["the number of devices of net.example.com is 0 instead of 1"]);
+
+    trial.world(|world| world.store.create(slice()));
+    assert_eq!(trial.resume().await, Outcome::Done);
+}
+
+#[test]
+fn a_new_run_does_not_take_the_broken_state_for_the_usual_one() {
+    let kup = Kup::new();
+    kup.run(&format!("{UPGRADE} --fault F71@w1 --yes")).exits(3);
+    kup.run("abort --why later --yes").exits(0);
+
+    let again = format!("upgrade v1.34.2 {} --yes", same_cluster(&kup));
+    kup.run(&again).exits(3).says("the limit of pods for open files is 1024");
+}
+
+#[test]
+fn release_returns_a_node_only_after_its_repair() {
+    let kup = Kup::new();
+    kup.run(&format!("{UPGRADE} --fault F71@w1 --yes")).exits(3);
+    kup.run("abort --why later --yes").exits(0);
+
+    let release = format!("run std/release {} --yes", same_cluster(&kup));
+    kup.run(&release).exits(3).says("the limit of pods for open files is 1024");
+    kup.run("runs repair w1").exits(0);
+    kup.run("resume --yes").exits(0);
+}
+
+#[test]
+fn a_difference_is_shown_once() {
+    let kup = Kup::new();
+    let ran = kup.run("run std/containerd --set release=2.1.4 --sim 1+3@v1.33.4 --yes").exits(0);
+    let difference = "the container runtime is containerd://2.1.4 instead of containerd://1.7.27";
+    assert_eq!(ran.stdout.matches(difference).count(), 1, "{}", ran.stdout);
+
+    kup.run("report").exits(0).prints(difference);
+}
+
+#[test]
+fn validate_compares_a_node_with_the_others() {
+    let kup = Kup::new();
+    kup.run(&format!("{UPGRADE} --fault F69@w2 --set turn_off=node_test --yes")).exits(0);
+
+    let ran = kup.run(&format!("run std/validate {} --yes", same_cluster(&kup)));
+    ran.says("w2 does not work like w").says("pods get no answer from the DNS");
+}

@@ -1,0 +1,87 @@
+//! The scripts of `stdlib/src/node_test`. The lab runs them on nodes with real pods.
+
+use std::net::TcpListener;
+
+use super::{Shell, script, shells};
+
+const HOST: &str = "stdlib/src/node_test/host.sh";
+const PROCESS: &str = "stdlib/src/node_test/process.sh";
+const REACH: &str = "stdlib/src/node_test/reach.sh";
+const REGISTRIES: &str = "stdlib/src/node_test/registries.sh";
+const TOOLS: &str = "stdlib/src/node_test/tools.sh";
+
+#[test]
+fn reach_tells_an_open_port_from_a_closed_one() {
+    let Some(shell) = Shell::new("bash") else { return };
+    let open = TcpListener::bind("127.0.0.1:0").unwrap();
+    let closed = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    let targets =
+        [open.local_addr().unwrap(), closed].map(|address| format!("tcp,127.0.0.1,{}", address.port()));
+
+    let said = shell.ask(&script(REACH), &["0", &targets[0], &targets[1]]);
+    let mut lines: Vec<&str> = said.lines().collect();
+    lines.sort_unstable();
+    assert_eq!(lines, ["0 open", "1 refused"]);
+}
+
+#[test]
+fn reach_has_no_answer_if_it_cannot_enter_the_pod() {
+    let Some(shell) = Shell::new("bash") else { return };
+    // No process has this ID.
+    assert_eq!(shell.ask(&script(REACH), &["99999999", "tcp,127.0.0.1,9"]), "");
+}
+
+#[test]
+fn host_leaves_out_the_ports_and_services_that_come_and_go() {
+    let tools = r#"
+        ss() { echo 'LISTEN 0 4096 127.0.0.1:2381 0.0.0.0:* users:(("etcd",pid=9,fd=7))
+LISTEN 0 4096 *:10250 *:* users:(("kubelet",pid=8,fd=20))
+LISTEN 0 4096 [::]:31000 [::]:* users:(("kube-proxy",pid=7,fd=9))'; }
+        unit() { printf 'Id=%s.service\nSubState=%s\nUnitFileState=%s\nTriggeredBy=%s\nJob=\n\n' "$@"; }
+        systemctl() {
+          unit cron running enabled ''; unit iscsid auto-restart enabled ''; unit polkit running static ''
+          unit getty@tty1 running enabled ''; unit uuidd running enabled uuidd.socket; unit kup-a failed transient ''
+        }
+    "#;
+    for shell in shells() {
+        let said = shell.ask(&format!("{tools}\n{}", script(HOST)), &[]);
+        let lines: Vec<&str> =
+            said.lines().filter(|line| line.starts_with("port") || line.starts_with("service")).collect();
+        assert_eq!(
+            lines,
+            ["port 10250 kubelet", "port", "service cron running", "service iscsid failed", "service"]
+        );
+        assert!(said.contains("mount / ") && !said.contains("mount /proc"), "{said}");
+    }
+}
+
+#[test]
+fn process_is_silent_without_its_container() {
+    for shell in shells() {
+        assert_eq!(shell.ask(&script(PROCESS), &["0123456789abcdef0123"]), "");
+    }
+}
+
+#[test]
+fn tools_lists_the_pause_images_with_either_client() {
+    let ctr = "echo registry.k8s.io/pause:3.10; echo docker.io/library/nginx:1";
+    let crictl = r#"printf '      "repoTags": [\n        "registry.k8s.io/pause:3.10"\n      ],\n'"#;
+    for shell in shells() {
+        for ctr in [ctr, "exit 1"] {
+            shell.put_program("bin/ctr", &format!("#!/bin/sh\n{ctr}"));
+            shell.put_program("bin/crictl", &format!("#!/bin/sh\n{crictl}"));
+            let said = shell.ask(&format!("PATH=$PWD/bin:$PATH\n{}", script(TOOLS)), &[]);
+            let images: Vec<&str> = said.lines().filter(|line| !line.starts_with("lacks")).collect();
+            assert_eq!(images, ["image registry.k8s.io/pause:3.10"]);
+        }
+    }
+}
+
+#[test]
+fn registries_prints_the_last_line_for_each_repository() {
+    for shell in shells() {
+        shell.put_program("bin/crictl", "#!/bin/sh\necho first >&2; echo \"$2: not found\" >&2; exit 1");
+        let said = shell.ask(&format!("PATH=$PWD/bin:$PATH\n{}", script(REGISTRIES)), &["a.example/b"]);
+        assert_eq!(said, "a.example/b a.example/b:kup-node-test: not found\n");
+    }
+}
