@@ -92,7 +92,7 @@ fn roll_back(node: &str) -> Input {
 
 #[test]
 fn the_runtime_and_crictl_move_in_the_one_drain_of_each_node() {
-    for (shape, release) in [(APT, "2.3.9"), (DNF, "2.3.9"), (ZYPPER, "2.3.9"), (FILES, "2.3.4")] {
+    for (shape, release) in [(APT, "2.3.9"), (DNF, "2.3.9"), (ZYPPER, "2.3.9"), (FILES, "2.3.9")] {
         sim::runtime().block_on(async {
             let root = tempfile::tempdir().unwrap();
             let store = Store::new(root.path());
@@ -136,15 +136,10 @@ fn without_the_setting_the_plan_has_no_step_for_the_runtime_and_names_the_settin
 #[test]
 fn a_step_that_containerd_does_not_support_blocks_the_upgrade() {
     let text = findings(APT, &[], &[("target", "v1.36.8"), ("container_runtime", "2.2")]);
-    assert!(
-        text.contains(
-            "blocked: cp1, w1, w2: the makers of containerd do not support the step from 1.7.27 to 2.2"
-        ),
-        "{text}"
-    );
+    assert!(text == "blocked: the makers of containerd do not support the step from 1.7.27 to 2.2", "{text}");
 
     let text = findings(shape!("containerd = \"1.6.39\"\n"), &[], WITHOUT);
-    assert!(text.contains("go to 2.0 first") && !text.contains("container_runtime"), "{text}");
+    assert!(text.contains("go to 2.0.9 first") && !text.contains("container_runtime"), "{text}");
     let text = findings(APT, &[], &[("target", "v1.36.8"), ("container_runtime", "latest")]);
     assert!(text.contains("blocked: `latest` is not a release of containerd"), "{text}");
 }
@@ -211,27 +206,86 @@ fn a_worker_whose_runtime_does_not_come_back_has_its_error_and_goes_back() {
     }
 }
 
+/// Starts a cluster in which w1 has a package of containerd that no repository has, and a configuration with which the new one fails.
+fn with_old_package(shape: &str) -> Cluster {
+    let cluster = cluster(shape, "w1", &[(CONFIGURATION, &format!("{RUNC}{SYSTEMD}{UNKNOWN_IO}"))]);
+    lock(&cluster.world).nodes["w1"].packages.others.insert("containerd.io".into(), "1.7.27-0ubuntu1".into());
+    cluster
+}
+
+fn drop_ins(run: &SimulatedRun, node: &str) -> String {
+    let world = lock(&run.cluster.world);
+    let files = &world.nodes[node].files;
+    files.under("/etc/systemd/system/containerd.service.d").filter_map(|path| files.text(path)).collect()
+}
+
 #[test]
-fn a_worker_goes_back_after_a_person_has_installed_the_old_package_that_no_repository_has() {
+fn a_worker_goes_back_to_a_package_that_no_repository_has() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());
-        let cluster = cluster(APT, "w1", &[(CONFIGURATION, &format!("{RUNC}{SYSTEMD}{UNKNOWN_IO}"))]);
-        let world = cluster.world.clone();
-        let install_old = || {
-            lock(&world).nodes["w1"].packages.others.insert("containerd.io".into(), "1.7.27-0ubuntu1".into());
-        };
-        install_old();
-
-        let run = upgrade(cluster, AUTO).await;
+        let run = upgrade(with_old_package(APT), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
-        run.resume(&store, &ann(), roll_back("w1")).await;
-        let events = format!("{:?}", run.events(&store));
-        assert!(events.contains("no repository of w1 has containerd.io 1.7.27-0ubuntu1"), "{events}");
+        assert!(drop_ins(&run, "w1").ends_with("[Service]\nLimitNOFILE=infinity\n"));
 
-        install_old();
         run.resume(&store, &ann(), roll_back("w1")).await;
         assert_eq!(releases(&run, "w1").await, "v1.35.12 containerd://1.7.27 v1.35.0");
+        assert_eq!(drop_ins(&run, "w1"), "");
+    });
+}
+
+#[test]
+fn a_package_that_kup_cannot_keep_needs_a_decision_before_any_change() {
+    sim::runtime().block_on(async {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::new(root.path());
+        let run = upgrade(with_old_package(DNF), AUTO).await;
+        assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
+
+        let failures = failures(&run, &store);
+        assert!(
+            failures.contains("no-old-package") && failures.contains("containerd.io 1.7.27-0ubuntu1"),
+            "{failures}"
+        );
+        assert!(run.changed(&store).iter().all(|key| key.starts_with("downloads/")));
+    });
+}
+
+#[test]
+fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default() {
+    const PLAN: &str = "std/kubeadm-minor --set target=v1.36.8 --set container_runtime=auto --sim shape.toml";
+    let kup = Kup::new().with("shape.toml", APT);
+    kup.run(&format!("plan {PLAN}"))
+        .exits(0)
+        .says("containerd 1.7.27 to 2.3.9, with the old limit of open files");
+
+    let ran = kup.run(&format!("run {PLAN} --set turn_off=old_limits --yes")).exits(0);
+    ran.says("containers can open only 1,024 files").says("the limit of pods for open files is 1024");
+}
+
+#[test]
+fn one_decision_takes_an_unsupported_step_and_nothing_else() {
+    const PLAN: &str =
+        "plan std/kubeadm-minor --set target=v1.36.8 --set container_runtime=2.2 --sim shape.toml";
+    let kup = Kup::new().with("shape.toml", APT);
+    kup.run(PLAN).exits(4).says("runtime@1.7-to-2.2").says("name 2.3.9 instead");
+    for name in ["runtime@1.7-to-2.2", "runtime@cp1,w1,w2"] {
+        kup.run(&format!("{PLAN} --accept {name} --why tested")).exits(0);
+    }
+}
+
+#[test]
+fn a_setting_that_the_new_containerd_ignores_stops_the_run_before_any_change() {
+    sim::runtime().block_on(async {
+        let root = tempfile::tempdir().unwrap();
+        let store = Store::new(root.path());
+        let table = "[plugins.\"io.containerd.grpc.v1.cri\".registry.configs.\"harbor.example\".tls]\nca_file = \"/ca.crt\"\n";
+        let run = upgrade(cluster(APT, "w2", &[(CONFIGURATION, &format!("{RUNC}{SYSTEMD}{table}"))]), AUTO).await;
+        assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
+
+        let failures = failures(&run, &store);
+        assert!(failures.contains("ignored-setting") && failures.contains("harbor.example.tls.ca_file"), "{failures}");
+        assert!(run.changed(&store).iter().all(|key| key.starts_with("downloads/")));
     });
 }
 

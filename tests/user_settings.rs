@@ -91,6 +91,20 @@ async fn an_old_kubeadm_that_would_install_kube_proxy_again_is_refused() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_cluster_without_coredns_passes_the_checks_of_kubeadm() {
+    let cluster = cluster("1+2@v1.33.4");
+    let deployments = kube::Api::<k8s_openapi::api::apps::v1::Deployment>::namespaced(
+        cluster.ports().kube.unwrap(),
+        "kube-system",
+    );
+    deployments.delete("coredns", &Default::default()).await.unwrap();
+    tokio::time::sleep(std::time::Duration::from_secs(120)).await;
+
+    run(&cluster, MINOR, TARGET).await;
+    assert!(lock(&cluster.world).store.get("deployments", "kube-system", "coredns").is_none());
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_newer_coredns_stays() {
     const NEWER: &str = "registry.k8s.io/coredns/coredns:v1.13.1";
     let cluster = cluster("1+2@v1.33.4");

@@ -119,6 +119,23 @@ impl Findings {
         self.warnings.extend(other.warnings);
     }
 
+    /// Adds the results of another node. What several nodes have appears once.
+    pub(crate) fn merge(&mut self, other: Findings) {
+        for (forbids, all) in [(true, other.named), (false, other.warnings)] {
+            for finding in all {
+                if !self.named.contains(&finding) && !self.warnings.contains(&finding) {
+                    self.put(forbids, finding);
+                }
+            }
+        }
+        for note in other.notes {
+            if !self.notes.contains(&note) {
+                self.note(note);
+            }
+        }
+        self.against.extend(other.against);
+    }
+
     /// Returns a summary with all warnings and notes, or a final failure if a finding prevents the
     /// change. `hint` explains how to resolve the findings.
     pub fn conclude(self, summary: String, hint: &str) -> Result<Note> {

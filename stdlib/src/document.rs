@@ -1,7 +1,7 @@
 //! Reads the files that a user passes to a verb, and parses YAML in the same way as `kubectl`.
 
 use std::cell::RefCell;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use runtime::file;
@@ -139,6 +139,27 @@ pub(crate) fn thousandths(text: &str) -> Option<i64> {
 
 /// Applies a merge patch to a document (RFC 7396): `null` removes a key, and a list is replaced as a whole.
 pub(crate) use json_patch::merge;
+
+/// Returns the values of a document by their paths. It leaves out the empty ones, because they stand for the default.
+pub(crate) fn leaves(document: &Json) -> BTreeMap<String, String> {
+    let mut all = BTreeMap::new();
+    for (key, value) in document.as_object().into_iter().flatten() {
+        let text = match value {
+            Json::Object(_) => {
+                all.extend(leaves(value).into_iter().map(|(path, text)| (format!("{key}.{path}"), text)));
+                continue;
+            }
+            Json::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        if !matches!(text.as_str(), "" | "0" | "0s" | "[]" | "null")
+            && !matches!(key.as_str(), "apiVersion" | "kind")
+        {
+            all.insert(key.clone(), text);
+        }
+    }
+    all
+}
 
 #[cfg(test)]
 mod tests {

@@ -101,8 +101,12 @@ kinds! {
     LOST_AT_BOOT: "lost-at-boot", Node;
     /// An upgrade of the operating system would also change packages of Kubernetes.
     UNHELD_PACKAGES: "unheld-packages", Node;
-    /// The container runtime is too old for the target.
-    RUNTIME: "runtime", Node;
+    /// An undo would not find the installed package of a node.
+    NO_OLD_PACKAGE: "no-old-package", Node;
+    /// The container runtime of a node does not fit the target. The place can also be a step between two releases.
+    RUNTIME: "runtime", Object;
+    /// A new container runtime ignores a setting of the user. The place is the setting, so it is the same for all nodes.
+    IGNORED_SETTING: "ignored-setting", Object;
     /// The target does not run with cgroups v1.
     CGROUPS: "cgroups", Node;
     /// A node lacks a program that an upgrade or its way back needs.

@@ -139,6 +139,16 @@ async fn only_a_machine_that_migrates_needs_no_setting() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_plan_names_a_machine_that_is_shut_down() {
+    for (strategy, is_shut_down) in [("None", true), ("LiveMigrate", false)] {
+        let forecast = with_machine(2, strategy, "True").await.forecast().await;
+        let mut machines =
+            forecast.losses.all().filter(|loss| loss.kind == drain_forecast::LossKind::Machine);
+        assert_eq!(machines.any(|loss| loss.application == "shop/ledger"), is_shut_down, "{strategy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_machine_that_cannot_migrate_blocks_its_drain_before_the_first_eviction() {
     let why = "virtual machine shop/ledger cannot migrate (DisksNotLiveMigratable)";
     let trial = with_machine(2, "LiveMigrate", "False").await;

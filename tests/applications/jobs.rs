@@ -53,6 +53,26 @@ async fn fate_of_job(given: Given) -> &'static str {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_drain_waits_for_the_pod_of_another_owner_only_if_a_selector_chooses_it() {
+    const CHOSEN: Given = &[("job_wait", "1h"), ("job_selector", "app=build")];
+    for (kind, given, expected) in [
+        ("InstanceManager", &CHOSEN[..1], "evicted at once"),
+        ("InstanceManager", CHOSEN, "finished"),
+        ("TaskRun", &CHOSEN[..1], "finished"),
+    ] {
+        let trial = Trial::prepared(&shape(2, &[WEB]), given, |world| {
+            start_build(world, true);
+            world.store.update("pods", "shop", "build", |pod| {
+                pod["metadata"]["ownerReferences"][0]["kind"] = json!(kind)
+            });
+        })
+        .await;
+        let fate = trial.finish_build_after(40 * MINUTE);
+        assert_eq!((trial.begin().await, fate()), (Outcome::Done, expected), "{kind} {given:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_drain_waits_for_the_jobs_of_a_selector_up_to_a_limit() {
     assert_eq!(fate_of_job(&[]).await, "evicted at once");
     assert_eq!(fate_of_job(&[("job_wait", "1h")]).await, "finished");

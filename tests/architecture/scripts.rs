@@ -39,6 +39,7 @@ fn each_script_file_has_a_test_in_real_shells() {
     let tests = [
         include_str!("../tools/scripts/archive.rs"),
         include_str!("../tools/scripts/node_test.rs"),
+        include_str!("../tools/scripts/old_packages.rs"),
         include_str!("../tools/scripts/ssh.rs"),
         include_str!("../tools/scripts/verbs.rs"),
     ]

@@ -27,7 +27,8 @@ fn a_user_decides_about_a_control_plane_node_that_was_deleted() {
 #[test]
 fn a_rollback_names_a_node_that_is_not_ready_any_more_although_the_run_has_not_changed_it() {
     // Without applications, the run pauses long before the kubelet connects again.
-    let shape = "version = \"v1.36.8\"\ncontrol_plane = 3\npool = [{ name = \"w\", count = 3 }]\nworkload = []\n";
+    let shape =
+        "version = \"v1.36.8\"\ncontrol_plane = 3\npool = [{ name = \"w\", count = 3 }]\nworkload = []\n";
     let kup = Kup::new().with("c.toml", shape);
     kup.run("run std/node-reboot --set always=true --sim c.toml --seed 6 --fault F21@w3 --yes").exits(3);
     kup.run("rollback --yes").exits(0).says("left behind: node w3 is not Ready");

@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository that also has the old one
+# extras.sh containerd     builds containerd 2 as a Debian package, in an apt repository
 #           kernel         the same, and unpacks User-mode Linux
+#           vendors        packs containerd 1.7 and 2.2 as Ubuntu and Docker do, in repositories from which 1.7 has gone
+#           company VERSION  a repository of Kubernetes with an address of its own, which has only this version
 #           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
 #           gpu            builds the image of tools/gpu-plugin as a file, which the nodes see as /srv/gpu-plugin.tar
 #           keepalived     downloads the packages of keepalived that the nodes lack
@@ -11,19 +13,55 @@ set -euo pipefail
 . "$HERE/apt.sh"
 W=$(mktemp -d -p "$LAB"); trap 'rm -rf "$W"' EXIT
 
-containerd() {
-  local module=github.com/containerd/containerd/v2 out=$LAB/repo/containerd c old
-  [ ! -e "$out/Release.key" ] || return 0
-  mkdir -p "$W/root"/{usr/bin,lib/systemd/system}
+# pack_containerd NAME VERSION OUTDIR: packs containerd as its vendors do. `containerd` is the package of Debian or Ubuntu, and
+# `containerd.io` is that of Docker. Both restart the service, and have no limit of open files in their unit from 2.0 on.
+pack_containerd() {
+  local name=$1 release=${2%%-*} root=$W/$1-$2 module=github.com/containerd/containerd link c
+  [[ $release = 1.* ]] || module+=/v2
+  link="-X $module/version.Version=$release"
+  [ "$name" = containerd ] || link="-X $module/version.Version=v$release -X $module/version.Package=$name"
+
+  mkdir -p "$root"/{DEBIAN,usr/bin,lib/systemd/system}
   for c in containerd containerd-shim-runc-v2 ctr; do
-    GOFLAGS=-tags=no_btrfs,no_devmapper,no_zfs LINK="-X $module/version.Version=$CONTAINERD" \
-      "$HERE/go.sh" install "$W/root/usr/bin/$c" "$module/cmd/$c@v$CONTAINERD"
+    GOFLAGS=-tags=no_aufs,no_btrfs,no_devmapper,no_zfs LINK=$link "$HERE/go.sh" command "$root/usr/bin/$c" "$module@v$release" "$c"
   done
-  cp "$LAB/rootfs.base/lib/systemd/system/containerd.service" "$W/root/lib/systemd/system/"
-  pack containerd "$CONTAINERD-1" runc "container runtime" "$W/root" "$out/amd64"
-  # A rollback needs the old package, and the nodes cannot reach Debian.
-  old=$(dpkg-query --admindir "$LAB/rootfs.base/var/lib/dpkg" --show --showformat '${Version}' containerd)
-  (cd "$out/amd64" && apt-get -qq -o APT::Sandbox::User=root download "containerd=$old")
+  cp "$LAB/rootfs.base/lib/systemd/system/containerd.service" "$root/lib/systemd/system/"
+  [[ $release = 1.* ]] || sed -i /^LimitNOFILE=/d "$root/lib/systemd/system/containerd.service"
+  printf '#!/bin/sh\nset -e\nsystemctl daemon-reload\nsystemctl enable containerd\nsystemctl restart containerd || true\n' > "$root/DEBIAN/postinst"
+  chmod 755 "$root/DEBIAN/postinst"
+
+  if [ "$name" = containerd.io ]; then
+    mkdir -p "$root/etc/containerd"
+    echo 'disabled_plugins = ["cri"]' > "$root/etc/containerd/config.toml"
+    echo /etc/containerd/config.toml > "$root/DEBIAN/conffiles"
+  fi
+  pack "$name" "$2" runc "container runtime" "$root" "$3"
+}
+
+containerd() {
+  [ ! -e "$LAB/repo/containerd/Release.key" ] || return 0
+  pack_containerd containerd "$CONTAINERD-1" "$LAB/repo/containerd/amd64"
+  index "$LAB/repo/containerd"
+}
+
+vendor() { # vendor NAME PACKAGE OLD NEW: the index of the repository has only the new version
+  local out=$LAB/repo/$1
+  [ ! -e "$out/Release.key" ] || return 0
+  pack_containerd "$2" "$3" "$out/gone"
+  pack_containerd "$2" "$4" "$out/amd64"
+  index "$out"
+}
+
+vendors() {
+  vendor ubuntu containerd 1.7.28-0ubuntu1~24.04.2 2.2.1-0ubuntu1~24.04.3
+  vendor docker containerd.io 1.7.28-1~debian.12~bookworm 2.2.1-1~debian.12~bookworm
+}
+
+company() {
+  local out=$LAB/repo/company-$1
+  [ ! -e "$out/Release.key" ] || return 0
+  mkdir -p "$out/amd64"
+  ln -f "$LAB/repo/core:/stable:/v${1%.*}"/deb/amd64/kube{adm,ctl,let}_"$1"-*.deb "$out/amd64/"
   index "$out"
 }
 
@@ -67,6 +105,6 @@ tutorial() {
 }
 
 case ${1:-} in
-  containerd | etcd | gpu | kernel | keepalived | tutorial) "$@";;
-  *) die "usage: extras.sh containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial";;
+  company | containerd | etcd | gpu | kernel | keepalived | tutorial | vendors) "$@";;
+  *) die "usage: extras.sh company VERSION|containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial|vendors";;
 esac

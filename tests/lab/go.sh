@@ -3,8 +3,9 @@
 #       etcd VERSION OUTDIR [server]            etcd, and without "server" etcdctl and etcdutl
 #       prometheus MODULE_VERSION OUTFILE       Prometheus without service discovery
 #       flannel VERSION OUTFILE                 flanneld
+#       command OUTFILE MODULE@VERSION NAME     the command cmd/NAME of a module; LINK has further flags for the linker
 #       install OUTFILE PACKAGE@VERSION         one command with `go install`; LINK has further flags for the linker
-# Builds commands, unless they exist. `go install` refuses the first three, because their modules have `replace` or
+# Builds commands, unless they exist. `go install` refuses the others, because their modules have `replace` or
 # `exclude` lines, so a small module of ours depends on them. Kubernetes and etcd binaries of the right version are
 # copied from $KUBEBUILDER_ASSETS if they are there.
 set -euo pipefail
@@ -72,6 +73,14 @@ flannel)
   go mod edit -require "$module@v$v" -require github.com/tencentcloud/tencentcloud-sdk-go/tencentcloud/common@v1.3.218
   build -ldflags "-s -w -X $module/pkg/version.Version=v$v" -o "$out" "$module"
   ;;
+command)
+  out=$1 module=$2
+  [ -x "$out" ] && exit 0
+  cd "$work"
+  go mod init lab
+  go mod edit -require "$module"
+  build -ldflags "-s -w ${LINK:-}" -o "$out" "${module%@*}/cmd/$3"
+  ;;
 install)
   out=$1 package=$2
   [ -x "$out" ] && exit 0
@@ -79,5 +88,5 @@ install)
   mkdir -p "$(dirname "$out")"
   mv "$work"/* "$out"
   ;;
-*) echo "usage: go.sh k8s|etcd|prometheus|flannel|install ..." >&2; exit 2;;
+*) echo "usage: go.sh k8s|etcd|prometheus|flannel|command|install ..." >&2; exit 2;;
 esac

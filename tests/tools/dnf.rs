@@ -39,6 +39,25 @@ pub(super) fn build_rpms(folder: &Path, at: &str, packages: &[(&str, &str)]) {
     run("createrepo_c", &["-q", &path(at)]);
 }
 
+/// Runs the script `kup-keep` for the system in the folder `root`. The caches are real paths.
+pub(super) fn keep(argv: &[&str], root: &str, caches: &str) -> Output {
+    let ["sh", "-c", code, name, format, folder, _, packages @ ..] = argv else { panic!("{argv:?}") };
+    let code = format!("rpm() {{ command rpm --root {root} \"$@\"; }}\n{code}");
+    let folder = format!("{root}{folder}");
+
+    let output = Program::new("sh")
+        .args(["-c", &code, name, format, &folder, caches])
+        .args(packages)
+        .output()
+        .expect("sh runs");
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    Output {
+        code: output.status.code().unwrap_or(1),
+        stdout: text(&output.stdout),
+        stderr: text(&output.stderr),
+    }
+}
+
 /// A system in a directory, with its package repository.
 #[derive(Clone)]
 struct System(Arc<tempfile::TempDir>);
@@ -199,8 +218,21 @@ impl Shell for System {
         match words.as_slice() {
             ["dnf", args @ ..] => {
                 assert!(command.root, "another user has another cache, which kup does not refresh: {args:?}");
-                Ok(self.dnf(args))
+                let real = |arg: &&str| {
+                    if arg.ends_with(".rpm") { self.path("root") + arg } else { arg.to_string() }
+                };
+                let args: Vec<String> = args.iter().map(real).collect();
+                Ok(self.dnf(&args.iter().map(String::as_str).collect::<Vec<_>>()))
             }
+            ["sh", "-c", _, "kup-keep", ..] => Ok(keep(
+                &words,
+                &self.path("root"),
+                &format!("{} {}", self.path("cache"), self.path("root/tmp")),
+            )),
+            ["ls", "-A", folder @ "/var/lib/kup/packages"] => Ok(Output {
+                stdout: self.does("ls", &["-A", &(self.path("root") + folder)]),
+                ..Output::default()
+            }),
             ["rpm", "--import", path] => {
                 self.does("rpm", &["--root", &self.path("root"), "--import", &self.file(path)]);
                 Ok(Output::default())
@@ -356,6 +388,10 @@ fn kubernetes_is_upgraded_and_rolled_back_with_dnf_and_versionlock() {
         system.change("install", &down).await.unwrap();
         assert_eq!(system.installed(), ["kubeadm 1.34.4", "kubectl 1.34.5", "kubelet 1.34.5"]);
 
+        // The way back needs no repository.
+        for minor in ["v1.33", "v1.34"] {
+            fs::remove_dir_all(system.path(&format!("core:/stable:/{minor}/rpm/noarch"))).unwrap();
+        }
         let actions = operations::library::actions();
         for (verb, before) in
             [("install", patch), ("install", kubelet), ("install", kubeadm), ("package repository", switched)]

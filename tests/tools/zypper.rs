@@ -136,6 +136,9 @@ impl Shell for System {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
         let argv: Vec<&str> = command.argv.iter().map(String::as_str).collect();
         match argv[0] {
+            "sh" if argv.get(3) == Some(&"kup-keep") => {
+                Ok(super::dnf::keep(&argv, &self.path("root"), &self.file("/var/cache/zypp/packages")))
+            }
             "zypper" | "rpm" | "curl" | "find" | "ls" | "mkdir" | "rm" | "stat" => Ok(self.execute(&argv)),
             // These commands are about a running system and the programs in the packages, and there are none.
             "systemctl" | "df" | "env" | "sh" => Ok(Output::default()),
@@ -205,6 +208,8 @@ fn kubernetes_is_downloaded_upgraded_and_rolled_back_with_zypper_and_its_locks()
         assert_eq!(system.installed(), ["kubeadm-1.34.2", "kubectl-1.34.2", "kubelet-1.34.2"]);
         assert_eq!(system.locks(), ["kubeadm", "kubelet"]);
 
+        // The way back needs no repository.
+        fs::remove_dir_all(system.path("core:/stable:/v1.33/rpm/noarch")).unwrap();
         for (verb, before) in [("install", installed), ("package repository", switched)] {
             let action = operations::library::actions().get(verb).unwrap().clone();
             action.undo(&system.step(verb, &target), &before).await.unwrap();

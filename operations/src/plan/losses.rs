@@ -13,7 +13,9 @@ const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such
 pub(super) fn warnings(losses: &Losses) -> Vec<Reason> {
     let allowed = losses.with(Decision::Allowed).into_iter();
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
-    [emptydirs(&data), lost_work(&work), awaited(&losses.with(Decision::Awaited))]
+    let (machines, work): (Vec<&Loss>, Vec<&Loss>) =
+        work.into_iter().partition(|loss| loss.kind == LossKind::Machine);
+    [emptydirs(&data), lost_work(&work), shut_down(&machines), awaited(&losses.with(Decision::Awaited))]
         .into_iter()
         .flatten()
         .collect()
@@ -64,6 +66,13 @@ fn lost_work(losses: &[&Loss]) -> Option<Reason> {
         _ => group(Topic::LostWork, losses, "the drains end work that does not come back".to_string())?,
     };
     Some(reason.with_fix(fixes.join("; ")))
+}
+
+fn shut_down(machines: &[&Loss]) -> Option<Reason> {
+    let text =
+        "the drains shut down virtual machines that have no eviction strategy, or cannot migrate".to_string();
+    let fix = "give them `evictionStrategy: LiveMigrate`, or shut them down yourself before the run";
+    Some(group(Topic::LostWork, machines, text)?.with_fix(fix))
 }
 
 fn awaited(losses: &[&Loss]) -> Option<Reason> {

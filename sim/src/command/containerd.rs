@@ -5,7 +5,7 @@ use runtime::port::{Command, Output};
 use serde_json::json;
 
 use super::installation::{hold_lock, locks};
-use crate::cli::{Args, ToolResult, failure, pretty_json, success, unsupported};
+use crate::cli::{Args, ToolResult, failure, lines, pretty_json, success, unsupported};
 use crate::node::binaries;
 use crate::node::container_runtime::{self, CONFIGURATION, PROGRAMS, SOCKET, numbers};
 use crate::node::process::Process;
@@ -50,8 +50,8 @@ pub(super) fn program(node: &Node, argv: &[&str]) -> Option<Output> {
 /// Runs the containerd in a downloaded package or file.
 pub(super) fn downloaded(node: &Node, file: &str, args: &[&str]) -> Output {
     let in_package = || name_of(file).get(CONTAINERD.len() + 1..)?.split('-').next().map(str::to_string);
-    let release = container_runtime::release_at(node, file).map(|(_, release)| release).or_else(in_package);
-    match release.filter(|_| node.files.exists(file)) {
+    let of_program = container_runtime::release_at(node, file).map(|(_, release)| release);
+    match of_program.or_else(|| in_package().filter(|_| node.files.exists(file))) {
         Some(release) => run(node, &release, args),
         None => failure(125, ""),
     }
@@ -70,7 +70,10 @@ fn run(node: &Node, release: &str, args: &[&str]) -> Output {
     };
     // The real containerd 2 also moves the settings to other plugins.
     match container_runtime::load(node, path, release) {
-        Ok(configuration) => success(toml::to_string(&configuration).unwrap_or_default()),
+        Ok(mut configuration) => {
+            let warnings = container_runtime::drop_unknown(&mut configuration, release);
+            Output { stderr: warnings, ..success(toml::to_string(&configuration).unwrap_or_default()) }
+        }
         Err(error) => failure(1, format!("containerd: {error}\n")),
     }
 }
@@ -112,7 +115,7 @@ pub(super) fn wrong_socket(node: &Node, program: &str, command: &Command) -> Opt
 
 /// Returns the package that a command of apt, dnf or zypper installs or downloads, if it is containerd or crictl.
 pub(super) fn named_package<'a>(args: &[&'a str]) -> Option<(&'static str, &'a str)> {
-    if !args.iter().any(|arg| matches!(*arg, "install" | "downgrade" | "download")) {
+    if !args.iter().any(|arg| matches!(*arg, "install" | "reinstall" | "downgrade" | "download")) {
         return None;
     }
     for name in [CONTAINERD, CRI_TOOLS] {
@@ -188,6 +191,12 @@ pub(super) async fn archive(process: &Process, args: &[&str]) -> ToolResult {
                 let content = binaries::content(name, release);
                 process.on(|node| node.files.write(&format!("{store}/{name}"), content, 0o755));
             }
+        }
+        ["offered", _, hashes @ ..] => {
+            process.busy(500, 2000).await?;
+            let exists =
+                |address: &&&str| releases().any(|release| address.contains(&format!("/v{release}/")));
+            return Ok(success(lines(hashes.iter().filter(exists))));
         }
         ["put", store, folder, _, keep] => {
             process.busy(200, 600).await?;

@@ -90,7 +90,8 @@ pub(super) fn needs_restarting(node: &Node, args: &[&str]) -> Output {
 /// Runs `dnf`.
 pub(super) async fn dnf(process: &Process, all: &[&str]) -> ToolResult {
     let args = Args::parse(all, &[]);
-    let uses_mirror = matches!(args.words[..], ["makecache" | "list" | "install" | "downgrade", ..]);
+    let uses_mirror =
+        matches!(args.words[..], ["makecache" | "list" | "install" | "reinstall" | "downgrade", ..]);
     let refusal = uses_mirror.then(|| process.world(|w| mirror::refusal(w, &process.node))).flatten();
     let dnf = Dnf { process, args: &args, refusal: refusal.map(|(status, _)| status) };
     match args.words.as_slice() {
@@ -122,7 +123,7 @@ pub(super) async fn dnf(process: &Process, all: &[&str]) -> ToolResult {
             });
             Ok(success("Complete!\n"))
         }
-        ["install" | "downgrade", wanted @ ..] => dnf.install(wanted).await,
+        ["install" | "reinstall" | "downgrade", wanted @ ..] => dnf.install(wanted).await,
         _ => Err(unsupported("dnf", all)),
     }
 }
@@ -296,7 +297,7 @@ impl Dnf<'_> {
             .refresh()
             .and_then(|offered| wanted.iter().map(|word| self.resolve(&offered, word)).collect());
         let mut changes: Vec<Change> = all.map_err(|error| Output { stdout: text.clone(), ..error })?;
-        changes.retain(Change::is_needed);
+        changes.retain(|change| change.is_needed() || self.args.words.first() == Some(&"reinstall"));
         if changes.is_empty() {
             return Ok(success(text + NOTHING_TO_DO));
         }

@@ -20,6 +20,7 @@ mod journalctl;
 mod kubeadm;
 mod kubectl;
 mod node_test;
+mod old_packages;
 pub(crate) mod outline;
 mod pod_logs;
 mod rancher;
@@ -47,7 +48,7 @@ use crate::cli::{ToolResult, failure, success};
 use crate::clock;
 use crate::node::process::{CommandResult, Process};
 use crate::node::symptoms::swap;
-use crate::node::{kubelet, static_pods};
+use crate::node::{container_runtime, kubelet, static_pods};
 use crate::shape::PackageManager;
 use crate::world::node::CRICTL;
 use crate::world::{CommandRecord, FaultKind, Node, virtual_address};
@@ -169,6 +170,7 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
         ["needs-restarting", args @ ..] => process.on(|n| dnf::needs_restarting(n, args)),
         // A command line of the user can name services that `systemctl` first has to create.
         ["systemctl", "show", args @ ..] if !process.is_user => systemctl::show(process, args),
+        ["systemctl", "cat", "containerd"] => process.on(|n| success(container_runtime::unit_files(n))),
         ["systemd-run", args @ ..] => systemd_run::systemd_run(process, args),
         ["journalctl", args @ ..] => process.on(|n| journalctl::journalctl(n, args)),
         ["ps", "-e", "-o", "comm="] => process.world(|w| success(processes(w, &process.node))),
@@ -196,11 +198,13 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
         if let Some(output) = process.world(|w| inspect_binaries(w, &process.node, argv)) {
             return Ok(output);
         }
-        if matches!(program, "apt-get" | "dnf" | "zypper")
-            && !process.is_user
-            && let Some((name, version)) = containerd::named_package(args)
-        {
-            return containerd::change_package(process, args, name, version).await;
+        if matches!(program, "apt-get" | "dnf" | "zypper") && !process.is_user {
+            if args.iter().any(|word| old_packages::is_file(word)) {
+                return old_packages::install(process, args).await;
+            }
+            if let Some((name, version)) = containerd::named_package(args) {
+                return containerd::change_package(process, args, name, version).await;
+            }
         }
         if matches!(program, "crictl" | "ctr")
             && !process.is_user

@@ -3,6 +3,7 @@
 use std::fmt::Write;
 
 use crate::cli::{ToolResult, failure, success};
+use crate::node::container_runtime;
 use crate::node::network::{self, Connection};
 use crate::node::process::Process;
 use crate::node::symptoms::{silent_losses, swap};
@@ -48,7 +49,9 @@ pub(super) async fn process(process: &Process) -> ToolResult {
         for (name, address) in [("api", network::api_address(world)), ("dns", network::dns_address(world))] {
             said.extend(address.map(|address| format!("given {name} {address}\n")));
         }
-        let has_few_files = silent_losses::has(&world.nodes[&process.node], FaultKind::OpenFiles);
+        let node = &world.nodes[&process.node];
+        let has_few_files = silent_losses::has(node, FaultKind::OpenFiles)
+            || !container_runtime::unit_files(node).contains("LimitNOFILE=");
         said + if has_few_files {
             "limit open-files 1024 524288\n"
         } else {

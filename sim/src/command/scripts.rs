@@ -4,8 +4,8 @@
 use runtime::port::{Command, Output};
 
 use super::sh::{self, Machine};
-use super::{containerd, crictl, dns, etcd, node_test, pod_logs, run_instant};
-use crate::cli::{ToolResult, success};
+use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, run_instant};
+use crate::cli::{ToolResult, failure, success};
 use crate::node::process::Process;
 
 /// Runs a script. The simulated shell gets the code of those that only list a few commands.
@@ -20,12 +20,17 @@ pub(super) async fn run(
         ("kup-archive", _) => containerd::archive(process, args).await,
         ("kup-dns", [server, query]) => dns::ask(process, server, query).await,
         ("kup-etcd-log", []) => Ok(process.on(etcd::last_error)),
+        ("kup-keep", [_, folder, caches, packages @ ..]) => {
+            process.on(|n| old_packages::keep(n, folder, caches, packages))
+        }
         ("kup-kubelet", files) => {
             // The simulated shell has no `$@`.
             let code = code.replace("\"$@\"", &files.join(" "));
             Ok(sh::run(Machine::Node(process), &code, &[], command).await?)
         }
         ("kup-list", folders) => Ok(list(process, folders, command)),
+        // The simulated kubeadm has no dry run, so kup uses its table.
+        ("kup-own-flags", _) => Ok(failure(1, "")),
         ("kup-pod-log", [pod]) => {
             let now = process.world(|w| w.clock.stamp());
             Ok(process.on(|n| pod_logs::tail(n, pod, &now)))

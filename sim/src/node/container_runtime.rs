@@ -15,6 +15,7 @@ use crate::world::packages::{CONTAINERD, CRI_TOOLS};
 
 pub(crate) const CONFIGURATION: &str = "/etc/containerd/config.toml";
 pub(crate) const SOCKET: &str = "/run/containerd/containerd.sock";
+const DROP_INS: &str = "/etc/systemd/system/containerd.service.d";
 
 /// The programs in the archive of a release.
 pub(crate) const PROGRAMS: [&str; 3] = ["containerd", "containerd-shim-runc-v2", "ctr"];
@@ -55,6 +56,14 @@ pub(crate) fn set_release(node: &mut Node, release: &str) {
         *version = format!("{release}-1");
     }
     node.runtime_running = release.to_string();
+
+    // The administrator of a node with containerd 2 has set the limit that its unit lacks.
+    let drop_in = format!("{DROP_INS}/limits.conf");
+    if numbers(release) >= vec![2] {
+        node.files.write(&drop_in, "[Service]\nLimitNOFILE=1048576\n", 0o644);
+    } else {
+        node.files.remove_files(&[&drop_in]);
+    }
 }
 
 /// Installs containerd and crictl as plain files, as Kubespray does.
@@ -148,6 +157,13 @@ pub(crate) fn load(node: &Node, path: &str, release: &str) -> Result<Value, Stri
         &["containerd", "runtimes", "runc", "options", "SystemdCgroup"],
         json!(false),
     );
+    let pause = match numbers(release)[..] {
+        [1, ..] => "3.8",
+        [2, 0 | 1, ..] => "3.10",
+        [2, 2, ..] => "3.10.1",
+        _ => "3.10.2",
+    };
+    set_default(&mut configuration, &["sandbox_image"], json!(format!("registry.k8s.io/pause:{pause}")));
     if release == "2.2.0" || release == "2.2.1" {
         set_default(
             &mut configuration,
@@ -156,6 +172,35 @@ pub(crate) fn load(node: &Node, path: &str, release: &str) -> Result<Value, Stri
         );
     }
     Ok(configuration)
+}
+
+/// Removes the tables `tls` of registries, which containerd 2 ignores. Returns its warnings.
+pub(crate) fn drop_unknown(configuration: &mut Value, release: &str) -> String {
+    let mut warnings = String::new();
+    let registries =
+        configuration.pointer_mut(&format!("/plugins/{CRI}/registry/configs")).and_then(Value::as_object_mut);
+    for (host, tables) in registries.filter(|_| numbers(release) >= vec![2]).into_iter().flatten() {
+        if tables.as_object_mut().and_then(|tables| tables.remove("tls")).is_some() {
+            warnings += &format!(
+                "level=warning msg=\"Ignoring unknown key in TOML for plugin\" key=\"registry configs {host} tls\"\n"
+            );
+        }
+    }
+    warnings
+}
+
+/// Returns the unit of a package with its drop-ins, as `systemctl cat` does. Since 2.0, it has no limit of open files.
+pub(crate) fn unit_files(node: &Node) -> String {
+    let is_first =
+        release_at(node, "/usr/bin/containerd").is_none_or(|(_, release)| numbers(&release) < vec![2]);
+    let open_files = if is_first { "LimitNOFILE=infinity\n" } else { "" };
+    let mut text = format!(
+        "# /lib/systemd/system/containerd.service\n[Service]\nLimitNPROC=infinity\nLimitCORE=infinity\n{open_files}"
+    );
+    for path in node.files.under(DROP_INS) {
+        text += &format!("\n# {path}\n{}", node.files.text(path).unwrap_or_default());
+    }
+    text
 }
 
 /// Sets a value of the CRI plugin, unless the file has one.

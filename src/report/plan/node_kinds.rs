@@ -3,7 +3,7 @@
 use dsl::program::Kind;
 use dsl::value::{Value, Version};
 use engine::inventory::Node;
-use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, StepId, at_a_time};
+use engine::plan::{self, Gate, Lanes, Plan, ScopeId, Step, StepId, Work, at_a_time};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
 use operations::wording::{count, first_of, with_node_as};
@@ -61,7 +61,24 @@ pub(super) fn all(planned: &Planned) -> Vec<NodeKind> {
     for (name, kind) in kinds {
         let order: IndexSet<String> = kind.eaches.iter().filter_map(|each| kind.order(plan, *each)).collect();
         let order = order.into_iter().take(3).collect();
-        all.push(NodeKind { name, nodes: kind.nodes(planned), order, steps: kind.steps() });
+
+        let own = plan
+            .steps
+            .iter()
+            .filter(|step| step.node.as_deref().is_some_and(|node| kind.nodes.contains(node)));
+        let nodes = Vec::from_iter([kind.nodes(planned)].into_iter().chain(runtimes(own))).join("; ");
+        all.push(NodeKind { name, nodes, order, steps: kind.steps() });
+    }
+    all
+}
+
+/// Returns the new runtimes of a plan, such as `containerd 1.7.28 to 2.2.1`.
+pub(super) fn runtimes<'p>(steps: impl Iterator<Item = &'p Step>) -> IndexSet<String> {
+    let mut all = IndexSet::new();
+    for step in steps.filter(|step| step.action == "install runtime") {
+        if let Work::Change { current, desired } = &step.work {
+            all.insert(format!("{current} to {desired}"));
+        }
     }
     all
 }

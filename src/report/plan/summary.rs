@@ -75,6 +75,9 @@ impl PlanView<'_> {
         let versions = self.upgrade().map(|(now, target)| format!("{now} → {BOLD}{target}{RESET}"));
         let inventory = &planned.session.inventory;
         rows.push(cluster_heading(self.layout, &planned.cluster, inventory, &versions.unwrap_or_default()));
+        for runtime in super::node_kinds::runtimes(planned.plan.steps.iter()) {
+            rows.push(self.layout.wrap("", &one_line(&runtime)));
+        }
         if let Some(status) = self.status() {
             rows.extend(clipped(self.layout, &format!("{YELLOW}status{RESET}: "), &one_line(status), 2));
         }

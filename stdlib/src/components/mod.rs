@@ -2,6 +2,7 @@
 
 pub(crate) mod component;
 pub(crate) mod configuration;
+pub(crate) mod containerd;
 pub(crate) mod etcd;
 pub(crate) mod installers;
 pub(crate) mod settings;

@@ -4,7 +4,6 @@
 use runtime::shell_script::ShellScript;
 
 use super::installed::{CRICTL, Installed, release_of};
-use super::releases::step_to;
 use crate::host::binary;
 use crate::host::runtimes::TABLE;
 use crate::release::numbers;
@@ -16,6 +15,9 @@ pub(super) const GITHUB: &str = "https://github.com";
 /// The approximate size of an archive of containerd, its programs, and the copies of the old and the new ones.
 const SIZE: u64 = 400 << 20;
 
+/// How many patches of a minor version kup looks for. containerd 1.6 had 40.
+const MOST_PATCHES: u32 = 60;
+
 /// The folder with one release of a program.
 pub(super) struct Store<'a> {
     /// The folder of the programs that run.
@@ -25,21 +27,33 @@ pub(super) struct Store<'a> {
 }
 
 impl<'a> Store<'a> {
-    /// Returns the store of the release that a step installs.
-    pub(super) fn of_goal(installed: &Installed, folder: &'a str) -> Result<Store<'a>> {
+    /// Returns the store of the release that a step installs. For a minor version, it is the newest patch that the node has
+    /// downloaded, or else the newest one of the mirror.
+    pub(super) async fn of_goal(
+        cx: &Context,
+        host: &Host,
+        installed: &Installed,
+        folder: &'a str,
+    ) -> Result<Store<'a>> {
         let Installed { program, goal, .. } = installed;
-        let release = match step_to(program, &goal.0) {
-            _ if goal.is_exact() => goal.0.clone(),
-            Some(step) => step.patch.clone(),
-            None if *program == CRICTL => format!("{goal}.0"),
-            None => {
-                let text = format!("kup does not know the patches of {program} {goal}");
-                return Err(Failure::last(text)
-                    .with_hint(format!("name a release, such as {goal}.0"))
-                    .for_certain());
-            }
+        let store = |release: String| Store { folder, program, release };
+        if goal.is_exact() {
+            return Ok(store(goal.0.clone()));
+        }
+        if *program == CRICTL {
+            return Ok(store(format!("{goal}.0")));
+        }
+
+        let mut patches: Vec<Store> =
+            (0..MOST_PATCHES).map(|patch| store(format!("{goal}.{patch}"))).collect();
+        let downloaded = host.run(Command::read(["ls", "-A", &format!("{folder}/.kup")])).await?.stdout;
+        let is_downloaded =
+            |patch: &Store| downloaded.lines().any(|name| name == format!("{program}-{}", patch.release));
+        let newest = match patches.iter().rposition(is_downloaded) {
+            Some(newest) => newest,
+            None => newest_offered(cx, host, installed, &patches).await?,
         };
-        Ok(Store { folder, program, release })
+        Ok(patches.swap_remove(newest))
     }
 
     fn path(&self) -> String {
@@ -99,6 +113,31 @@ impl<'a> Store<'a> {
         let output = host.run(script(&["put", &self.path(), self.folder, self.program, &keep])).await?;
         failure::expect_work(&format!("the installation of {}", self.program), &output)
     }
+}
+
+/// Asks the mirror for the hash of each patch, because a mirror has no index. Returns the position of the last one that it has.
+async fn newest_offered(
+    cx: &Context,
+    host: &Host,
+    installed: &Installed,
+    patches: &[Store<'_>],
+) -> Result<usize> {
+    let Installed { program, goal, .. } = installed;
+    let hint = format!("name an exact release, such as {goal}.0, or another mirror in `runtime_mirror`");
+
+    let mut hashes = Vec::new();
+    for patch in patches {
+        let [_, hash] = patch.addresses(cx, host)?;
+        hashes.push(hash);
+    }
+    let args: Vec<&str> = ["offered", ""].into_iter().chain(hashes.iter().map(String::as_str)).collect();
+    let output = host.run(host.with_proxies(Command { changes: false, ..script(&args) }).await?).await?;
+    let what = format!("the search for the newest {program} {goal} on {}", host.name);
+    failure::expect_work(&what, &output).map_err(|failure| failure.with_hint(&hint))?;
+
+    let newest = hashes.iter().rposition(|hash| output.stdout.lines().any(|found| found == hash));
+    let text = format!("{} offers {} no archive of {program} {goal}", mirror(cx)?, host.name);
+    newest.ok_or_else(|| Failure::last(text).with_hint(hint))
 }
 
 fn script(args: &[&str]) -> Command {

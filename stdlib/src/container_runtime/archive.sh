@@ -1,6 +1,7 @@
 # shellcheck shell=sh
 # sh -c THIS kup-archive fetch STORE ADDRESS HASH_ADDRESS: downloads the archive of a release, and unpacks its programs into STORE.
 # sh -c THIS kup-archive put STORE FOLDER MAIN [KEEP]: gives FOLDER the programs in STORE, and first copies the old ones to KEEP.
+# sh -c THIS kup-archive offered '' HASH_ADDRESS...: prints the addresses that have a hash, until five in a row after one have none.
 # STORE and KEEP exist only when they are complete. The program MAIN comes last, so its release shows that all are in place.
 set -eu
 # kup asks the new program for its release without root.
@@ -56,9 +57,26 @@ put() {
   replace "$2"
 }
 
+offered() {
+  left=$#
+  for address; do
+    [ "$left" -gt 0 ] || break
+    left=$((left - 1))
+    # curl exits with 37 if a folder on the node lacks the file.
+    said=$(curl -sSL --retry 3 --max-time 30 --write-out '\n%{http_code}' "$address") || [ $? = 37 ] || exit 1
+    status=$(printf '%s' "$said" | tail -n 1)
+    case $status in
+      200 | 000) if printf '%s' "$said" | grep -q '^[0-9a-f]\{64\}'; then echo "$address"; left=5; fi ;;
+      403 | 404) ;;
+      *) echo "curl: (22) The requested URL returned error: $status" >&2; exit 22 ;;
+    esac
+  done
+}
+
 action=$1
 shift 2
 case $action in
   fetch) fetch "$@" ;;
   put) put "$@" ;;
+  offered) offered "$@" ;;
 esac

@@ -6,7 +6,6 @@ use crate::finding::{BROKEN_CONFIGURATION, RUNTIME};
 use crate::host::facts::{self, Facts, Query};
 use crate::host::runtimes::{BrokenSetting, CONTAINERD, Runtime, TABLE};
 use crate::host::{binary, rancher, systemd};
-use crate::packages::downloaded::{Answer, Downloaded};
 use crate::verb::*;
 
 /// The names of the CRI plugin in the configuration: in version 1, and since version 2.
@@ -42,7 +41,7 @@ fn usual_file() -> &'static str {
 }
 
 /// Returns the configuration file in the properties of containerd's unit.
-fn file_in(shown: &str) -> &str {
+pub(super) fn file_in(shown: &str) -> &str {
     let mut words = binary::exec_words(shown);
     while let Some(word) = words.next() {
         match word.split_once('=') {
@@ -82,12 +81,12 @@ pub(crate) fn check_start(facts: &Facts, findings: &mut Findings) {
     }
 }
 
-fn disables_cri(configuration: &Json) -> bool {
+pub(super) fn disables_cri(configuration: &Json) -> bool {
     let mut disabled = configuration["disabled_plugins"].as_array().into_iter().flatten();
     disabled.any(|plugin| CRI.iter().any(|name| plugin == name))
 }
 
-fn without_cri(node: &str, file: &str) -> Finding {
+pub(super) fn without_cri(node: &str, file: &str) -> Finding {
     let text = format!("{file} turns off the CRI plugin, so containerd runs no pods after its next start");
     BROKEN_CONFIGURATION.on(node, text).with_hint("remove it from `disabled_plugins`")
 }
@@ -131,53 +130,8 @@ pub(super) async fn check_upgrade(
     Ok(findings)
 }
 
-/// Lets a downloaded containerd read the configuration of its node. `program` is its file or its package. Returns the warnings.
-pub(super) async fn ask_new(
-    cx: &Context,
-    host: &Host,
-    program: String,
-    release: &str,
-) -> Result<Vec<String>> {
-    let shown = host.run(systemd::show(CONTAINERD, "ExecStart")).await?.stdout;
-    let file = file_in(&shown);
-    let args = ["--config", file, "config", "dump"].map(String::from);
-
-    // The output can contain the passwords of registries, so no message has it.
-    let mut found = match Downloaded::in_file(CONTAINERD, program).ask(host, &args, "").await? {
-        Answer::Unasked(warning) => return Ok(vec![warning]),
-        Answer::Refused(errors) => {
-            let why = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
-            let text = format!(
-                "containerd {release} cannot read {file}: {}",
-                why.trim_start_matches("containerd: ")
-            );
-            vec![
-                BROKEN_CONFIGURATION
-                    .on(&host.name, text)
-                    .with_hint("repair this file, or one that it imports"),
-            ]
-        }
-        Answer::Accepted(dump) => {
-            let Ok(configuration) = toml::from_str::<Json>(&dump) else {
-                return Ok(vec![format!(
-                    "kup cannot read what containerd {release} prints for {file} on {}",
-                    host.name
-                )]);
-            };
-            let mut found = broken_settings(&host.name, file, &configuration, release);
-            if disables_cri(&configuration) {
-                found.push(without_cri(&host.name, file));
-            }
-            found
-        }
-    };
-
-    found.retain(|finding| !cx.accepted.contains(&finding.name()));
-    if found.is_empty() { Ok(Vec::new()) } else { Err(Failure::of(found)) }
-}
-
 /// Returns a finding for each setting with which a release runs no pods.
-fn broken_settings(node: &str, file: &str, configuration: &Json, release: &str) -> Vec<Finding> {
+pub(super) fn broken_settings(node: &str, file: &str, configuration: &Json, release: &str) -> Vec<Finding> {
     let mut found = Vec::new();
     let mut keys = Vec::new();
     for rule in TABLE.broken_setting.iter().filter(|rule| applies(rule, configuration, release)) {

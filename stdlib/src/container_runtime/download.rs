@@ -4,9 +4,9 @@
 use serde::Serialize;
 
 use super::archive::{self, GITHUB, Store};
-use super::configuration;
 use super::installed::{Installed, Source, Subject, runtime_of};
-use super::releases::{follows_kubernetes, step_to};
+use super::releases::{AUTO, follows_kubernetes, step_to};
+use super::{configuration, new_program, step};
 use crate::host::runtimes::CONTAINERD;
 use crate::node::package_repository;
 use crate::packages::installation::{Versions, from_versions, to_versions};
@@ -48,7 +48,7 @@ impl Action for DownloadProgram {
         let mut exact = None;
         let command = match &installed.source {
             Source::Files(folder) => {
-                let store = Store::of_goal(&installed, folder)?;
+                let store = Store::of_goal(cx, &host, &installed, folder).await?;
                 if store.exists(&host).await? { None } else { Some(store.fetch_command(cx, &host).await?) }
             }
             Source::Package(_) if installed.goal.is_below(&installed.release) => {
@@ -60,6 +60,9 @@ impl Action for DownloadProgram {
                 let Some(package) = self.find(cx, &mut packages, &installed, name).await? else {
                     return installed.without_package(&host, name);
                 };
+
+                let own = self.0.packages(&host).await?;
+                self.0.keep(cx, &own, &own.installed(std::slice::from_ref(name)).await?).await?;
                 package_command(&packages, exact.insert(package)).await?
             }
         };
@@ -104,7 +107,13 @@ impl Action for DownloadProgram {
             Source::Package(name) => all.push(Download::package(node, name, &goal.0, "")),
             Source::Files(folder) => {
                 let mirror = archive::mirror(cx)?;
-                for address in Store::of_goal(&installed, folder)?.addresses(cx, &host)? {
+                let Ok(store) = Store::of_goal(cx, &host, &installed, folder).await else {
+                    let text = format!(
+                        "the mirror does not name the newest {program} {goal}; name an exact release to see its files"
+                    );
+                    return Ok(vec![Download::Unknown(text)]);
+                };
+                for address in store.addresses(cx, &host)? {
                     all.push(Download::file(&address, &mirror, GITHUB));
                 }
             }
@@ -139,10 +148,24 @@ impl DownloadProgram {
 
         // The repository of another vendor may be broken. This only matters if the package is missing.
         let updated = if is_fresh { Ok(()) } else { packages.update().await };
-        match installed.choose(&packages.available(&[name.to_string()]).await?) {
-            Some(package) => Ok(Some(package)),
-            None => updated.map(|()| None),
+        let available = packages.available(&[name.to_string()]).await?;
+        let mut package = installed.choose(&available);
+
+        // `auto` chooses from the index, and the plan has only seen the old one.
+        if self.0 == Subject::Runtime
+            && args::is(cx, "release", AUTO)
+            && !has_minors
+            && let Some(again) = self.0.read(cx, packages.host).await?
+        {
+            if again.goal != installed.goal {
+                step::expect_decided(cx, packages.host, &again).await?;
+            }
+            package = again.choose(&available);
         }
+        if package.is_none() {
+            updated?;
+        }
+        Ok(package)
     }
 
     /// Verifies a download, and asks a new containerd. `output` is `None` if the node had the download already.
@@ -162,7 +185,7 @@ impl DownloadProgram {
 
         let (file, release) = match (&installed.source, exact) {
             (Source::Files(folder), _) => {
-                let store = Store::of_goal(&installed, folder)?;
+                let store = Store::of_goal(cx, host, &installed, folder).await?;
                 store.verify(host).await?;
                 (Some(store.file()), store.release)
             }
@@ -173,15 +196,15 @@ impl DownloadProgram {
             (Source::Package(_), None) => (None, installed.goal.to_string()),
         };
 
-        let warnings = match file {
-            _ if installed.program != CONTAINERD => Vec::new(),
-            Some(file) => configuration::ask_new(cx, host, file, &release).await?,
-            None => vec![format!(
+        let title = format!("{} {release}", installed.program);
+        Ok(Progress::Noted(match file {
+            _ if installed.program != CONTAINERD => Note::from(title),
+            Some(file) => new_program::ask(cx, host, file, &release).await?,
+            None => Note::from(title).with_warnings([format!(
                 "{} does not keep the package, so the new containerd has not read its configuration",
                 host.name
-            )],
-        };
-        Ok(Progress::Noted(Note::from(format!("{} {release}", installed.program)).with_warnings(warnings)))
+            )]),
+        }))
     }
 }
 

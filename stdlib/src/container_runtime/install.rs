@@ -4,7 +4,8 @@ use serde::Serialize;
 
 use super::archive::Store;
 use super::installed::{CRICTL, Installed, Source, Subject, release_of, runtime_of};
-use super::restart;
+use super::{limits, restart};
+use crate::packages::Package;
 use crate::packages::installation::{self, Before};
 use crate::verb::*;
 
@@ -21,11 +22,16 @@ struct UndoState {
     release: String,
 }
 
-/// The field that the download of plain files adds to the handle of its unit. Without it, the unit installs a package.
+/// The fields that a step adds to the handle of its unit.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Handle {
+    /// The folder of plain files. Without it, the unit installs a package.
+    #[serde(skip_serializing_if = "Option::is_none")]
     folder: Option<String>,
+    /// The drop-in with the limits of the old package.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limits: Option<String>,
 }
 
 pub(super) struct InstallProgram(pub(super) Subject);
@@ -54,7 +60,7 @@ impl Action for InstallProgram {
             return Ok(done(format!("{program} is {release}")));
         }
         let state = handle::add(&of_package, &UndoState { folder, release: release.clone() });
-        Ok(needs_with(format!("{program} {release}"), goal.to_string(), state))
+        Ok(needs_with(format!("{program} {release}"), self.describe(cx, &host, &installed).await?, state))
     }
 
     async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
@@ -63,46 +69,39 @@ impl Action for InstallProgram {
 
         match &installed.source {
             Source::Files(folder) => {
-                let store = Store::of_goal(&installed, folder)?;
+                let store = Store::of_goal(cx, &host, &installed, folder).await?;
                 if !store.exists(&host).await? {
                     let command = store.fetch_command(cx, &host).await?;
                     if cx.long {
                         let unit = background::begin(cx, &host, &command).await?;
-                        let handle = handle::add(&unit, &Handle { folder: Some(folder.clone()) });
+                        let handle =
+                            handle::add(&unit, &Handle { folder: Some(folder.clone()), limits: None });
                         return Ok(background::started(cx, &handle, &host, WHAT));
                     }
                     failure::expect_work(WHAT, &host.run(command).await?)?;
                 }
-                replace(&host, &installed, folder).await
+                replace(cx, &host, &installed, folder).await
             }
-            Source::Package(name) => {
-                let packages = self.0.packages(&host).await?;
-                let names = std::slice::from_ref(name);
-                let mut exact = installed.choose(&packages.available(names).await?);
-                if exact.is_none() {
-                    packages.update().await?;
-                    exact = installed.choose(&packages.available(names).await?);
-                }
-                match exact {
-                    Some(exact) => installation::start(cx, &packages, &[exact], before).await,
-                    None => installed.without_package(&host, name),
-                }
-            }
+            Source::Package(name) => match self.0.find_package(cx, &host, &installed, name).await? {
+                Some(exact) => self.install(cx, &host, exact, before).await,
+                None => installed.without_package(&host, name),
+            },
         }
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let Handle { folder: Some(folder) } = handle::read(handle)? else {
-            return installation::poll(cx, handle).await;
+        let host = Host::of(cx)?;
+        let Handle { folder, limits } = handle::read(handle)?;
+        let Some(folder) = folder else {
+            return follow(cx, &host, installation::poll(cx, handle).await?, limits).await;
         };
 
-        let host = Host::of(cx)?;
         match background::poll(cx, &host, handle, WHAT).await? {
             background::Unit::Ended(output) => failure::expect_work(WHAT, &output)?,
             unit => return Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         }
         match self.0.read(cx, &host).await? {
-            Some(installed) => replace(&host, &installed, &folder).await,
+            Some(installed) => replace(cx, &host, &installed, &folder).await,
             None => Ok(Progress::Done(Value::None)),
         }
     }
@@ -115,14 +114,19 @@ impl Action for InstallProgram {
             Subject::Crictl => CRICTL,
         };
 
+        let drop_in = limits::drop_in(program, &release);
         match folder.as_deref() {
             Some(folder) => put_back(&host, &Store { folder, program, release }).await?,
             None => drop(installation::undo(cx, self.0.packages(&host).await?, before).await?),
         }
-        match self.0 {
-            Subject::Runtime => restart::go_back(cx, &host).await,
-            Subject::Crictl => Ok(()),
+        if self.0 == Subject::Crictl {
+            return Ok(());
         }
+
+        if host.read(&drop_in).await?.is_some() {
+            limits::write(&host, &drop_in, &[]).await?;
+        }
+        restart::go_back(cx, &host).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -130,9 +134,65 @@ impl Action for InstallProgram {
     }
 }
 
+impl InstallProgram {
+    /// Returns the release that the step installs, and what it keeps. The plan shows this.
+    async fn describe(&self, cx: &Context, host: &Host, installed: &Installed) -> Result<String> {
+        let goal = installed.goal.to_string();
+        let name = match &installed.source {
+            _ if self.0 == Subject::Crictl => return Ok(goal),
+            Source::Files(folder) => {
+                return Ok(Store::of_goal(cx, host, installed, folder)
+                    .await
+                    .map_or(goal, |store| store.release));
+            }
+            Source::Package(name) => name,
+        };
+
+        let available = self.0.packages(host).await?.available(std::slice::from_ref(name)).await?;
+        let mut text = installed.choose(&available).map_or(goal, |package| package.release().to_string());
+        if args::is_on(cx, "keeps_limits")
+            && limits::of_open_files(cx, host, installed.program).await?.is_some()
+        {
+            text += ", with the old limit of open files in a drop-in";
+        }
+        Ok(text)
+    }
+
+    /// Keeps the old package and its limits, and starts the installation.
+    async fn install(&self, cx: &Context, host: &Host, exact: Package, before: &Value) -> Result<Progress> {
+        let packages = self.0.packages(host).await?;
+        let exact = [exact];
+        self.0.keep(cx, &packages, &installation::replaced(&exact, before)?).await?;
+
+        let mut drop_in = None;
+        if self.0 == Subject::Runtime && args::is_on(cx, "keeps_limits") {
+            let UndoState { release, .. } = handle::read(before)?;
+            let unit = runtime_of(host)?.unit();
+            limits::keep(cx, host, unit, drop_in.insert(limits::drop_in(unit, &release))).await?;
+        }
+        follow(cx, host, installation::start(cx, &packages, &exact, before).await?, drop_in).await
+    }
+}
+
+/// Shortens the drop-in with the old limits when an installation has ended. Until then, the handle has its path.
+async fn follow(
+    cx: &Context,
+    host: &Host,
+    mut progress: Progress,
+    drop_in: Option<String>,
+) -> Result<Progress> {
+    let Some(path) = drop_in else { return Ok(progress) };
+    if let Progress::Pending { handle, .. } = &mut progress {
+        *handle = handle::add(handle, &Handle { folder: None, limits: Some(path) });
+    } else {
+        limits::shorten(cx, host, runtime_of(host)?.unit(), &path).await?;
+    }
+    Ok(progress)
+}
+
 /// Replaces the programs in a folder with the downloaded ones, and keeps the old ones.
-async fn replace(host: &Host, installed: &Installed, folder: &str) -> Result<Progress> {
-    let new = Store::of_goal(installed, folder)?;
+async fn replace(cx: &Context, host: &Host, installed: &Installed, folder: &str) -> Result<Progress> {
+    let new = Store::of_goal(cx, host, installed, folder).await?;
     let old = Store { folder, program: installed.program, release: installed.release.clone() };
 
     new.verify(host).await?;

@@ -1,9 +1,9 @@
 //! Finds out where the runtime or the crictl of a node comes from, and which release a step gives it.
 
-use super::releases::{Goal, follows_kubernetes};
+use super::releases::{self, AUTO, Goal, follows_kubernetes};
 use crate::host::runtimes::{self, Runtime};
 use crate::host::{binary, rancher};
-use crate::packages::{Package, Packages, Project};
+use crate::packages::{Package, Packages, Project, old_packages};
 use crate::release::numbers;
 use crate::verb::*;
 
@@ -45,7 +45,7 @@ impl Subject {
         if self == Subject::Crictl {
             return crictl(host, args::minor(cx, "to")?).await;
         }
-        match runtime(cx, host).await? {
+        match runtime(cx, host, args::text(cx, "release")?).await? {
             Some(installed) => Ok(Some(installed)),
             None => Err(no_package(cx, runtime_of(host)?, &host.name)),
         }
@@ -60,11 +60,51 @@ impl Subject {
         };
         Ok(Packages::of(host).await?.of_project(project))
     }
+
+    /// Finds the package of the goal. If the index lacks it, `auto` chooses again from a new index.
+    pub(super) async fn find_package(
+        self,
+        cx: &Context,
+        host: &Host,
+        installed: &Installed,
+        name: &str,
+    ) -> Result<Option<Package>> {
+        let packages = self.packages(host).await?;
+        let names = [name.to_string()];
+        if let Some(exact) = installed.choose(&packages.available(&names).await?) {
+            return Ok(Some(exact));
+        }
+
+        // The repository of another vendor may be broken. This only matters if the package is missing.
+        let updated = packages.update().await;
+        let Some(installed) = self.read(cx, host).await? else { return Ok(None) };
+        match installed.choose(&packages.available(&names).await?) {
+            Some(exact) => Ok(Some(exact)),
+            None => updated.map(|()| None),
+        }
+    }
+
+    /// Keeps the installed packages for an undo. Kubernetes also works with a newer crictl, so this one needs no decision.
+    pub(super) async fn keep(self, cx: &Context, packages: &Packages<'_>, old: &[Package]) -> Result<()> {
+        match self {
+            Subject::Runtime => old_packages::keep(cx, packages, old).await,
+            Subject::Crictl => old_packages::try_to_keep(packages, old).await.map(drop),
+        }
+    }
 }
 
 impl Installed {
     pub(super) fn is_done(&self) -> bool {
         self.goal.is_met_by(&self.release)
+    }
+
+    /// Returns the releases of a runtime that a host can get. For plain files, these are the minor versions of the table.
+    pub(super) async fn offered(&self, host: &Host) -> Result<Vec<String>> {
+        let Source::Package(name) = &self.source else {
+            return Ok(releases::known_minors(runtime_of(host)?));
+        };
+        let available = Subject::Runtime.packages(host).await?.available(std::slice::from_ref(name)).await?;
+        Ok(available.iter().map(|package| package.release().to_string()).collect())
     }
 
     /// Returns the newest package that meets the goal. `offered` begins with the newest one.
@@ -134,8 +174,9 @@ pub(super) fn no_package(cx: &Context, runtime: &Runtime, nodes: &str) -> Failur
     Failure::last(format!("the package {packages} is not installed on {nodes}")).with_hint(hint).for_certain()
 }
 
-/// Reads the runtime of a host. Returns `None` if it is neither a known package nor plain files that kup can replace.
-pub(super) async fn runtime(cx: &Context, host: &Host) -> Result<Option<Installed>> {
+/// Reads the runtime of a host, with the goal of a setting. Returns `None` if it is neither a known package nor plain files that kup
+/// can replace.
+pub(super) async fn runtime(cx: &Context, host: &Host, setting: &str) -> Result<Option<Installed>> {
     let runtime = runtime_of(host)?;
     let program = runtime.unit();
     let path = binary::find_in_unit(host, program, program).await?;
@@ -144,9 +185,20 @@ pub(super) async fn runtime(cx: &Context, host: &Host) -> Result<Option<Installe
     };
 
     let reported = host.node.as_deref().map_or("", |node| runtimes::reported(&node.runtime).1);
-    let now = if release.is_empty() { reported } else { &release };
-    let goal = Goal::of(runtime, now, args::text(cx, "release")?, args::minor(cx, "to").ok())?;
-    Ok(Some(Installed { program, release, source, goal }))
+    let now = if release.is_empty() { reported } else { &release }.to_string();
+    let to = args::minor(cx, "to").ok();
+    let goal = Goal::of(runtime, &now, setting, to)?;
+    let mut installed = Installed { program, release, source, goal };
+
+    if let Some(to) = to
+        && setting == AUTO
+        && !follows_kubernetes(runtime)
+        && !installed.goal.is_met_by(&now)
+        && let Some(goal) = Goal::among(runtime, &now, to, &installed.offered(host).await?)
+    {
+        installed.goal = goal;
+    }
+    Ok(Some(installed))
 }
 
 async fn crictl(host: &Host, to: Minor) -> Result<Option<Installed>> {

@@ -2,8 +2,8 @@
 //!
 //! ```text
 //! check runtime      the step between the releases, the package, the settings, and what the running containerd deprecates
-//! download runtime   the new containerd reads the configuration of the node, and nothing has changed yet
-//! install runtime    on the drained node; its undo starts the old release again
+//! download runtime   keeps the old package; the new containerd reads the configuration, and nothing has changed yet
+//! install runtime    on the drained node, with the old limits; its undo starts the old release again
 //! restart runtime    waits until the kubelet reports the new release, or quotes the error of the runtime
 //! ```
 
@@ -14,13 +14,17 @@ use crate::checks::check;
 
 mod archive;
 pub(crate) mod cgroup_driver;
+mod changed_defaults;
 pub(crate) mod configuration;
 mod download;
 mod install;
 mod installed;
+mod limits;
+mod new_program;
 mod preflight;
-pub(crate) mod releases;
+mod releases;
 mod restart;
+pub(crate) mod step;
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {

@@ -1,9 +1,12 @@
 //! `check runtime` and `check containerd`: find what would stop the upgrade of a runtime, before the first drain.
 
+use indexmap::IndexMap;
+
 use super::archive::{self, Store};
-use super::configuration;
+use super::changed_defaults::{self, ChangedDefault};
 use super::installed::{self, Installed, Source, Subject, runtime_of};
-use super::releases::{self, follows_kubernetes, line, line_of};
+use super::releases::{self, AUTO, follows_kubernetes, line, line_of};
+use super::{configuration, limits, step};
 use crate::finding::{NO_PACKAGES, RUNTIME};
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::host::try_together;
@@ -39,60 +42,89 @@ fn nodes(cx: &Context) -> impl Iterator<Item = &Node> {
     cx.inventory.nodes.values().filter(is_wanted)
 }
 
+/// What the check has found on one node.
+#[derive(Default)]
+struct Checked {
+    findings: Findings,
+    /// The step, such as `containerd 1.7.28 -> 2.2.1`.
+    step: Option<String>,
+    changed_default: Option<ChangedDefault>,
+}
+
 /// Checks some nodes. With `is_strict`, a step that the makers of the runtime do not support prevents the upgrade.
 async fn check(cx: &Context, nodes: Vec<&Node>, is_strict: bool) -> Result<Note> {
     archive::mirror(cx)?;
     let asks: Vec<_> = nodes.iter().map(|node| check_node(cx, node, is_strict)).collect();
 
     let mut findings = Findings::default();
+    let mut steps: IndexMap<String, usize> = IndexMap::new();
+    let mut defaults = Vec::new();
     let mut without_source = Vec::new();
-    for (node, found) in nodes.iter().zip(try_together(asks).await?) {
-        let Some(found) = found else {
+    for (node, checked) in nodes.iter().zip(try_together(asks).await?) {
+        let Some(checked) = checked else {
             without_source.push(*node);
             continue;
         };
-        for finding in found.named {
-            findings.refuse(finding);
+        findings.merge(checked.findings);
+        if let Some(step) = checked.step {
+            *steps.entry(step).or_default() += 1;
         }
-        for finding in found.warnings {
-            findings.warn(finding);
-        }
-        for note in found.notes {
-            if !findings.notes.contains(&note) {
-                findings.note(note);
-            }
-        }
+        defaults.extend(checked.changed_default.filter(|default| !defaults.contains(default)));
     }
 
     if let Some(first) = without_source.first() {
         let names: Vec<String> = without_source.iter().map(|node| node.name.clone()).collect();
         return Err(installed::no_package(cx, runtime_of(&Host::named(cx, first))?, &first_of(&names, 3)));
     }
+    changed_defaults::warn(cx, &defaults, &mut findings).await;
     findings.notes.extend(args::minor(cx, "to").ok().and_then(releases::age_note));
-    findings.conclude(format!("{} can be upgraded", count(nodes.len(), "node")), "")
+
+    let steps: Vec<String> =
+        steps.iter().map(|(step, nodes)| format!("{step} on {}", count(*nodes, "node"))).collect();
+    findings.conclude(
+        if steps.is_empty() { "each node keeps its runtime".to_string() } else { steps.join(", ") },
+        "",
+    )
 }
 
 /// Returns `None` if kup cannot change the source of the node's runtime.
-async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option<Findings>> {
+async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option<Checked>> {
     let host = Host::named(cx, node);
     let runtime = runtime_of(&host)?;
-    let Some(installed) = installed::runtime(cx, &host).await? else { return Ok(None) };
+    let setting = args::text(cx, "release")?;
+    let Some(mut installed) = installed::runtime(cx, &host, setting).await? else { return Ok(None) };
 
     let mut findings = Findings::default();
     if let Ok(to) = args::minor(cx, "to") {
         check_fit(cx, node, runtime, &installed, to, &mut findings)?;
     }
     if installed.is_done() {
-        return Ok(Some(findings));
+        return Ok(Some(Checked { findings, ..Checked::default() }));
     }
-    check_step(node, runtime, &installed, is_strict, &mut findings);
 
     let release = match &installed.source {
-        Source::Package(name) => check_package(cx, &host, &installed, name, &mut findings).await?,
-        Source::Files(folder) => Some(Store::of_goal(&installed, folder)?.release),
+        Source::Package(_) => check_package(cx, &host, &mut installed, &mut findings).await?,
+        Source::Files(folder) => match Store::of_goal(cx, &host, &installed, folder).await {
+            Ok(store) => Some(store.release),
+            // A playbook of kup 0.5.0 names its mirror only to the download.
+            Err(failure) if !is_strict && args::optional_text(cx, "from").is_none() => {
+                findings.warn(RUNTIME.at(&node.name, failure.message).with_hint(failure.hint));
+                Some(installed.goal.to_string())
+            }
+            Err(failure) => return Err(failure),
+        },
     };
-    if let Some(release) = release.filter(|_| runtime.name == CONTAINERD) {
-        findings.extend(configuration::check_upgrade(cx, node, &release, is_strict).await?);
+    // Without an offered release, `auto` has no step to judge.
+    if (release.is_some() || setting != AUTO)
+        && let Some(finding) = step::judge(cx, &host, &installed).await?
+    {
+        findings.put(is_strict, finding);
+    }
+    if let Some(release) = release.as_ref().filter(|_| runtime.name == CONTAINERD) {
+        findings.extend(configuration::check_upgrade(cx, node, release, is_strict).await?);
+    }
+    if matches!(installed.source, Source::Package(_)) {
+        check_limits(cx, &host, &installed, &mut findings).await?;
     }
 
     if let Some(installer) = &node.installer {
@@ -101,7 +133,41 @@ async fn check_node(cx: &Context, node: &Node, is_strict: bool) -> Result<Option
         let hint = "after the upgrade, name the new release there, such as in `containerd_version`";
         findings.warn(RUNTIME.on(&node.name, text).with_hint(hint));
     }
-    Ok(Some(findings))
+
+    let step = format!(
+        "{} {} -> {}",
+        runtime.name,
+        installed.release,
+        release.as_ref().unwrap_or(&installed.goal.0)
+    );
+    let changed_default = ChangedDefault::of(cx, node, runtime, &installed).await?;
+    Ok(Some(Checked { findings, step: Some(step), changed_default }))
+}
+
+/// Says what happens to the limit of open files, if it comes from the unit in the installed package.
+async fn check_limits(
+    cx: &Context,
+    host: &Host,
+    installed: &Installed,
+    findings: &mut Findings,
+) -> Result<()> {
+    let Some(limit) = limits::of_open_files(cx, host, installed.program).await? else { return Ok(()) };
+
+    if args::is_on(cx, "keeps_limits") {
+        let path = limits::drop_in(installed.program, &installed.release);
+        findings.note(format!(
+            "containers keep their limit of open files: if the new package lacks `{limit}`, kup writes it to {path}. \
+             `--set turn_off=old_limits` takes the new default"
+        ));
+    } else {
+        let text = format!(
+            "containers can open only 1,024 files if the new package lacks `{limit}`, as those of containerd 2 do"
+        );
+        let hint =
+            "check that your applications raise their own limit, or remove `old_limits` from `turn_off`";
+        findings.warn(RUNTIME.on(&host.name, text).with_hint(hint));
+    }
+    Ok(())
 }
 
 /// Reports a release that does not fit the version of Kubernetes.
@@ -124,50 +190,23 @@ fn check_fit(
     }
 
     if let Some((weight, text)) = releases::misfit(node, &installed.goal.0, to) {
+        let hint = if named == AUTO { "add a repository with a newer release" } else { hint };
         releases::report(weight, RUNTIME.on(&node.name, text).with_hint(hint), findings);
     }
     Ok(())
 }
 
-/// Reports a step that the makers of a runtime do not support.
-fn check_step(
-    node: &Node,
-    runtime: &Runtime,
-    installed: &Installed,
-    is_strict: bool,
-    findings: &mut Findings,
-) {
-    let Installed { release: now, goal, .. } = installed;
-    let name = &runtime.name;
-
-    if goal.is_below(now) {
-        let text = format!("{name} {now} is newer than {goal}, and its makers support no way back");
-        findings.put(is_strict, RUNTIME.on(&node.name, text).with_hint("name a newer release"));
-    } else if !releases::is_supported(runtime, now, goal) {
-        let text = format!("the makers of {name} do not support the step from {now} to {goal}");
-        findings.put(is_strict, RUNTIME.on(&node.name, text).with_hint(releases::step_hint(runtime, now)));
-    }
-}
-
-/// Looks for the new package and for the old one, which an undo needs. Returns the new release.
+/// Looks for the new package, and returns its release. If the node's index lacks it, `auto` chooses again from a new one.
 async fn check_package(
     cx: &Context,
     host: &Host,
-    installed: &Installed,
-    name: &str,
+    installed: &mut Installed,
     findings: &mut Findings,
 ) -> Result<Option<String>> {
+    let Source::Package(name) = &installed.source else { return Ok(None) };
     let packages = Subject::Runtime.packages(host).await?;
-    let names = [name.to_string()];
-    let goal = &installed.goal;
-
-    let own = packages.available(&names).await?;
-    if packages.lists_installed() && !own.iter().any(|package| package.release() == installed.release) {
-        let text =
-            format!("the package index has no {name} {}, so kup could not go back to it", installed.release);
-        findings.warn(RUNTIME.on(&host.name, text).with_hint("add this package to your mirror"));
-    }
-    if let Some(package) = installed.choose(&own) {
+    let names = [name.clone()];
+    if let Some(package) = installed.choose(&packages.available(&names).await?) {
         return Ok(Some(package.release().to_string()));
     }
 
@@ -176,18 +215,30 @@ async fn check_package(
         Some(to) => packages.offered(&names, to, None).await?,
         None => packages.available_fresh(&names).await?,
     };
+    let is_auto = to.is_none() && args::is(cx, "release", AUTO);
+    if is_auto && let Some(again) = Subject::Runtime.read(cx, host).await? {
+        installed.goal = again.goal;
+    }
     if let Some(package) = installed.choose(&offered) {
         return Ok(Some(package.release().to_string()));
     }
 
-    let text =
-        format!("the package index has no release {goal} of {name}; it has {}", nearest(&offered, &goal.0));
+    let goal = &installed.goal;
+    let (wanted, hint) = if is_auto {
+        (format!("{goal} or newer"), "add a repository with such a release, or leave out `container_runtime`")
+    } else {
+        (goal.to_string(), "name a release that it has, or add a repository with this one")
+    };
+    let text = format!(
+        "the package index has no release {wanted} of {}; it has {}",
+        names[0],
+        nearest(&offered, &goal.0)
+    );
     findings.refuse(match to {
         Some(_) => NO_PACKAGES.on(&host.name, text).with_hint("check whether your mirror has it"),
         // The download reads the index again, so a user can accept this.
-        None => nameless(format!("{}: {text}", host.name)).with_hint(
-            "name a release that it has, or add a repository with this one; if the release is new, run `apt-get update` on nodes with apt",
-        ),
+        None => nameless(format!("{}: {text}", host.name))
+            .with_hint(format!("{hint}; if the release is new, run `apt-get update` on nodes with apt")),
     });
     Ok(None)
 }

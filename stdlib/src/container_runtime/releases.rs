@@ -1,21 +1,20 @@
 //! The releases of runtimes: the one that a setting means, the supported steps, and what Kubernetes needs.
 
-use crate::finding::RUNTIME;
-use crate::host::rancher;
 use crate::host::runtimes::{self, Need, Runtime, Step, TABLE, Upgrade, Weight};
 use crate::release::{Dated, numbers};
 use crate::verb::*;
 
 /// The setting that upgrades the runtime, and its value for the release that Kubernetes needs.
-const SETTING: &str = "container_runtime";
-const AUTO: &str = "auto";
+pub(super) const SETTING: &str = "container_runtime";
+pub(super) const AUTO: &str = "auto";
 
 /// The release that a node must have: an exact one such as `2.3.4`, or any patch of a minor version such as `2.3`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Goal(pub(super) String);
 
 impl Goal {
-    /// Returns the goal of a setting for a runtime that has the release `now`.
+    /// Returns the goal of a setting for a runtime that has the release `now`. For `auto`, it is the least that Kubernetes needs,
+    /// and [`Goal::among`] then chooses the release.
     pub(super) fn of(runtime: &Runtime, now: &str, setting: &str, to: Option<Minor>) -> Result<Goal> {
         let named = setting.trim_start_matches('v');
         let is_plain = named.chars().all(|c| c.is_ascii_alphanumeric() || ".~+-".contains(c));
@@ -39,6 +38,26 @@ impl Goal {
         }
     }
 
+    /// Returns the goal of `auto` among the releases that a node can get, if one of them fits Kubernetes better than `now`.
+    pub(super) fn among(runtime: &Runtime, now: &str, to: Minor, offered: &[String]) -> Option<Goal> {
+        let fit = |release: &str| {
+            unmet_need(&runtime.name, release, to, None)
+                .map_or((true, Weight::Note), |need| (false, need.weight))
+        };
+        let rank = |release: &&String| {
+            let is_known = step_to(&runtime.name, release).is_some();
+            (fit(release), is_supported(runtime, now, release), is_known, numbers(release))
+        };
+
+        let better = offered.iter().filter(|release| !is_candidate(release) && fit(release) > fit(now));
+        match better.max_by_key(rank) {
+            Some(best) => Some(Goal(best.clone())),
+            // What only its makers recommend is no reason to refuse the upgrade.
+            None if fit(now).1 == Weight::Note => Some(Goal(now.to_string())),
+            None => None,
+        }
+    }
+
     /// Returns the minor version of Kubernetes, unless the release `now` has it already, or a newer one.
     pub(super) fn at_least(now: &str, to: Minor) -> Goal {
         if line(now) >= line_of(to) {
@@ -53,9 +72,9 @@ impl Goal {
 
     /// Returns whether a release is the wanted one. Debian adds a suffix such as `~ds1`, which a user need not write.
     pub(super) fn is_met_by(&self, release: &str) -> bool {
-        let is_candidate = ["alpha", "beta", "rc"].iter().any(|word| release.contains(word));
         let has_suffix = self.0.contains(|c: char| !c.is_ascii_digit() && c != '.');
-        release == self.0 || (!is_candidate && !has_suffix && numbers(release).starts_with(&numbers(&self.0)))
+        release == self.0
+            || (!is_candidate(release) && !has_suffix && numbers(release).starts_with(&numbers(&self.0)))
     }
 
     /// Returns whether a node with this release would go back.
@@ -68,6 +87,10 @@ impl std::fmt::Display for Goal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
+}
+
+fn is_candidate(release: &str) -> bool {
+    ["alpha", "beta", "rc"].iter().any(|word| release.contains(word))
 }
 
 /// Returns the major and the minor number of a release.
@@ -94,41 +117,30 @@ pub(super) fn step_to(runtime: &str, release: &str) -> Option<&'static Step> {
     TABLE.step.iter().find(|step| step.runtime == runtime && line(&step.to) == line(release))
 }
 
-/// Returns the minor versions to which a release can go in one supported step, the oldest first.
-pub(super) fn steps_from(runtime: &Runtime, now: &str) -> Vec<&'static str> {
-    let mut found = Vec::new();
-    for step in TABLE.step.iter().filter(|step| step.runtime == runtime.name) {
-        if step.from.iter().any(|from| line(from) == line(now)) {
-            found.push(step.to.as_str());
-        }
-    }
-    found
+/// Returns the minor versions of a runtime that the table knows, the oldest first.
+pub(super) fn known_minors(runtime: &Runtime) -> Vec<String> {
+    TABLE.step.iter().filter(|step| step.runtime == runtime.name).map(|step| step.to.clone()).collect()
 }
 
 /// Returns whether the makers of a runtime support an upgrade. The next minor version is always supported.
-pub(super) fn is_supported(runtime: &Runtime, now: &str, goal: &Goal) -> bool {
-    let is_near = match (line(now).as_slice(), line(&goal.0).as_slice()) {
+pub(super) fn is_supported(runtime: &Runtime, now: &str, release: &str) -> bool {
+    let is_near = match (line(now).as_slice(), line(release).as_slice()) {
         ([major, minor], [to_major, to_minor]) => major == to_major && *to_minor <= minor + 1,
         _ => true,
     };
-    let is_listed = steps_from(runtime, now).into_iter().any(|to| line(to) == line(&goal.0));
+    let is_listed = step_to(&runtime.name, release)
+        .is_some_and(|step| step.from.iter().any(|from| line(from) == line(now)));
     follows_kubernetes(runtime) || is_near || is_listed
 }
 
-/// Returns the release that a version of Kubernetes needs. A release that is new enough stays.
+/// Returns the oldest minor version that a version of Kubernetes needs. A release that is new enough stays.
 fn needed(runtime: &Runtime, now: &str, to: Minor) -> Goal {
     if follows_kubernetes(runtime) {
         return Goal::at_least(now, to);
     }
-    let is_enough = |release: &str| unmet_need(&runtime.name, release, to, None).is_none();
-    if is_enough(now) {
-        return Goal(now.to_string());
-    }
-
-    // Without a supported step, `check runtime` names the one to the newest release.
-    let in_one_step = steps_from(runtime, now).into_iter().rfind(|to| is_enough(to));
-    let newest = TABLE.step.iter().rfind(|step| step.runtime == runtime.name).map(|step| step.to.as_str());
-    Goal(in_one_step.or(newest).unwrap_or(now).to_string())
+    let mut all = std::iter::once(now.to_string()).chain(known_minors(runtime));
+    let enough = all.find(|release| unmet_need(&runtime.name, release, to, None).is_none());
+    Goal(enough.unwrap_or_else(|| now.to_string()))
 }
 
 /// Returns the most serious row of the table that a release does not meet.
@@ -169,33 +181,17 @@ pub(super) fn age_note(to: Minor) -> Option<String> {
     Dated { known_until: TABLE.known_until, newest: TABLE.newest }.note("container runtimes", to)
 }
 
-/// Reports a runtime that is too old for a version of Kubernetes, and offers its upgrade.
-pub(crate) fn check_without_upgrade(node: &Node, to: Minor, findings: &mut Findings) {
-    let (name, now) = runtimes::reported(&node.runtime);
-    let Some((weight, text)) = misfit(node, now, to) else { return };
-    let mut finding = RUNTIME.on(&node.name, text);
-
-    // k3s and RKE2 contain their runtime.
-    let runtime = Runtime::of(node).filter(|runtime| runtime.upgrade.is_some());
-    if let Some(runtime) = runtime.filter(|_| rancher::distribution(node).is_none()) {
-        let goal = needed(runtime, now, to);
-        if !is_supported(runtime, now, &goal) {
-            finding = finding.with_hint(step_hint(runtime, now));
-        } else if !goal.is_met_by(now) {
-            let question = format!("Upgrade {name} to {goal} in the same drain?");
-            let hint = format!("add `--set {SETTING}={AUTO}`, which upgrades it in the same drain");
-            finding = finding.with_hint(hint).with_offer(Offer::new(SETTING, AUTO, question));
-        }
-    }
-    report(weight, finding, findings);
-}
-
-/// Returns the advice for a release from which no supported step leads to the goal.
-pub(super) fn step_hint(runtime: &Runtime, now: &str) -> String {
-    match steps_from(runtime, now).last() {
-        Some(next) => format!("go to {next} first: `kup run std/containerd --set release={next}`"),
-        None => "go to the next minor version first, with std/containerd".to_string(),
-    }
+/// Returns the advice for a goal to which no supported step leads, if one of the offered releases helps.
+pub(super) fn step_hint(runtime: &Runtime, now: &str, goal: &Goal, offered: &[String]) -> Option<String> {
+    let helps = |release: &&String| {
+        !is_candidate(release) && line(release) > line(now) && is_supported(runtime, now, release)
+    };
+    let best = offered.iter().filter(helps).max_by_key(|release| numbers(release))?;
+    Some(if line(best) > line(&goal.0) {
+        format!("name {best} instead, because its makers support that step")
+    } else {
+        format!("go to {best} first: `kup run std/containerd --set release={best}`")
+    })
 }
 
 #[cfg(test)]
@@ -211,12 +207,41 @@ mod tests {
     }
 
     #[test]
-    fn auto_takes_the_newest_supported_step_and_keeps_a_release_that_is_new_enough() {
-        assert_eq!(goal("containerd://1.7.27", "auto", "v1.37"), "2.3");
-        assert_eq!(goal("containerd://2.1.4", "auto", "v1.37"), "2.2");
+    fn auto_keeps_a_release_that_is_new_enough() {
+        assert_eq!(goal("containerd://1.7.27", "auto", "v1.37"), "2.2");
         assert_eq!(goal("containerd://2.2.3", "auto", "v1.37"), "2.2.3");
         assert_eq!(goal("containerd://1.7.27", "auto", "v1.35"), "1.7.27");
         assert_eq!(goal("containerd://1.7.27", "2", "v1.35"), "`2` is not a release of containerd");
+    }
+
+    #[test]
+    fn auto_takes_the_best_offered_release() {
+        let containerd = Runtime::named("containerd").unwrap();
+        for (now, offered, chosen) in [
+            ("1.7.28", "2.4.0 2.3.6 2.3.5 2.2.7 1.7.28", Some("2.3.6")),
+            ("1.7.28", "2.2.1 1.7.12", Some("2.2.1")),
+            ("1.7.28", "2.4.0 2.2.1 2.0.11", Some("2.2.1")),
+            ("1.7.28", "2.4.0", Some("2.4.0")),
+            ("1.7.28", "2.1.5 2.3.0~rc.1", Some("2.1.5")),
+            ("1.7.28", "1.7.30", None),
+            ("2.1.4", "2.3.6 2.2.7", Some("2.2.7")),
+            ("2.1.4", "2.1.5", Some("2.1.4")),
+        ] {
+            let offered: Vec<String> = offered.split(' ').map(String::from).collect();
+            let goal = Goal::among(containerd, now, "v1.36".parse().unwrap(), &offered);
+            assert_eq!(goal.map(|goal| goal.0).as_deref(), chosen, "{now} {offered:?}");
+        }
+    }
+
+    #[test]
+    fn a_hint_names_only_offered_releases() {
+        let hint = |now: &str, goal: &str, offered: &[&str]| {
+            let offered: Vec<String> = offered.iter().map(ToString::to_string).collect();
+            step_hint(Runtime::named("containerd").unwrap(), now, &Goal(goal.into()), &offered)
+        };
+        assert_eq!(hint("1.7.28", "2.2", &["2.2.1", "1.7.12"]), None);
+        assert!(hint("1.7.28", "2.2", &["2.3.6", "2.2.1"]).unwrap().starts_with("name 2.3.6 instead"));
+        assert!(hint("1.6.20", "2.3", &["2.3.6", "1.7.28"]).unwrap().starts_with("go to 1.7.28 first"));
     }
 
     #[test]

@@ -50,7 +50,7 @@ impl Danger {
             LossKind::BarePod => {
                 ("this pod, and no controller creates it again", "create it again after the run")
             }
-            LossKind::Job => return None,
+            LossKind::Job | LossKind::Machine => return None,
         };
 
         let finding = DATA_LOSS.at(&loss.application, "").name();

@@ -79,7 +79,6 @@ pub(crate) struct Step {
     pub(crate) runtime: String,
     pub(crate) to: String,
     pub(crate) from: Vec<String>,
-    pub(crate) patch: String,
     pub(crate) sandbox: String,
 }
 
@@ -96,8 +95,8 @@ pub(crate) struct Need {
     pub(crate) what: String,
 }
 
-/// How much it matters that a runtime is too old.
-#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+/// How much it matters that a runtime is too old. The most serious one comes first.
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq, PartialOrd, Ord)]
 #[serde(rename_all = "lowercase")]
 pub(crate) enum Weight {
     Refuse,

@@ -22,7 +22,7 @@ static TEMPLATES: LazyLock<Vec<Json>> =
 pub(crate) const PROXY: &str = "kube-proxy";
 pub(crate) const DNS: &str = "coredns";
 
-/// The preflight checks of kubeadm that fail for a CoreDNS that it does not know, also if it skips this add-on.
+/// The preflight checks of kubeadm that fail for a CoreDNS that is missing or too new, also if it skips this add-on.
 /// kubernetes/kubernetes: cmd/kubeadm/app/phases/upgrade/preflight.go.
 const DNS_CHECKS: [&str; 2] = ["CoreDNSUnsupportedPlugins", "CoreDNSMigration"];
 
@@ -80,12 +80,11 @@ pub(crate) fn spared(
 
 /// Adds the options with which the kubeadm of a version leaves these add-ons as they are.
 pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Options) -> Result<()> {
-    if !options::can_skip_addons(to.minor()) {
-        return Ok(());
-    }
+    let can_skip = options::can_skip_addons(to.minor());
     let Some(cluster) = CLUSTER.find(kube).await? else { return Ok(()) };
 
-    for name in [PROXY, DNS] {
+    let names: &[&str] = if can_skip { &[PROXY, DNS] } else { &[DNS] };
+    for &name in names {
         let pods = match pods_of(kube, name).await {
             // A role from kup 0.4.0 can lack this right.
             Err(failure) if name == DNS && failure.class == Class::Final => {
@@ -94,9 +93,15 @@ pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Optio
             }
             pods => pods?,
         };
-        let Some(why) = spared(name, pods.as_ref(), &cluster.value, to) else { continue };
-        options.skip(&format!("addon/{name}"));
-        if why != Spared::Removed {
+        let why = spared(name, pods.as_ref(), &cluster.value, to);
+        let phase = format!("addon/{name}");
+        if can_skip && why.is_some() {
+            options.skip(&phase);
+        }
+
+        let is_left_alone =
+            why == Some(Spared::Removed) || options.skips(&phase) || cluster.value["dns"]["disabled"] == true;
+        if name == DNS && is_left_alone {
             DNS_CHECKS.into_iter().for_each(|check| options.ignore(check));
         }
     }

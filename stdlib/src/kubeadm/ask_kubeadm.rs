@@ -26,7 +26,7 @@ pub(crate) async fn images(
         Answer::Accepted(said) => {
             // A login script can print other lines.
             let is_image = |line: &&str| line.contains('/') && line.contains(':') && !line.contains(' ');
-            let images: Vec<String> = said.lines().filter(is_image).map(String::from).collect();
+            let images: Vec<String> = said.stdout.lines().filter(is_image).map(String::from).collect();
             Ok(Some(images).filter(|images| !images.is_empty()))
         }
         Answer::Refused(said) if is_next => {

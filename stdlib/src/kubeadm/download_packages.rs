@@ -1,11 +1,11 @@
 //! `download packages`: downloads the packages of a version to the cache of the node's package manager
-//! before the upgrade changes anything. It installs nothing, and does not change the node's repository.
+//! before the upgrade changes anything. It installs nothing, and does not change the node's repository. It also keeps the
+//! installed packages, so that a node without a way back stops the run at this point.
 
 use crate::node::package_repository;
 use crate::packages::downloaded::Cache;
-use crate::packages::repository::Repository;
 use crate::packages::trusted_key::TrustedKey;
-use crate::packages::{InstallMode, KUBERNETES, Packages};
+use crate::packages::{InstallMode, KUBERNETES, Packages, old_packages};
 use crate::verb::*;
 
 const WHAT: &str = "the download";
@@ -43,8 +43,9 @@ impl Action for DownloadPackages {
             return Ok(Progress::Done(Value::None));
         }
         host.expect_room(&["/var/cache"], SIZE, &format!("the packages of {version}")).await?;
-        if package_repository::fetches(cx) {
-            let repository = Repository::expect(&packages).await?;
+        if package_repository::fetches(cx)
+            && let Some(repository) = packages.repository().await?
+        {
             let repository = repository.pointed_at(version.minor(), package_repository::base(cx)?);
             let key = TrustedKey::find(&packages, &repository).await?;
             if let Some(key) = key.filter(|key| key.is_old(cx)) {
@@ -54,13 +55,16 @@ impl Action for DownloadPackages {
         let is_fresh = packages.use_other(version.minor(), package_repository::base(cx)?).await?;
         let mut exact = packages.resolve(&names, &version).await?;
         if exact.is_none() && !is_fresh {
-            packages.update().await?;
-            exact = packages.resolve(&names, &version).await?;
+            exact = packages.resolve_anew(&names, &version).await?;
         }
         let Some(exact) = exact else {
             let hint = "check whether this version has been released, and whether your mirror has it";
             return Err(packages.lacks(&names, &version).with_hint(hint));
         };
+
+        let own = Packages::of(&host).await?;
+        old_packages::keep(cx, &own, &own.installed(&names).await?).await?;
+
         let command = host.with_proxies(packages.install(&exact, InstallMode::DownloadOnly).await?).await?;
         if cx.long {
             return background::start(cx, &host, &command, WHAT).await;

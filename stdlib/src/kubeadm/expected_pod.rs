@@ -111,7 +111,8 @@ fn of_container(component: &str, container: &Json, volumes: &Json, all: &mut Set
     }
 }
 
-/// Returns the settings of a component's pod after kubeadm has written it again. The error describes a patch that cannot be applied.
+/// Returns the settings of a component's pod after kubeadm has written it again. `cluster` is the ClusterConfiguration, to which
+/// `own_flags.rs` can add what belongs to the node. The error describes a patch that cannot be applied.
 pub(crate) fn after_upgrade(
     component: &str,
     pod: &Json,
@@ -196,13 +197,14 @@ fn command(component: &str, container: &Json, cluster: &Json, part: &Json) -> Js
         }
         let (given, rest): (Vec<_>, Vec<_>) = extra.into_iter().partition(|flag| flag.name == name);
         extra = rest;
-        if given.is_empty()
-            && let Some(template) = own.get(&name)
-        {
-            let new = if name == "etcd-servers" {
-                etcd_servers(&value, container, cluster)
-            } else {
-                fill(template, cluster)
+        let template = own.get(&name).map(String::as_str);
+        let answer = cluster["node"]["answers"][component][&name].as_str();
+        if given.is_empty() && (template.is_some() || answer.is_some()) {
+            let new = match (template, answer) {
+                _ if name == "etcd-servers" => etcd_servers(&value, container, cluster),
+                (Some("*"), _) | (None, None) => None,
+                (_, Some(answer)) => Some(answer.to_string()),
+                (Some(template), None) => fill(template, cluster),
             };
             command.push(format!("--{name}={}", new.unwrap_or_else(|| value.clone())));
         }
@@ -267,15 +269,12 @@ fn part_of<'a>(component: &str, cluster: &'a Json) -> &'a Json {
     }
 }
 
-/// Fills in a template of the table. Returns `None` if kubeadm computes the value, or if the configuration does not have it.
+/// Fills in a template of the table. Returns `None` if one of its values is unknown.
 fn fill(template: &str, cluster: &Json) -> Option<String> {
-    if template == "*" {
-        return None;
-    }
     let Some((before, rest)) = template.split_once('{') else { return Some(template.to_string()) };
     let (place, after) = rest.split_once('}')?;
     let value = cluster.pointer(&format!("/{place}"))?.as_str()?;
-    Some(format!("{before}{value}{after}"))
+    Some(format!("{before}{value}{}", fill(after, cluster)?))
 }
 
 fn words(container: &Json) -> Vec<String> {

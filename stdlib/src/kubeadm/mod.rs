@@ -31,6 +31,7 @@ pub(crate) mod kubelet_files;
 pub(crate) mod losses;
 pub(crate) mod manifest;
 pub(crate) mod options;
+pub(crate) mod own_flags;
 pub(crate) mod patches;
 pub(crate) mod registry;
 mod remove_node;

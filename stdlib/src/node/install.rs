@@ -2,7 +2,7 @@
 
 use crate::node::restart_kubelet;
 use crate::packages::installation::{self, Before, Undone};
-use crate::packages::{Package, Packages, checked_name, kubernetes};
+use crate::packages::{Package, Packages, checked_name, kubernetes, old_packages};
 use crate::verb::*;
 
 pub(crate) struct Install;
@@ -39,6 +39,7 @@ impl Action for Install {
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         let exact = resolve(&packages, &names(cx)?, &args::version(cx, "version")?).await?;
+        old_packages::keep(cx, &packages, &installation::replaced(&exact, before)?).await?;
         installation::start(cx, &packages, &exact, before).await
     }
 
@@ -80,9 +81,8 @@ async fn resolve(packages: &Packages<'_>, names: &[String], version: &Version) -
         return Ok(exact);
     }
     // The package index may be outdated if the new version is a patch release of the same minor release.
-    packages.update().await?;
     let hint = format!("put `package repository minor={}` before this step", version.minor());
-    packages.resolve(names, version).await?.ok_or_else(|| packages.lacks(names, version).with_hint(hint))
+    packages.resolve_anew(names, version).await?.ok_or_else(|| packages.lacks(names, version).with_hint(hint))
 }
 
 fn names(cx: &Context) -> Result<Vec<String>> {

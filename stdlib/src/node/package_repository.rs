@@ -2,6 +2,8 @@
 //! mirror. The community has a separate repository for each minor release, so this file must be changed on every node
 //! for each minor upgrade. All repositories share one signing key, which expires from time to time. kup can download
 //! the current key. `crio repository` does the same for CRI-O, whose repositories have the same layout.
+//!
+//! A repository with another layout, such as one in Nexus, stays as it is. The node must only offer the minor release.
 
 use crate::packages::repository::Repository;
 use crate::packages::trusted_key::TrustedKey;
@@ -22,7 +24,14 @@ impl Action for PackageRepository {
 
         let packages = Packages::of(&host).await?.of_project(self.0);
         let base = base(cx)?;
-        let file = Repository::expect(&packages).await?;
+        let file = match Repository::find(&packages).await? {
+            Ok(file) => file,
+            Err(failure) if base.is_some() => return Err(failure),
+            Err(_) if has(&packages, self.0, minor).await? => {
+                return Ok(done(format!("a repository of {} offers {minor}", host.name)));
+            }
+            Err(_) => return Ok(needs("", format!("an index with {minor}"))),
+        };
         if args::is(cx, "down", "only") && file.minors().last().is_some_and(|newest| *newest < minor) {
             return Ok(done(format!("{} names a release before {minor}", file.path)));
         }
@@ -40,6 +49,10 @@ impl Action for PackageRepository {
         let packages = Packages::of(&host).await?.of_project(self.0);
         let minor = args::minor(cx, "minor")?;
         let base = base(cx)?;
+        if *before == Value::None {
+            return update_index(&packages, self.0, minor).await;
+        }
+
         let old =
             old_repository::keep(&host, self.0, before, |file| file.pointed_at(minor, base) == *file).await?;
         let Err(failure) = switch(cx, &packages, &old).await else {
@@ -51,6 +64,9 @@ impl Action for PackageRepository {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
+        if *before == Value::None {
+            return Ok(());
+        }
         let host = Host::of(cx)?;
         old_repository::read(&host, self.0, before).await?.write(&host).await?;
         Packages::of(&host).await?.of_project(self.0).update().await
@@ -65,6 +81,22 @@ async fn has_crio(host: &Host) -> Result<bool> {
         return Ok(false);
     }
     Ok(!Packages::of(host).await?.installed(&Project::CriO.packages()).await?.is_empty())
+}
+
+/// Lets a node whose repositories stay as they are read their indexes again.
+async fn update_index(packages: &Packages<'_>, project: Project, minor: Minor) -> Result<Progress> {
+    // A broken repository of another vendor only matters if the packages are missing.
+    let updated = packages.update().await;
+    if has(packages, project, minor).await? {
+        return Ok(Progress::Done(Value::None));
+    }
+    updated?;
+
+    let failure = Failure::last(format!("no repository of {} offers {minor}", packages.host.name));
+    Err(match Repository::find(packages).await? {
+        Ok(_) => failure,
+        Err(why) => failure.because(why.message).with_hint(why.hint),
+    })
 }
 
 /// Writes the repository that the step wants instead of the old one, and checks that it has packages.
@@ -246,9 +278,19 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn reports_a_node_without_a_repository_file() {
-        let failure = VERB.check(&Fixture::default().step(&[minor()])).await.unwrap_err();
-        assert_eq!(failure.class, Class::Final);
+    async fn leaves_a_repository_of_another_layout_alone() {
+        let own = "# deb https://pkgs.k8s.io/core:/stable:/v1.33/deb/ /\ndeb https://nexus.example/k8s/ stable main\n";
+        let node = || Fixture::default().file(PATH, own).says(UPDATE, "");
+
+        let offers = node().says(LIST, NEW);
+        assert!(matches!(VERB.check(&offers.step(&[minor()])).await, Ok(Check::Done(_))));
+
+        let has_old_index = node().says(LIST, "").says(LIST, NEW);
+        perform(&VERB, &has_old_index.step(&[minor()])).await.unwrap();
+        assert_eq!(has_old_index.content(PATH).unwrap(), own);
+
+        let failure = perform(&VERB, &node().says(LIST, "").step(&[minor()])).await.unwrap_err();
+        assert!(failure.message.starts_with("no repository of n1 offers v1.34"), "{failure:?}");
     }
 
     #[tokio::test]

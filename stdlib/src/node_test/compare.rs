@@ -81,7 +81,7 @@ pub(super) fn compare(before: &Facts, look: &Look, asked: &Asked) -> Comparison 
 
     of(TEST).iter().for_each(|change| result.test(change));
     of(REGISTRY).iter().for_each(|change| result.registry(change));
-    of(LIMIT).iter().for_each(|change| result.limit(change));
+    of(LIMIT).iter().for_each(|change| result.limit(change, asked));
     of(MTU).iter().for_each(|change| result.mtu(change, asked));
     for group in [RESOURCE, DEVICE] {
         of(group).iter().for_each(|change| result.resource(change, asked));
@@ -144,7 +144,7 @@ impl Comparison {
         }
     }
 
-    fn limit(&mut self, change: &Change) {
+    fn limit(&mut self, change: &Change, asked: &Asked) {
         let (Some(before), Some(now)) = (change.before, change.now) else { return };
         let most = if change.name == "open-files" { MANY_FILES } else { f64::MAX };
         let amounts = |text: &str| {
@@ -166,8 +166,9 @@ impl Comparison {
             words(before)
         );
         // No application needs a core file to run.
-        let is_harmless =
-            change.name == "core-file-size" || pairs.iter().all(|(before, now)| *now >= before * KEPT_SHARE);
+        let is_harmless = asked.limits
+            || change.name == "core-file-size"
+            || pairs.iter().all(|(before, now)| *now >= before * KEPT_SHARE);
         self.lose_unless(is_harmless, change, change.name, text, Duration::ZERO);
     }
 

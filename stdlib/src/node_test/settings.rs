@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use super::facts::{self, CLOCK, KUBELET, OWN, OWN_KUBELET, RUNTIME};
 use super::look::Look;
 use super::on_host::Tools;
+use crate::components::containerd::Settings;
 use crate::components::settings::{Kubelet, etcd_data};
+use crate::document::leaves;
 use crate::host::facts::{self as queries, Query, TIME};
 use crate::host::flags::MANIFESTS;
 use crate::host::runtimes::{CONTAINERD, Runtime};
@@ -102,52 +104,20 @@ fn storable(name: &str, value: &str) -> String {
     }
 }
 
-/// Returns the values of a document by their paths. It leaves out the empty ones, because they stand for the default.
-fn leaves(document: &Json) -> BTreeMap<String, String> {
-    let mut all = BTreeMap::new();
-    for (key, value) in document.as_object().into_iter().flatten() {
-        let text = match value {
-            Json::Object(_) => {
-                all.extend(leaves(value).into_iter().map(|(path, text)| (format!("{key}.{path}"), text)));
-                continue;
-            }
-            Json::String(text) => text.clone(),
-            other => other.to_string(),
-        };
-        if !matches!(text.as_str(), "" | "0" | "0s" | "[]" | "null")
-            && !matches!(key.as_str(), "apiVersion" | "kind")
-        {
-            all.insert(key.clone(), text);
-        }
-    }
-    all
-}
-
 /// Returns the names of the user's settings that containerd uses. It has no values, because they can be passwords. Returns `None`
 /// if containerd does not show its settings.
 fn used_settings(file: &str, defaults: &str, in_use: &str) -> Option<BTreeMap<String, String>> {
-    let read =
-        |text: &str| toml::from_str::<Json>(text).map(|document| leaves(&document)).unwrap_or_default();
-    let (own, defaults, in_use) = (read(file), read(defaults), read(in_use));
+    let (defaults, in_use) = (Settings::parse(defaults), Settings::parse(in_use));
     if defaults.is_empty() || in_use.is_empty() {
         return None;
     }
 
-    // The tables of a setting differ between the versions of the format. Some settings with a text also have a new name, or are lists.
-    let key = |path: &str| path.rsplit('.').next().unwrap_or(path).to_string();
-    let is_among = |all: &BTreeMap<String, String>, path: &str, value: &str| {
-        let is_text = value.contains(['/', ':', '.']);
-        all.iter().any(|(other, known)| {
-            if is_text { known.contains(value) } else { known == value && key(other) == key(path) }
-        })
-    };
-
     let mut used = BTreeMap::new();
-    for (path, value) in &own {
-        if value != "false" && path != "version" && is_among(&in_use, path, value) {
+    for (path, value) in Settings::parse(file).active() {
+        if in_use.has(path, value) {
             // Many files begin as a copy of the defaults.
-            let origin: &mut String = used.entry(key(path)).or_default();
-            if !is_among(&defaults, path, value) {
+            let origin: &mut String = used.entry(Settings::name(path).to_string()).or_default();
+            if !defaults.has(path, value) {
                 *origin = OWN.to_string();
             }
         }

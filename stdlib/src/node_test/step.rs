@@ -12,7 +12,7 @@ use super::look::{self, Look};
 use super::turn::Asked;
 use super::{Tester, in_api, other_nodes, pod, registries};
 use crate::api::Source;
-use crate::finding::{LOST_FLAG, NODE_TEST};
+use crate::finding::{FindingKind, IGNORED_SETTING, LOST_FLAG, NODE_TEST};
 use crate::health;
 use crate::scheduling::cordon::{self, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::*;
@@ -137,7 +137,9 @@ impl Verdict {
 
     /// Keeps a loss, unless the user has accepted it, or its cause is outside of the cluster.
     async fn weigh(&mut self, cx: &Context, node: &Node, loss: Loss) {
-        if cx.accepted.contains(&NODE_TEST.at(&loss.name, "").name()) {
+        // The download of a runtime has asked about its settings already.
+        let is_accepted = |kind: FindingKind| cx.accepted.contains(&kind.at(&loss.name, "").name());
+        if is_accepted(NODE_TEST) || (loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING)) {
             self.differences.push(format!("accepted: {}", loss.text));
             return;
         }

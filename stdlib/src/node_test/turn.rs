@@ -27,6 +27,8 @@ pub(super) struct Asked {
     pub(super) kubelet: bool,
     /// New settings of the runtime.
     pub(super) runtime: bool,
+    /// The limits of a new runtime.
+    pub(super) limits: bool,
     /// New static pods.
     pub(super) static_pods: bool,
     /// The words in the commands and files of the user.
@@ -62,6 +64,7 @@ impl Turn {
         let asked = &mut self.asked;
         asked.kubelet |= matches!(action, "write kubelet configuration" | "restore kubelet configuration");
         asked.static_pods |= matches!(action, "write static pods" | "restore static pods");
+        asked.limits |= step.args.get("keeps_limits") == Some(&Value::Bool(false));
         if !step.is_custom() {
             return;
         }

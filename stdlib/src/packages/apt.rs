@@ -27,7 +27,6 @@ impl Tool for Apt {
             main_file: Some("/etc/apt/sources.list"),
             caches: &["/var/cache/apt/archives"],
             imports_keys: false,
-            lists_installed: true,
         }
     }
 
@@ -64,14 +63,12 @@ impl Tool for Apt {
         Ok(false)
     }
 
-    async fn update(&self, packages: &Packages<'_>) -> Result<()> {
+    async fn update(&self, packages: &Packages<'_>, _: &Repository) -> Result<()> {
         let command = Command::change([words_of(UPDATE), packages.options.clone()].concat());
         let output = packages.host.run(command.clone()).await?;
 
         // apt reads all repositories. A broken one of another vendor must not stop an upgrade halfway.
-        let is_of_others =
-            !output.ok() && other_repository::explains_all(packages.project, &failure::said(&output));
-        if is_of_others && packages.repository().await?.is_some() {
+        if !output.ok() && other_repository::explains_all(packages.project, &failure::said(&output)) {
             return Ok(());
         }
         packages.answer(&command, &output).await
@@ -128,9 +125,18 @@ impl Tool for Apt {
             InstallMode::Upgrade => "",
             InstallMode::Downgrade => "--allow-downgrades",
             InstallMode::DownloadOnly => "--download-only --allow-change-held-packages",
+            InstallMode::DownloadInstalled => "--download-only --allow-change-held-packages --reinstall",
         };
         let rest = [words_of(mode), packages.options.clone(), Package::join(exact, '=')].concat();
         Ok(apt_get("install -y -q --no-install-recommends", rest))
+    }
+
+    fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
+        // With its sources, apt would download a package that has the same version as a file.
+        let no_sources = "-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList=/dev/null";
+        let caches = "-o Dir::Cache::pkgcache= -o Dir::Cache::srcpkgcache=";
+        let rest = [words_of(no_sources), words_of(caches), files.to_vec()].concat();
+        apt_get("install -y -q --no-install-recommends --allow-downgrades", rest)
     }
 
     async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {

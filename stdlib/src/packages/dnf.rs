@@ -4,7 +4,7 @@
 use super::format::Format;
 use super::repository::Repository;
 use super::tool::{Conventions, Search, Tool};
-use super::{InstallMode, Package, Packages, Project, kernels, numbers, query, words_of};
+use super::{InstallMode, Package, Packages, kernels, numbers, query, words_of};
 use crate::verb::*;
 
 /// Without `--refresh`, dnf skips metadata that has not expired (dnf(8), makecache).
@@ -27,12 +27,11 @@ impl Tool for Dnf {
             main_file: None,
             caches: &["/var/cache/dnf", "/var/cache/libdnf5"],
             imports_keys: true,
-            lists_installed: false,
         }
     }
 
     async fn options_for(&self, _: &Host, other: &Repository) -> Result<Vec<String>> {
-        let id = id(other.project, Some(other));
+        let id = id(other);
         let mut options = Vec::new();
         for (name, value) in other.used().lines().filter_map(|line| line.split_once('=')) {
             if matches!(name.trim(), "baseurl" | "gpgkey") {
@@ -42,9 +41,8 @@ impl Tool for Dnf {
         Ok(options)
     }
 
-    async fn update(&self, packages: &Packages<'_>) -> Result<()> {
-        let repository = packages.repository().await?;
-        let id = id(packages.project, repository.as_ref());
+    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
+        let id = id(repository);
         // Fedora and Debian set `skip_if_unavailable`, with which dnf succeeds even if the repository does not answer.
         let only = vec![format!("--enablerepo={id}"), format!("--setopt={id}.skip_if_unavailable=False")];
         packages
@@ -66,7 +64,7 @@ impl Tool for Dnf {
         if is_fresh {
             rest.push("--refresh".to_string());
         }
-        rest.push(lifted(packages.project, packages.repository().await?.as_ref()));
+        rest.push(lifted(packages.repository().await?.as_ref()));
 
         // Each user has a separate cache, and `update` refreshes that of root.
         let command = Command::read([words_of(LIST), rest].concat()).as_root();
@@ -83,7 +81,7 @@ impl Tool for Dnf {
                 // Without the last option, dnf may succeed even if the repository does not answer.
                 argv.extend(words_of("--enablerepo=kup --setopt=kup.skip_if_unavailable=False"));
             }
-            None => argv.push(lifted(packages.project, search.own)),
+            None => argv.push(lifted(search.own)),
         }
 
         let found = list(packages.host, argv.clone()).await?;
@@ -109,15 +107,26 @@ impl Tool for Dnf {
             InstallMode::DownloadOnly => {
                 "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock"
             }
+            InstallMode::DownloadInstalled => {
+                "dnf -y reinstall --downloadonly --setopt=keepcache=True --disableplugin=versionlock"
+            }
         };
 
-        let mut lifted = lifted(packages.project, packages.repository().await?.as_ref());
+        let mut lifted = lifted(packages.repository().await?.as_ref());
         // In dnf5, versionlock is not a plugin, and only `*` disables it. dnf 4 takes `*` for the ID of a repository.
-        if mode == InstallMode::DownloadOnly && !lifted.ends_with('*') {
+        if matches!(mode, InstallMode::DownloadOnly | InstallMode::DownloadInstalled)
+            && !lifted.ends_with('*')
+        {
             lifted += ",*";
         }
         let exact = Package::join(exact, '-');
         Ok(Command::change([words_of(line), packages.options.clone(), exact, vec![lifted]].concat()))
+    }
+
+    fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
+        Command::change(
+            [words_of(&format!("dnf -y install {NO_REPOSITORY} {}", lifted(None))), files.to_vec()].concat(),
+        )
     }
 
     async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {
@@ -238,19 +247,17 @@ fn listed(said: &str) -> Vec<Package> {
 }
 
 /// Returns the ID of the repository of a project.
-fn id(project: Project, repository: Option<&Repository>) -> &str {
-    repository.and_then(Repository::id).unwrap_or(project.id())
+fn id(repository: &Repository) -> &str {
+    repository.id().unwrap_or(repository.project.id())
 }
 
 /// Returns the option that disables the excludes of dnf.conf and of the repository file for one command. dnf 4 also has
 /// `--disableexcludes=kubernetes`, but dnf5 does not (kubernetes.io: setup/production-environment/tools/kubeadm/install-kubeadm).
-fn lifted(project: Project, repository: Option<&Repository>) -> String {
-    match project {
-        Project::Kubernetes | Project::CriO => {
-            format!("--setopt=disable_excludes=main,{}", id(project, repository))
-        }
+fn lifted(repository: Option<&Repository>) -> String {
+    match repository {
+        Some(repository) => format!("--setopt=disable_excludes=main,{}", id(repository)),
         // The package can be in any repository. The first word is for dnf 4, the second for dnf5.
-        Project::Other => "--setopt=disable_excludes=all,*".to_string(),
+        None => "--setopt=disable_excludes=all,*".to_string(),
     }
 }
 
@@ -361,7 +368,7 @@ mod tests {
         let fixture = Fixture::default()
             .says("cat /etc/machine-id /etc/os-release", "abc\nID=\"rocky\"\nID_LIKE=\"rhel centos fedora\"\n")
             .says(
-                "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=main,kubernetes",
+                "dnf -q list --showduplicates kubeadm --setopt=disable_excludes=all,*",
                 "Installed Packages\nkubeadm.x86_64  1.33.4-150500.1.1  @kubernetes\nAvailable Packages\nkubeadm.x86_64 1.34.4-150500.1.1 kubernetes\n",
             );
         let mut cx = fixture.step(&[]);
@@ -372,12 +379,12 @@ mod tests {
             packages.resolve(&["kubeadm".into()], &"v1.34.4".parse().unwrap()).await.unwrap().unwrap();
         assert_eq!(
             packages.install(&found, InstallMode::Upgrade).await.unwrap().argv.join(" "),
-            "dnf -y install kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes"
+            "dnf -y install kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=all,*"
         );
         assert_eq!(
             packages.install(&found, InstallMode::DownloadOnly).await.unwrap().argv.join(" "),
             "dnf -y install --downloadonly --setopt=keepcache=True --disableplugin=versionlock \
-             kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=main,kubernetes,*"
+             kubeadm-1.34.4-150500.1.1 --setopt=disable_excludes=all,*"
         );
     }
 }

@@ -55,7 +55,7 @@ pub(crate) struct Downloaded {
 /// The answer of a program.
 pub(crate) enum Answer {
     /// It has succeeded, with this output.
-    Accepted(String),
+    Accepted(Output),
     /// It has failed, with these errors.
     Refused(String),
     /// The node cannot unpack or start it. The text is a warning for the user.
@@ -105,7 +105,7 @@ impl Downloaded {
         let command = Command::read(script.iter().chain(args)).as_root();
         let output = host.run(Command { stdin: input.into(), ..command }).await?;
         Ok(match output.code {
-            0 => Answer::Accepted(output.stdout),
+            0 => Answer::Accepted(output),
             // kubeadm can exit with 3 after a failed validation.
             1 | 3 => Answer::Refused(failure::printable(&output.stderr)),
             code => {

@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use serde::Serialize;
 
 use super::holds::{self, HoldNote};
-use super::{InstallMode, Package, Packages, Project, kubernetes};
+use super::{InstallMode, Package, Packages, old_packages};
 use crate::host::FOLDER;
 use crate::host::background::Unit;
 use crate::verb::*;
@@ -109,6 +109,14 @@ pub fn released_holds(undo_state: &Value) -> Vec<String> {
     held
 }
 
+/// Returns the packages that an installation replaces, from its undo state.
+pub(crate) fn replaced(exact: &[Package], before: &Value) -> Result<Vec<Package>> {
+    let UndoState { packages, .. } = handle::read(before)?;
+    let mut old = from_versions(packages);
+    old.retain(|package| !exact.iter().any(|new| new.is_same(package)));
+    Ok(old)
+}
+
 /// Starts the installation, or finds that of an earlier attempt.
 pub(crate) async fn start(
     cx: &Context,
@@ -188,17 +196,24 @@ pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Valu
         // No package was installed before. An additional package does no harm, so it stays.
         return Ok(Undone { old, was_old: true });
     }
-    if packages.installed(&names).await? == old {
+    let installed = packages.installed(&names).await?;
+    if installed == old {
         hold_again(cx, &packages, &held).await?;
         return Ok(Undone { old, was_old: true });
     }
 
-    let exact = find_old(&mut packages, &names, &old).await?;
-    let command = packages.install(&exact, modes(lower).1).await?;
+    let replaced: Vec<Package> = old.iter().filter(|package| !installed.contains(package)).cloned().collect();
+    let command = match old_packages::files(&packages, &replaced).await {
+        Some(files) => packages.tool.install_files(&packages, &files),
+        None => {
+            let exact = find_old(&mut packages, &names, &old).await?;
+            packages.install(&exact, modes(lower).1).await?
+        }
+    };
     packages.unhold(&held).await?;
-    let installed = packages.ask(command).await;
+    let result = packages.ask(command).await;
     hold_again(cx, &packages, &held).await?;
-    installed?;
+    result?;
     Ok(Undone { old, was_old: false })
 }
 
@@ -208,23 +223,12 @@ async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]
         return Ok(exact);
     }
 
-    // A distribution removes a package from its repository when it publishes the next one.
-    if packages.project == Project::Other {
-        packages.update().await?;
-        return find_in_index(packages, names, old).await?.ok_or_else(|| no_longer_offered(packages, old));
+    let Some(first) = old.first() else { return Ok(Vec::new()) };
+    packages.use_repository_of(first).await?;
+    if packages.repository().await?.is_some() {
+        return Ok(old.to_vec());
     }
-
-    // Each minor release has a separate repository. The node's file stays, because the next attempt needs it.
-    let version = old.first().and_then(|package| kubernetes(&package.version));
-    let mut is_fresh = false;
-    if let Some(version) = version {
-        let base = packages.base_for(&version).await?;
-        is_fresh = packages.use_other(version.minor(), base.as_deref()).await?;
-    }
-    if !is_fresh {
-        packages.update().await?;
-    }
-    Ok(old.to_vec())
+    find_in_index(packages, names, old).await?.ok_or_else(|| no_longer_offered(packages, old))
 }
 
 /// Returns the packages as the index names them, or `None` if it lacks one.

@@ -20,6 +20,7 @@ pub(crate) mod holds;
 pub(crate) mod installation;
 pub(crate) mod kernels;
 mod list;
+pub(crate) mod old_packages;
 pub(crate) mod old_repository;
 mod other_repository;
 mod project;
@@ -123,15 +124,20 @@ impl<'a> Packages<'a> {
         self.tool.conventions().format.name()
     }
 
-    /// Returns the repository of the project, if the node has one.
+    /// Returns the repository of the project, if kup can point it at another minor release. Otherwise the packages come from
+    /// whichever repository of the node offers them.
     pub(crate) async fn repository(&self) -> Result<Option<Repository>> {
-        if self.project == Project::Other { Ok(None) } else { Repository::find(self).await }
+        if self.project == Project::Other { Ok(None) } else { Ok(Repository::find(self).await?.ok()) }
     }
 
     /// Uses the repository of a minor release from now on, or that of a mirror, without changing the
     /// node's files. If this differs from the node's repository, reads the index and returns `true`.
     pub(crate) async fn use_other(&mut self, minor: Minor, base: Option<&str>) -> Result<bool> {
-        let own = Repository::expect(self).await?;
+        let own = match Repository::find(self).await? {
+            Ok(own) => own,
+            Err(failure) if base.is_some() => return Err(failure),
+            Err(_) => return Ok(false),
+        };
         let other = own.pointed_at(minor, base);
         if other == own {
             return Ok(false);
@@ -140,6 +146,18 @@ impl<'a> Packages<'a> {
         self.options = self.tool.options_for(self.host, &other).await?;
         self.update().await?;
         Ok(true)
+    }
+
+    /// Uses the repository with the minor release of an older package from now on, with a new index. The node's file stays.
+    async fn use_repository_of(&mut self, old: &Package) -> Result<()> {
+        let mut is_fresh = false;
+        if self.project != Project::Other
+            && let Some(version) = kubernetes(&old.version)
+        {
+            let base = self.base_for(&version).await?;
+            is_fresh = self.use_other(version.minor(), base.as_deref()).await?;
+        }
+        if is_fresh { Ok(()) } else { self.update().await }
     }
 
     /// Returns the address of the repositories with a version, if the node uses those of the other channel.
@@ -170,11 +188,6 @@ impl<'a> Packages<'a> {
         self.tool.available(self, names, false).await.map(newest_first)
     }
 
-    /// Returns whether [`Packages::available`] shows that a repository has the installed version.
-    pub(crate) fn lists_installed(&self) -> bool {
-        self.tool.conventions().lists_installed
-    }
-
     /// Does the same as [`Packages::available`] with a new index, if this needs no change of the node. With apt it does.
     pub(crate) async fn available_fresh(&self, names: &[String]) -> Result<Vec<Package>> {
         self.tool.available(self, names, true).await.map(newest_first)
@@ -192,8 +205,8 @@ impl<'a> Packages<'a> {
         minor: Minor,
         base: Option<&str>,
     ) -> Result<Vec<Package>> {
-        let own = Repository::expect(self).await?;
-        self.search(&Search { own: Some(&own), names, minor, base, is_enough: &never }).await
+        let own = self.repository().await?;
+        self.search(&Search { own: own.as_ref(), names, minor, base, is_enough: &never }).await
     }
 
     /// Finds the exact package versions for a Kubernetes version. Returns `None` if a package does not have it.
@@ -203,6 +216,19 @@ impl<'a> Packages<'a> {
         Ok(names.iter().map(of).collect())
     }
 
+    /// Does the same after an update of the index. A broken repository of another vendor only matters if a package is missing.
+    pub(crate) async fn resolve_anew(
+        &self,
+        names: &[String],
+        version: &Version,
+    ) -> Result<Option<Vec<Package>>> {
+        let updated = self.update().await;
+        match self.resolve(names, version).await? {
+            Some(exact) => Ok(Some(exact)),
+            None => updated.map(|()| None),
+        }
+    }
+
     /// Returns the failure for packages that the repository does not have in a version.
     pub(crate) fn lacks(&self, names: &[String], version: &Version) -> Failure {
         let host = &self.host.name;
@@ -210,9 +236,12 @@ impl<'a> Packages<'a> {
         Failure::last(format!("the repository of {host} does not have {names} {version}"))
     }
 
-    /// Updates the index of the project's repository.
+    /// Updates the index of the project's repository. Without such a repository, it updates all of them.
     pub(crate) async fn update(&self) -> Result<()> {
-        if self.project == Project::Other { self.update_all().await } else { self.tool.update(self).await }
+        match self.repository().await? {
+            Some(repository) => self.tool.update(self, &repository).await,
+            None => self.update_all().await,
+        }
     }
 
     /// Updates the indexes of all repositories.
@@ -375,6 +404,8 @@ pub(crate) enum InstallMode {
     Downgrade,
     /// It only downloads the packages for a later installation.
     DownloadOnly,
+    /// It only downloads the packages that are installed.
+    DownloadInstalled,
 }
 
 /// Returns the Kubernetes version of a package version: `1.34.4` for `1.34.4-1.1`, `1.35.0-rc.1` for `1.35.0~rc.1-1.1`.

@@ -21,53 +21,44 @@ pub(crate) struct Repository {
 }
 
 impl Repository {
-    /// Finds the repository that a node uses, or returns `None` if there is none. Fails
-    /// if several are enabled, because the next version could come from any of them.
-    pub(super) async fn find(packages: &Packages<'_>) -> Result<Option<Repository>> {
+    /// Finds the one repository whose address kup can point at another minor release. The inner error says why a node has none.
+    pub(crate) async fn find(packages: &Packages<'_>) -> Result<Result<Repository>> {
+        let name = &packages.host.name;
         let project = packages.project.name();
+        let (example, page) = packages.project.setup();
         let files = files(packages).await?;
         let places = |wanted: fn(&Entry) -> bool| -> Vec<String> {
             files.iter().flat_map(|file| file.places(wanted)).collect()
         };
         let used = places(|entry| entry.is_used && entry.is_binary);
         let off = places(|entry| !entry.is_used);
-        let (problem, hint) = match used.len() {
-            0 if off.is_empty() => return Ok(None),
-            0 => (
-                format!("has the package repository of {project} switched off, in {}", off.join(" and ")),
-                "switch it on there; an upgrade of the operating system may have switched it off",
+
+        let (problem, hint) = match files.into_iter().find(|file| !file.used().is_empty()) {
+            Some(_) if used.len() > 1 => (
+                format!("names {} package repositories of {project}, in {}", used.len(), used.join(" and ")),
+                "keep one of them and remove the others: kup points it at each minor in its turn".to_string(),
             ),
-            1 => return Ok(files.into_iter().find(|file| !file.used().is_empty())),
-            many => (
-                format!("names {many} package repositories of {project}, in {}", used.join(" and ")),
-                "keep one of them and remove the others: kup points it at each minor in its turn",
+            Some(file) if file.address().is_some() => return Ok(Ok(file)),
+            Some(file) => (
+                format!("has no minor release in the address in {}", file.path),
+                format!("add a repository with this version, or use an address such as {example}"),
+            ),
+            None if off.is_empty() => (
+                format!("has no package repository of {project} with a minor release in its address"),
+                format!("add a repository with this version, or use an address such as {example}: {page}"),
+            ),
+            None => (
+                format!("has the package repository of {project} switched off, in {}", off.join(" and ")),
+                "switch it on there; an upgrade of the operating system may have switched it off".to_string(),
             ),
         };
-        Err(Failure::last(format!("{} {problem}", packages.host.name)).with_hint(hint))
+        Ok(Err(Failure::last(format!("{name} {problem}")).with_hint(hint)))
     }
 
     /// Returns the path and the line of some entries, for messages.
     fn places(&self, wanted: fn(&Entry) -> bool) -> Vec<String> {
         let place = |entry: Entry| format!("{} line {}", self.path, entry.line);
         self.entries().into_iter().filter(wanted).map(place).collect()
-    }
-
-    /// Finds the repository. Fails if there is none.
-    pub(crate) async fn expect(packages: &Packages<'_>) -> Result<Repository> {
-        let name = &packages.host.name;
-        let (example, page) = packages.project.setup();
-        let Some(found) = packages.repository().await? else {
-            let folder = packages.tool.conventions().folder;
-            let text = format!("{name} has no package repository of {} in {folder}", packages.project.name());
-            let hint = format!("kup looks for addresses such as {example}; set it up: {page}");
-            return Err(Failure::last(text).with_hint(hint));
-        };
-
-        if found.address().is_none() {
-            let text = format!("{} on {name} names no minor release", found.path);
-            return Err(Failure::last(text).with_hint(format!("kup edits addresses such as {example}")));
-        }
-        Ok(found)
     }
 
     /// Replaces the file on a node. It keeps its mode, which can protect a password.
@@ -309,13 +300,13 @@ mod tests {
     const DEBIAN: &str = "deb http://mirror.example/debian bookworm main\n";
     const CRIO: &str = "deb http://x/isv:/cri-o:/stable:/v1.33/deb/ /\n";
 
-    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Option<Repository>> {
+    async fn found(files: &[(&str, &str)], manager: PackageManager) -> Result<Repository> {
         let fixture =
             files.iter().fold(Fixture::default(), |fixture, (path, content)| fixture.file(path, content));
         let mut cx = fixture.step(&[]);
         fixture::node(&mut cx).packages = Some(manager);
         let host = Host::of(&cx).unwrap();
-        Packages::of(&host).await?.repository().await
+        Repository::find(&Packages::of(&host).await?).await?
     }
 
     #[tokio::test]
@@ -326,17 +317,17 @@ mod tests {
             ("/etc/apt/sources.list.d/pkgs_k8s_io.list", LINE, "/k.gpg"),
             ("/etc/apt/sources.list.d/company.sources", STANZA, "/k.asc"),
         ] {
-            let found = found(&[debian, crio, (path, content)], PackageManager::Apt).await.unwrap().unwrap();
+            let found = found(&[debian, crio, (path, content)], PackageManager::Apt).await.unwrap();
             assert_eq!((found.path.as_str(), found.keyring()), (path, Some(keyring)));
             let address = found.address().map(|(base, minor)| format!("{base} {minor}"));
             assert_eq!(address.as_deref(), Some("https://pkgs.k8s.io/core:/stable: v1.33"));
             let moved = found.pointed_at("v1.34".parse().unwrap(), None);
             assert_eq!(moved.content, content.replace("v1.33", "v1.34"));
         }
-        assert_eq!(found(&[debian, crio], PackageManager::Apt).await, Ok(None));
+        assert!(found(&[debian, crio], PackageManager::Apt).await.is_err());
         let main =
             found(&[("/etc/apt/sources.list", &(DEBIAN.to_string() + LINE))], PackageManager::Apt).await;
-        assert_eq!(main.unwrap().unwrap().used(), LINE);
+        assert_eq!(main.unwrap().used(), LINE);
     }
 
     #[tokio::test]
@@ -346,11 +337,11 @@ mod tests {
         let all = format!("{off}{LINE}{source}");
         let stanza = STANZA.replace("Types", "Enabled: no\nTypes") + "\n" + &STANZA.replace("v1.33", "v1.32");
         let list = ("/etc/apt/sources.list.d/a.list", all.as_str());
-        let file = found(&[list], PackageManager::Apt).await.unwrap().unwrap();
+        let file = found(&[list], PackageManager::Apt).await.unwrap();
         let moved = file.pointed_at("v1.34".parse().unwrap(), None).content;
         assert_eq!(moved, format!("{off}{}", (LINE.to_string() + &source).replace("v1.33", "v1.34")));
         let file = found(&[("/etc/apt/sources.list.d/a.sources", &stanza)], PackageManager::Apt).await;
-        let file = file.unwrap().unwrap();
+        let file = file.unwrap();
         assert_eq!(file.minors(), ["v1.32".parse().unwrap()]);
         assert_eq!(file.pointed_at("v1.34".parse().unwrap(), None).content, stanza.replace("v1.32", "v1.34"));
         let failure =
@@ -389,7 +380,7 @@ mod tests {
         let on = "[k8s]\nbaseurl=https://pkgs.k8s.io/core:/stable:/v1.33/rpm/\ngpgkey=https://pkgs.k8s.io/core:/stable:/v1.33/rpm/repodata/repomd.xml.key\nexclude=kubelet\n";
         let text = format!("{crio}{off}{on}");
         let file = found(&[("/etc/yum.repos.d/company.repo", &text)], PackageManager::Dnf).await;
-        let file = file.unwrap().unwrap();
+        let file = file.unwrap();
         assert_eq!((file.id(), file.used()), (Some("k8s"), on));
         let moved = file.pointed_at("v1.34".parse().unwrap(), Some("http://mirror/core/stable"));
         let new = on.replace("https://pkgs.k8s.io/core:/stable:/v1.33", "http://mirror/core/stable/v1.34");

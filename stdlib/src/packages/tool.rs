@@ -53,8 +53,6 @@ pub(super) struct Conventions {
     pub(super) caches: &'static [&'static str],
     /// Whether it imports the key of a repository by itself, if it lacks it.
     pub(super) imports_keys: bool,
-    /// Whether the available packages include the installed version, if a repository has it.
-    pub(super) lists_installed: bool,
 }
 
 /// A question to the repository of a minor release, which need not be the one that the node uses.
@@ -91,7 +89,7 @@ pub(super) trait Tool: Sync {
         Ok(false)
     }
 
-    async fn update(&self, packages: &Packages<'_>) -> Result<()>;
+    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()>;
 
     async fn update_all(&self, packages: &Packages<'_>) -> Result<()>;
 
@@ -107,6 +105,9 @@ pub(super) trait Tool: Sync {
 
     async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
     -> Result<Command>;
+
+    /// Returns the command that installs the files of packages, also older ones. It needs no repository.
+    fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command;
 
     async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>>;
 

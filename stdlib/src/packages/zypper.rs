@@ -27,7 +27,6 @@ impl Tool for Zypper {
             main_file: None,
             caches: &["/var/cache/zypp/packages"],
             imports_keys: false,
-            lists_installed: true,
         }
     }
 
@@ -50,9 +49,8 @@ impl Tool for Zypper {
         Ok(words_of(&format!("--reposd-dir {repositories} {caches}")))
     }
 
-    async fn update(&self, packages: &Packages<'_>) -> Result<()> {
-        let repository = packages.repository().await?;
-        let id = repository.as_ref().and_then(Repository::id).map(str::to_string);
+    async fn update(&self, packages: &Packages<'_>, repository: &Repository) -> Result<()> {
+        let id = repository.id().map(str::to_string);
         packages.ask(change(packages, "refresh", id.as_slice())).await
     }
 
@@ -106,11 +104,16 @@ impl Tool for Zypper {
             InstallMode::Upgrade => "--no-refresh install --no-recommends --name",
             InstallMode::Downgrade => "--no-refresh install --no-recommends --name --oldpackage",
             // `install --download-only` refuses a locked package. This command leaves out the dependencies.
-            InstallMode::DownloadOnly => "--no-refresh download",
+            InstallMode::DownloadOnly | InstallMode::DownloadInstalled => "--no-refresh download",
         };
         let names: Vec<String> = exact.iter().map(|package| package.name.clone()).collect();
         expect_plain_locks(packages, &names).await?;
         Ok(change(packages, line, &Package::join(exact, '=')))
+    }
+
+    fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command {
+        // Some repositories only sign their index. kup has compared each file with the package that was installed.
+        change(packages, "--no-refresh install --no-recommends --oldpackage --allow-unsigned-rpm", files)
     }
 
     async fn updates(&self, packages: &Packages<'_>) -> Result<Vec<Package>> {

@@ -13,7 +13,7 @@ use crate::host::try_together;
 use crate::kubeadm::expected_pod::{self, DATA_FOLDER, Settings, TABLE};
 use crate::kubeadm::losses::Change;
 use crate::kubeadm::patches::Patches;
-use crate::kubeadm::{manifest, options, upload_configuration};
+use crate::kubeadm::{manifest, options, own_flags, upload_configuration};
 use crate::node::service::member_list;
 use crate::verb::*;
 
@@ -53,11 +53,14 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     for node in &nodes {
         report.of_etcd_files(cx, node).await?;
     }
-    for (facts, patches) in all.iter().zip(&patches) {
+    let target = report.next.clone().unwrap_or_else(|| report.kept.clone());
+    let targets =
+        try_together(all.iter().map(|facts| own_flags::asked(cx, &target, facts)).collect()).await?;
+    for ((facts, target), patches) in all.iter().zip(&targets).zip(&patches) {
         let name = &facts.node.name;
         copies(facts, &mut report.found);
         match patches {
-            Some(patches) => report.of_node(facts, patches),
+            Some(patches) => report.of_node(facts, target, patches),
             None => report.found.refuse(missing_folder(name, folder.unwrap_or_default())),
         }
     }
@@ -132,7 +135,8 @@ struct Report<'a> {
 }
 
 impl Report<'_> {
-    fn of_node(&mut self, facts: &Facts, patches: &Patches) {
+    /// `target` is the configuration from which kubeadm will write the static pods of this node.
+    fn of_node(&mut self, facts: &Facts, target: &Json, patches: &Patches) {
         let name = facts.node.name.as_str();
         for file in &patches.ignored {
             let text = format!("kubeadm ignores {file}, because it is not named like a patch");
@@ -145,7 +149,7 @@ impl Report<'_> {
             let is_external = component == "etcd" && self.kept["etcd"]["external"].is_object();
             // Without a manifest nothing is compared: etcd may be elsewhere.
             if !facts.of(component).trim().is_empty() && !is_left && !is_external {
-                let settings = self.of_manifest(facts, component, patches);
+                let settings = self.of_manifest(facts, component, target, patches);
                 patched.extend(settings.iter().map(|setting| format!("{setting} of {component}")));
             }
         }
@@ -164,7 +168,13 @@ impl Report<'_> {
     }
 
     /// Compares a manifest with the one that kubeadm would write. Returns the settings that only the patches add.
-    fn of_manifest(&mut self, facts: &Facts, component: &str, patches: &Patches) -> Vec<String> {
+    fn of_manifest(
+        &mut self,
+        facts: &Facts,
+        component: &str,
+        target: &Json,
+        patches: &Patches,
+    ) -> Vec<String> {
         let name = facts.node.name.as_str();
         let Some(pod) = document::object(facts.of(component)) else {
             let broken = LOST_FLAG.on(name, format!("{} is not YAML", manifest::path(component)));
@@ -172,7 +182,7 @@ impl Report<'_> {
             return Vec::new();
         };
         let written = |cluster, patches| expected_pod::after_upgrade(component, &pod, cluster, patches);
-        let target = self.next.as_ref().unwrap_or(&self.kept);
+        let kept = own_flags::with_node(&self.kept, facts);
         let no_patches = Patches::default();
         let then = match written(target, patches) {
             Ok(then) => then,
@@ -183,7 +193,7 @@ impl Report<'_> {
         };
         let unpatched = written(target, &no_patches).unwrap_or_default();
         // Settings from the old configuration may change. Only the others can be lost.
-        let before = self.next.as_ref().and_then(|_| written(&self.kept, patches).ok()).unwrap_or_default();
+        let before = self.next.as_ref().and_then(|_| written(&kept, patches).ok()).unwrap_or_default();
         self.of_change(name, &Change::new(facts, component, &pod, &then), &before);
         then.into_keys().filter(|setting| !unpatched.contains_key(setting)).collect()
     }
@@ -406,6 +416,33 @@ mod tests {
         let lacks = WELL.replace("    - --audit-log-path=/var/log/audit.log\n", "");
         let text = check(&lacks, "refuse").await.unwrap();
         assert!(text.ends_with("lacks --audit-log-path=/var/log/audit.log: kubeadm would add it"), "{text}");
+    }
+
+    #[tokio::test]
+    async fn finds_an_edit_of_a_flag_that_depends_on_the_node() {
+        let usual = [
+            "--initial-advertise-peer-urls=https://10.0.0.1:2380",
+            "--initial-cluster=a=b,c=d",
+            "--initial-cluster-state=existing",
+        ];
+        for (component, flag, is_lost) in [
+            ("etcd", "--listen-metrics-urls=http://127.0.0.1:2381", false),
+            ("etcd", "--listen-metrics-urls=http://0.0.0.0:2381", true),
+            ("etcd", "--listen-client-urls=https://127.0.0.1:2379,https://10.0.0.1:2379", false),
+            ("etcd", "--listen-client-urls=https://0.0.0.0:2379", true),
+            ("etcd", "--name=n1", false),
+            ("kube-controller-manager", "--node-cidr-mask-size=25", true),
+            ("kube-controller-manager", "--cluster-signing-key-file=", false),
+            ("kube-controller-manager", "--cluster-signing-key-file=/own/ca.key", true),
+            (APISERVER, "--etcd-cafile=/pki/etcd/ca.crt", false),
+            (APISERVER, "--etcd-cafile=/own/ca.crt", true),
+        ] {
+            let flags = if component == "etcd" { [&usual[..], &[flag]].concat() } else { vec![flag] };
+            let files = [(&*format!("{component}.yaml"), &*manifest(component, &flags, &[]))];
+            let text =
+                allowed(Fixture::default(), "certificatesDir: /pki", &files).await.unwrap().to_string();
+            assert_eq!(text.contains("warning"), is_lost, "{flag}: {text}");
+        }
     }
 
     #[tokio::test]

@@ -116,8 +116,8 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     }
 
     let packages = Packages::of(host).await?;
-    let repository = packages.repository().await?;
-    let repository = repository.as_ref();
+    let found = Repository::find(&packages).await?;
+    let repository = found.as_ref().ok();
     let names = KUBERNETES.map(String::from);
     let is_enough = |found: &[Package]| OfferedVersions::of(found).has(version);
     let search =
@@ -133,13 +133,27 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
         Some(hint) => failure.with_hint(hint),
         None => failure,
     })?;
-    match (offered.lacks(version), repository) {
+    match (offered.lacks(version), &found) {
+        (Some(why), Err(other)) if base.is_none() => {
+            let text = format!("{why}; it {}", other.message.trim_start_matches(&format!("{} ", host.name)));
+            // A plan cannot update the index of apt, but a run does.
+            let finding = if host.packages() == Some(PackageManager::Apt) {
+                let hint = format!(
+                    "if a repository has this version, run `apt-get update` there; otherwise {}",
+                    other.hint
+                );
+                PACKAGES_UNKNOWN.on(&host.name, text).with_hint(hint)
+            } else {
+                NO_PACKAGES.on(&host.name, text).with_hint(&other.hint)
+            };
+            Ok(Some((Weight::Refuse, finding)))
+        }
         (Some(why), _) => Ok(Some((
             Weight::Refuse,
             NO_PACKAGES.on(&host.name, why).with_hint(channel_hint.unwrap_or_default()),
         ))),
-        (None, Some(repository)) => key(cx, &packages, repository).await,
-        (None, None) => Ok(None),
+        (None, Ok(repository)) => key(cx, &packages, repository).await,
+        (None, Err(_)) => Ok(None),
     }
 }
 

@@ -299,6 +299,11 @@ impl Machine {
 #[async_trait]
 impl Shell for Machine {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
+        // The node keeps each package.
+        if command.argv.get(3).is_some_and(|name| name == "kup-keep") {
+            drop(self.record(&format!("kup-keep {}", command.argv[7..].join(" "))));
+            return Ok(Output::default());
+        }
         let line = command.argv.join(" ");
         let mut world = self.record(&line);
         let is_strict = world.named.is_some();

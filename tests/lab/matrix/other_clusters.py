@@ -26,6 +26,8 @@ CLUSTERS = {
     "tutorial": {"LAYOUT": "tutorial", "WORKERS": "w1"},
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
+    **{row: {"CPS": "cp1", "WORKERS": "w1"} for row in ["ubuntu-runtime", "own-repository"]},
+    **{row: {"CPS": "cp1", "WORKERS": ""} for row in ["private-registry", "single-node-runtime"]},
     **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu"]},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"

@@ -18,7 +18,7 @@ LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`",
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -26,6 +26,8 @@ WAYS_OUT = {
     "bad-worker": ("The new kubelet of a worker does not start.", "It goes back alone, and the other nodes stay upgraded."),
     "refused-runtime": ("The new containerd cannot use the configuration of a worker.", "The run pauses after the downloads, and names the setting. No node has changed."),
     "bad-runtime": ("The new containerd of a worker starts without its CRI plugin.", "The pause quotes its error, and the worker goes back alone."),
+    "private-registry": ("containerd 2 ignores the CA of a registry, or cannot pull its sandbox image.", "The run pauses after the downloads, and names the setting or the image. No node has changed."),
+    "ubuntu-runtime": ("Ubuntu's containerd 2.2 fails on a control plane node, and no repository has 1.7.", "At the pause, 1.7 runs again. After the repair, new pods can open {limit[open_files]} files, as before."),
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
     "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),
@@ -34,6 +36,8 @@ WAYS_OUT = {
 # The same for the rows on other kinds of clusters.
 OTHER_CLUSTERS = {
     "single-node": ("a single node, with a local volume", "The upgrade ends, and the data are there."),
+    "single-node-runtime": ("the same, and Docker's containerd goes from 1.7 to 2.2", "The data, the configuration and the limit of open files are as before."),
+    "own-repository": ("a repository with an address of its own, which has only the new version", "The upgrade ends, and a worker goes back."),
     "two-servers": ("two nodes with etcd, one with a kubelet that fails", "At the pause, the API accepts a write. After the repair, the upgrade ends."),
     "ipv6": ("IPv6 as the first family", "The upgrade ends."),
     "broken-failover": ("keepalived whose failover is broken", "kup gives the address back, and pauses. The API was away for {pause[longest_api_gap]} s."),

@@ -23,6 +23,7 @@ from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from own_steps import own_steps
+from package_sources import own_repository, private_registry, single_node_runtime, ubuntu_runtime
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
 from worker_back import worker_back
 
@@ -48,6 +49,8 @@ class Trial:
         self.cluster, self.old, self.new, self.fault = cluster, old, new, fault
         # The further settings of each upgrade.
         self.settings = settings
+        # The further options of each run.
+        self.options: list[str] = []
         self.watcher: Watcher | None = fault
         self.stopwatch = Stopwatch()
         self.passed: list[str] = []
@@ -85,7 +88,7 @@ class Trial:
         self.stopwatch.see(event)
 
     def start(self, playbook: str, **parameters: str) -> int:
-        return self.kup("run", playbook, "--yes", *[f"--set={name}={value}" for name, value in parameters.items()])
+        return self.kup("run", playbook, "--yes", *self.options, *[f"--set={name}={value}" for name, value in parameters.items()])
 
     def status(self) -> dict:
         return json.loads(self.cluster.kup("status").communicate()[0])
@@ -272,5 +275,6 @@ ROWS = {
     + [downgrade, config, bad_server, bad_worker, killed_drain, power_loss, lost_journal]
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
+    + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu]
 }

@@ -38,3 +38,23 @@ fn an_archive_with_the_right_hash_replaces_the_programs_and_the_old_ones_return(
         assert_eq!(contents(), ["old", "old", "old"]);
     }
 }
+
+#[test]
+fn a_mirror_offers_the_releases_that_have_a_hash() {
+    if !tool::has(&["curl"]) {
+        return;
+    }
+    let code = script("stdlib/src/container_runtime/archive.sh");
+    for sh in shells() {
+        for patch in [7, 9, 30] {
+            sh.put(&format!("2.3.{patch}"), format!("{} containerd.tar.gz\n", "0a".repeat(32)));
+        }
+        sh.put("2.3.10", "<html>Please log in</html>");
+
+        let all: Vec<String> =
+            (0..40).map(|patch| format!("file://{}", sh.path(&format!("2.3.{patch}")).display())).collect();
+        let args: Vec<&str> = ["offered", ""].into_iter().chain(all.iter().map(String::as_str)).collect();
+        assert_eq!(sh.ask(&code, &args), format!("{}\n{}\n", all[7], all[9]));
+        assert_ne!(sh.run(&code, &["offered", "", "unknown://mirror"]).code, 0);
+    }
+}

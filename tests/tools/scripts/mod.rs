@@ -3,6 +3,7 @@
 
 mod archive;
 mod node_test;
+mod old_packages;
 mod ssh;
 mod verbs;
 

@@ -196,3 +196,23 @@ fn a_program_runs_from_its_package_and_leaves_no_file() {
         assert_eq!(sh.ask("ls -A cache", &[]), "broken.deb\ntool.deb\n");
     }
 }
+
+#[test]
+fn the_real_kubeadm_prints_its_static_pods_and_leaves_nothing() {
+    let Some(kubeadm) = crate::tools::kubernetes("kubeadm") else { return };
+    let configuration = "apiVersion: kubeadm.k8s.io/v1beta4\nkind: ClusterConfiguration\nkubernetesVersion: v1.34.3\n---\n\
+        apiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\nlocalAPIEndpoint: { advertiseAddress: 'fd77::11', bindPort: 7443 }\n\
+        nodeRegistration: { name: cp1, criSocket: 'unix:///run/unused.sock' }\n";
+    let code = format!("export TMPDIR=$PWD/tmp\nexec < input\n{}", script("stdlib/src/kubeadm/own_flags.sh"));
+    for sh in shells() {
+        sh.put("input", configuration);
+        sh.ask("mkdir tmp", &[]);
+
+        let pods = sh.ask(&code, &[kubeadm.to_str().unwrap()]);
+        assert_eq!(pods.matches("\nkind: Pod\n").count(), 4);
+        for flag in ["--listen-metrics-urls=http://[::1]:2381", "--name=cp1", "--secure-port=7443"] {
+            assert!(pods.contains(flag), "{flag}");
+        }
+        assert_eq!(sh.ask("ls -A tmp", &[]), "");
+    }
+}

@@ -12,7 +12,7 @@ pub(super) const READING: &str = indoc! {"
     Reading state information...
 "};
 
-pub(super) const HELD: &str =
+pub(in crate::command) const HELD: &str =
     "E: Held packages were changed and -y was used without --allow-change-held-packages.\n";
 
 pub(super) const DOWNGRADED: &str =
@@ -93,7 +93,7 @@ pub(super) fn waiting(pid: u32, name: &str) -> String {
     )
 }
 
-pub(super) fn interrupted() -> Output {
+pub(in crate::command) fn interrupted() -> Output {
     let stderr = "E: dpkg was interrupted, you must manually run 'dpkg --configure -a' to correct the \
         problem. \n";
     failure(FAILED, stderr)

@@ -15,18 +15,20 @@ const ADDONS: [(&str, &str, &str, &str); 2] =
     [("deployments", "Deployment", "CoreDNS", "dns"), ("daemonsets", "DaemonSet", "kube-proxy", "proxy")];
 
 /// Returns the checks for CoreDNS that fail in a release of kubeadm, each with its error. It cannot migrate the Corefile of a
-/// newer CoreDNS than its own (cmd/kubeadm/app/phases/upgrade/preflight.go).
+/// missing CoreDNS, or of a newer one than its own (cmd/kubeadm/app/phases/upgrade/preflight.go).
 pub(super) fn failed_checks(world: &World, kubeadm: Release) -> Vec<(&'static str, String)> {
     const PLUGINS: &str = "CoreDNSUnsupportedPlugins";
-    let version = addon_image(world, "deployments", "coredns").and_then(|image| image.rsplit_once(":v"));
-    let (Some((_, version)), Some(corefile)) = (version, world.config_text("coredns", "Corefile")) else {
-        return Vec::new();
+    let version = match addon_image(world, "deployments", "coredns") {
+        Some(image) => image.rsplit_once(":v").map(|(_, version)| version),
+        None => Some(""),
     };
+    let Some(version) = version else { return Vec::new() };
+    let corefile = world.config_text("coredns", "Corefile").unwrap_or_default();
 
     let numbers = |tag: &str| -> Vec<u32> {
         tag.trim_start_matches('v').split('.').map_while(|part| part.parse().ok()).collect()
     };
-    if numbers(version) > numbers(kubeadm.coredns()) {
+    if version.is_empty() || numbers(version) > numbers(kubeadm.coredns()) {
         let why = format!("start version '{version}' not supported");
         return vec![
             (PLUGINS, why.clone()),

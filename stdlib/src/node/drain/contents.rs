@@ -61,19 +61,27 @@ impl Contents {
         }
 
         let workload = Workload::new(pod);
-        // KubeVirt never restarts the pod of a virtual machine, but the machine has no end.
-        let ends_by_itself = matches!(restart_policy, Some("Never" | "OnFailure"))
-            && workload.kind != "VirtualMachineInstance";
-        let can_be_awaited = ends_by_itself || pod.controller.is_none();
+        let runs_once = matches!(restart_policy, Some("Never" | "OnFailure"));
+        let ends_by_itself = runs_once && is_known_to_end(workload.kind);
+        let can_be_awaited = runs_once || pod.controller.is_none();
         Contents {
             application: workload.application(),
             former_name: format!("{}/{}", workload.namespace, workload.name),
             created: created.and_then(|time| u64::try_from(time.0.as_second()).ok()).map(Duration::from_secs),
             ends_by_itself,
-            labels: if can_be_awaited { pod.labels.cloned() } else { None },
+            labels: if can_be_awaited { Some(pod.labels.cloned().unwrap_or_default()) } else { None },
             emptydirs,
         }
     }
+}
+
+/// Returns whether the pods of a kind of owner run to an end. The restart policy alone does not show this: Longhorn and KubeVirt
+/// restart their pods themselves. `Pod` stands for a pod without an owner, and for the executors of Spark.
+fn is_known_to_end(kind: &str) -> bool {
+    // The names cover the Jobs of Kubeflow and Volcano, and the TaskRun of Tekton.
+    kind.ends_with("Job")
+        || kind.ends_with("Run")
+        || matches!(kind, "Pod" | "Workflow" | "SparkApplication" | "EphemeralRunner")
 }
 
 fn seems_temporary(path: &str) -> bool {

@@ -58,6 +58,7 @@ pub(crate) async fn describe(kube: &kube::Client, pods: &mut [DrainedPod]) -> Re
         pod.migration = migrations.get(&format!("{}/{machine}", pod.target.namespace)).cloned();
         // The emptyDirs of a machine can hold its disks. They are lost only if it is shut down.
         pod.has_only_scratch = pod.migration.is_some();
+        pod.is_shut_down = pod.migration.is_none();
     }
     Ok(is_allowed)
 }

@@ -31,6 +31,8 @@ pub enum LossKind {
     Job,
     /// A pod that no controller creates again.
     BarePod,
+    /// A virtual machine that is shut down, because it does not migrate.
+    Machine,
 }
 
 /// What a drain does about a loss.
@@ -93,6 +95,13 @@ impl Loss {
             return format!("{}; {volume} persistent volume", paths.join(", "));
         }
 
+        if self.kind == LossKind::Machine {
+            return format!(
+                "a virtual machine on {} that does not migrate, so it is shut down",
+                self.nodes()
+            );
+        }
+
         let what = if self.kind == LossKind::Job { "of a Job" } else { "without a controller" };
         let mut text = format!("{} {what} on {}", count(self.pods.len(), "pod"), self.nodes());
         match self.age.map(|age| age.as_secs() / 60) {
@@ -138,7 +147,8 @@ impl Losses {
         };
         let has_data = refuses(false, true) && !permissions.is_own(pod);
         let is_bare = refuses(true, false);
-        let is_job = !is_bare && pod.contents.ends_by_itself && !permissions.is_own(pod);
+        let is_work = pod.contents.ends_by_itself || permissions.is_selected(pod);
+        let is_job = !is_bare && is_work && !permissions.is_own(pod);
         let work = if is_bare { LossKind::BarePod } else { LossKind::Job };
 
         let allowed = permissions.allowed_for(pod);
@@ -166,6 +176,8 @@ impl Losses {
             self.entry(work, decision(allowed.unmanaged), node, pod, permissions);
         } else if is_job && pod.end.is_none() {
             self.entry(work, Decision::Allowed, node, pod, permissions);
+        } else if pod.is_shut_down {
+            self.entry(LossKind::Machine, Decision::Allowed, node, pod, permissions);
         }
         false
     }

@@ -115,13 +115,19 @@ impl Permissions {
         pod.contents.created.map(|created| self.now.saturating_sub(created))
     }
 
+    /// Returns whether `job_selector` chooses a pod.
+    pub(super) fn is_selected(&self, pod: &DrainedPod) -> bool {
+        let (Some(selector), labels @ Some(_)) = (&self.job_selector, pod.contents.labels.as_ref()) else {
+            return false;
+        };
+        selects(selector, labels)
+    }
+
     /// Returns how long the drain waits in total for the end of a Job or of a pod without a controller, unless this time is over.
     pub(super) fn wait_for(&self, pod: &DrainedPod, is_refused: bool) -> Option<Duration> {
         let contents = &pod.contents;
-        let is_chosen = match &self.job_selector {
-            Some(selector) => selects(selector, contents.labels.as_ref()),
-            None => contents.ends_by_itself,
-        };
+        let is_chosen =
+            if self.job_selector.is_some() { self.is_selected(pod) } else { contents.ends_by_itself };
         // A failure would uncordon the node, and the next such pod could then arrive.
         let may_leave = match self.run_began {
             Some(began) => contents.ends_by_itself || contents.created.is_some_and(|created| created > began),

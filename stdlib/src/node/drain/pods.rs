@@ -46,6 +46,8 @@ pub(crate) struct DrainedPod {
     pub(crate) has_only_scratch: bool,
     /// What an eviction does to its virtual machine, unless it shuts the machine down. The pod itself does not show this.
     pub(crate) migration: Option<Migration>,
+    /// Whether it runs a virtual machine that its eviction shuts down.
+    pub(super) is_shut_down: bool,
     /// Whether it can run on a cordoned node. It can come back after each eviction.
     pub(crate) tolerates_cordon: bool,
     pub(crate) contents: Contents,
@@ -117,6 +119,7 @@ impl From<&Pod> for DrainedPod {
             replaced: api::annotation(meta, REPLACED).map(str::to_string),
             has_only_scratch: api::controller(meta).is_some_and(budget_operators::has_only_scratch),
             migration: None,
+            is_shut_down: false,
             tolerates_cordon: tolerates_cordon(spec.and_then(|spec| spec.tolerations.as_deref())),
         }
     }
@@ -204,6 +207,7 @@ impl From<Object> for DrainedPod {
             is_static: annotations.contains_key(api::MIRROR),
             replaced: annotations.remove(REPLACED),
             migration: None,
+            is_shut_down: false,
             tolerates_cordon: tolerates_cordon(spec.tolerations.as_deref()),
             is_finished: api::has_ended(status.and_then(|status| status.phase).as_deref()),
             end: metadata.deletion_timestamp,

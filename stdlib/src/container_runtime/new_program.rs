@@ -1,0 +1,110 @@
+//! Lets a downloaded containerd read the configuration of its node, and compares its answer with that of the installed one. Nothing has
+//! changed at this point. The answers can contain the passwords of registries, so messages have only the names of settings.
+
+use super::configuration::{broken_settings, disables_cri, file_in, without_cri};
+use crate::components::containerd::Settings;
+use crate::finding::{BROKEN_CONFIGURATION, IGNORED_SETTING};
+use crate::host::runtimes::CONTAINERD;
+use crate::host::{binary, systemd};
+use crate::packages::downloaded::{Answer, Downloaded};
+use crate::verb::*;
+
+/// Asks the new containerd, and pulls its sandbox image. `program` is its file or its package.
+pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &str) -> Result<Note> {
+    let title = format!("{CONTAINERD} {release}");
+    let shown = host.run(systemd::show(CONTAINERD, "ExecStart")).await?.stdout;
+    let file = file_in(&shown);
+    let dump = ["--config", file, "config", "dump"].map(String::from);
+
+    let said = match Downloaded::in_file(CONTAINERD, program).ask(host, &dump, "").await? {
+        Answer::Accepted(said) => said,
+        Answer::Unasked(warning) => return Ok(Note::from(title).with_warnings([warning])),
+        Answer::Refused(errors) => {
+            let why = errors.lines().rfind(|line| !line.trim().is_empty()).unwrap_or_default();
+            let text = format!("{title} cannot read {file}: {}", why.trim_start_matches("containerd: "));
+            let finding = BROKEN_CONFIGURATION
+                .on(&host.name, text)
+                .with_hint("repair this file, or one that it imports");
+            return expect_accepted(cx, vec![finding]).map(|()| Note::from(title));
+        }
+    };
+    let Ok(configuration) = toml::from_str::<Json>(&said.stdout) else {
+        let warning = format!("kup cannot read what {title} prints for {file} on {}", host.name);
+        return Ok(Note::from(title).with_warnings([warning]));
+    };
+    let new = Settings::of(&configuration);
+
+    let installed = binary::find_in_unit(host, CONTAINERD, CONTAINERD).await?;
+    let installed = Downloaded::in_file(CONTAINERD, installed.as_deref().unwrap_or(CONTAINERD));
+    let old = settings(host, &installed, &dump).await?;
+    let defaults = settings(host, &installed, &["config", "default"].map(String::from)).await?;
+
+    let mut found = broken_settings(&host.name, file, &configuration, release);
+    if disables_cri(&configuration) {
+        found.push(without_cri(&host.name, file));
+    }
+    for path in old.ignored_by(&new, &defaults, &said.stderr) {
+        found.push(ignored(&host.name, &title, file, path));
+    }
+    expect_accepted(cx, found)?;
+
+    let mut warnings = Vec::new();
+    if old.is_empty() {
+        warnings.push(format!(
+            "the containerd of {} does not print its settings, so kup has not compared them",
+            host.name
+        ));
+    }
+    if let Some(image) = new.sandbox().filter(|image| old.sandbox() != Some(image)) {
+        warnings.extend(pull_sandbox(host, &title, image).await?);
+    }
+
+    let changed = old.switched_in(&new);
+    let text =
+        if changed.is_empty() { title } else { format!("{title}; new defaults: {}", changed.join(", ")) };
+    Ok(Note::from(text).with_warnings(warnings))
+}
+
+async fn settings(host: &Host, program: &Downloaded, args: &[String]) -> Result<Settings> {
+    Ok(match program.ask(host, args, "").await? {
+        Answer::Accepted(said) => Settings::parse(&said.stdout),
+        Answer::Refused(_) | Answer::Unasked(_) => Settings::default(),
+    })
+}
+
+fn ignored(node: &str, title: &str, file: &str, path: &str) -> Finding {
+    let text =
+        format!("{title} ignores your setting {}, which {node} has in {file}", failure::printable(path));
+    let hint = if path.contains(".registry.") {
+        "move the settings of this registry to its hosts.toml in the folder of `config_path`, and restart containerd"
+    } else {
+        "replace the setting, or remove it if you do not need it"
+    };
+    IGNORED_SETTING.at(Settings::name(path), text).with_hint(hint)
+}
+
+fn expect_accepted(cx: &Context, mut found: Vec<Finding>) -> Result<()> {
+    found.retain(|finding| !cx.accepted.contains(&finding.name()));
+    if found.is_empty() { Ok(()) } else { Err(Failure::of(found)) }
+}
+
+/// Pulls the image without which the new containerd starts no pod. Returns a warning if kup cannot use crictl on the node.
+async fn pull_sandbox(host: &Host, title: &str, image: &str) -> Result<Option<String>> {
+    let listed = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await;
+    let Some(listed) = listed.ok().filter(Output::ok) else {
+        return Ok(Some(format!(
+            "crictl does not work on {}, so kup has not pulled {image}, which {title} needs",
+            host.name
+        )));
+    };
+    if listed.stdout.contains(&format!("\"{image}\"")) {
+        return Ok(None);
+    }
+
+    host.change(&["crictl", "pull", image]).await.map_err(|failure| {
+        let message = format!("{title} starts no pod without the image {image}, and {} cannot pull it", host.name);
+        let hint = "add this image to your mirror, or name an image that the nodes have in `sandbox_image` of containerd";
+        Failure { message, ..failure.clone() }.because(failure.message).with_hint(hint)
+    })?;
+    Ok(None)
+}

@@ -1,0 +1,112 @@
+//! Judges the step between two releases of a runtime, and advises one to a node whose runtime is too old. Each release in a hint is
+//! one that the node can get.
+
+use std::collections::HashMap;
+
+use super::installed::{self, Installed, runtime_of};
+use super::releases::{self, AUTO, Goal, SETTING, follows_kubernetes, is_supported, line, step_hint};
+use crate::finding::RUNTIME;
+use crate::host::runtimes::{self, Weight};
+use crate::verb::*;
+
+/// Returns the finding for a step that the makers of a runtime do not support. Its name is the same on all nodes with this step.
+pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> Result<Option<Finding>> {
+    let Installed { release: now, goal, .. } = installed;
+    let runtime = runtime_of(host)?;
+    let name = &runtime.name;
+
+    let (text, hint) = if goal.is_below(now) {
+        (
+            format!("{name} {now} is newer than {goal}, and its makers support no way back"),
+            Some("name a newer release".to_string()),
+        )
+    } else if !is_supported(runtime, now, &goal.0) {
+        let text = format!("the makers of {name} do not support the step from {now} to {goal}");
+        (text, step_hint(runtime, now, goal, &installed.offered(host).await?))
+    } else {
+        return Ok(None);
+    };
+
+    // Up to kup 0.5.0, the place of this finding was the node.
+    let of_node = RUNTIME.on(&host.name, &text);
+    if cx.accepted.contains(&of_node.name()) {
+        return Ok(Some(of_node));
+    }
+
+    let minor = |release: &str| line(release).iter().map(u32::to_string).collect::<Vec<_>>().join(".");
+    let no_other = "the repositories have no release with a supported step; if you take this one, kup tests each node, and can undo it";
+    let finding = RUNTIME.at(&format!("{}-to-{}", minor(now), minor(&goal.0)), text);
+    Ok(Some(finding.with_hint(hint.as_deref().unwrap_or(no_other))))
+}
+
+/// Fails if the step is not supported, and nobody has accepted this.
+pub(super) async fn expect_decided(cx: &Context, host: &Host, installed: &Installed) -> Result<()> {
+    match judge(cx, host, installed).await? {
+        Some(finding) if !cx.accepted.contains(&finding.name()) => Err(Failure::of(vec![finding])),
+        _ => Ok(()),
+    }
+}
+
+/// What kup advises for a runtime that is too old.
+#[derive(Clone, Default)]
+struct Advice {
+    hint: String,
+    offer: Option<Offer>,
+}
+
+/// Reports the nodes whose runtime is too old for a version of Kubernetes, and offers its upgrade.
+pub(crate) async fn check_without_upgrade(cx: &Context, nodes: &[&Node], to: Minor, findings: &mut Findings) {
+    // Nodes with the same system and runtime have the same repositories, so one of them answers for all.
+    let mut known: HashMap<(&str, &str), Advice> = HashMap::new();
+    for node in nodes {
+        let Some((weight, text)) = releases::misfit(node, runtimes::reported(&node.runtime).1, to) else {
+            continue;
+        };
+        let mut finding = RUNTIME.on(&node.name, text);
+
+        if weight != Weight::Note {
+            let kind = (node.os.as_str(), node.runtime.as_str());
+            let advice = match known.get(&kind) {
+                Some(advice) => advice.clone(),
+                None => advise(cx, node, to).await,
+            };
+            finding.hint.clone_from(&advice.hint);
+            finding.offer = advice.offer.clone().map(Box::new);
+            known.insert(kind, advice);
+        }
+        releases::report(weight, finding, findings);
+    }
+}
+
+async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
+    let host = Host::named(cx, node);
+    // kup cannot upgrade Docker, and k3s and RKE2 contain their runtime.
+    let Ok(runtime) = runtime_of(&host) else { return Advice::default() };
+    let (name, now) = runtimes::reported(&node.runtime);
+    let setting = format!("add `--set {SETTING}={AUTO}`, which upgrades it in the same drain");
+    let offer = |goal: &Goal| {
+        let question = format!("Upgrade {name} to {goal} in the same drain?");
+        Advice { hint: setting.clone(), offer: Some(Offer::new(SETTING, AUTO, question)) }
+    };
+
+    if follows_kubernetes(runtime) {
+        let goal = Goal::at_least(now, to);
+        return if goal.is_met_by(now) { Advice::default() } else { offer(&goal) };
+    }
+
+    let read = async {
+        let installed = installed::runtime(cx, &host, AUTO).await.ok()??;
+        Some((installed.offered(&host).await.ok()?, installed.goal))
+    };
+    let hint = match read.await {
+        None => setting.clone(),
+        Some((offered, goal)) if !offered.iter().any(|release| goal.is_met_by(release)) => {
+            format!("the repositories have no {name} {goal} or newer; add one that has it, and then {setting}")
+        }
+        Some((_, goal)) if is_supported(runtime, now, &goal.0) => return offer(&goal),
+        Some((offered, goal)) => step_hint(runtime, now, &goal, &offered).unwrap_or_else(|| {
+            format!("{setting}. The repositories have {goal}, and kup then asks you, because its makers do not support this step")
+        }),
+    };
+    Advice { hint, offer: None }
+}

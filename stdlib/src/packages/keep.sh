@@ -1,0 +1,96 @@
+# shellcheck shell=sh
+# sh -c THIS kup-keep FORMAT FOLDER CACHES [NAME VERSION FILE]...: puts each package that is installed in this version into
+# FOLDER/FILE. It copies the package from one of the CACHES, or packs the installed files of a deb again. It prints the name of each
+# package for which neither works. A FILE exists only when it is complete.
+format=$1
+folder=$2
+caches=$3
+shift 3
+
+is_installed() {
+  # shellcheck disable=SC2016
+  case $format in
+    deb) [ "$(dpkg-query -W '-f=${Package} ${Version} ${db:Status-Status}\n' "$name")" = "$name $version installed" ] ;;
+    rpm) rpm -q "$name-$version" > /dev/null ;;
+  esac
+}
+
+# apt keeps only verified packages in its cache. dnf also keeps others, so rpm compares the file with the installed package.
+is_same() {
+  case $format in
+    deb) [ "$(dpkg-deb --field "$1" Version)" = "$version" ] ;;
+    rpm) rpm --checksig --nosignature "$1" > /dev/null &&
+      [ "$(rpm -qp --nosignature --qf '%{SHA256HEADER}%{SHA1HEADER}' "$1")" = "$(rpm -q --qf '%{SHA256HEADER}%{SHA1HEADER}' "$name")" ] ;;
+  esac
+}
+
+from_cache() {
+  # shellcheck disable=SC2086
+  find $caches -name "${name}[_-][0-9]*.$format" ! -path '*/partial/*' 2> /dev/null | while read -r cached; do
+    if is_same "$cached"; then cp "$cached" "$work/package" && mv "$work/package" "$work/whole" && break; fi
+  done
+}
+
+# An edited configuration file stays out. dpkg would take it for the original, and replace it in the next upgrade.
+sort_configuration_files() {
+  : > "$work/edited"
+  # shellcheck disable=SC2016
+  dpkg-query -W '-f=${Conffiles}\n' "$name" | while read -r path sum state; do
+    [ -n "$path" ] || continue
+    if [ -z "$state" ] && [ -f "$path" ] && [ "$(md5sum < "$path")" = "$sum  -" ]; then
+      echo "$path" >> "$root/DEBIAN/conffiles"
+    else
+      echo "$path" >> "$work/edited"
+    fi
+  done
+}
+
+pack_again() {
+  root=$work/root
+  mkdir -p "$root/DEBIAN"
+  dpkg-query -s "$name" | sed -e '/^Status:/d' -e '/^Config-Version:/d' -e '/^Conffiles:/,/^[^ ]/{/^Conffiles:/d;/^ /d;}' > "$root/DEBIAN/control"
+  for part in $(dpkg-query --control-list "$name"); do
+    case $part in conffiles | md5sums) continue ;; esac
+    dpkg-query --control-show "$name" "$part" > "$root/DEBIAN/$part"
+    chmod 755 "$root/DEBIAN/$part"
+  done
+  sort_configuration_files
+
+  # Other lines name a file that has been diverted, so that the path has the file of another package.
+  dpkg-query -L "$name" > "$work/paths"
+  if grep -v '^/' "$work/paths" >&2; then return 1; fi
+
+  while IFS= read -r path; do
+    if [ "$path" = /. ] || grep -qxF "$path" "$work/edited"; then continue; fi
+    # /lib is a folder in many packages, and a link on the node.
+    if [ -d "$path" ] && { [ ! -L "$path" ] || grep -qF "$path/" "$work/paths"; }; then
+      mkdir -p "$root$path"
+    elif [ -e "$path" ] || [ -L "$path" ]; then
+      cp -a "$path" "$root$path"
+    fi
+  done < "$work/paths"
+  dpkg-deb -Zgzip -z1 --build "$root" "$work/package" >&2
+  mv "$work/package" "$work/whole"
+}
+
+umask 022
+[ -d "${folder%/*}" ] || mkdir -m 0700 "${folder%/*}" || exit
+mkdir -p "$folder" || exit
+work=$folder/.part
+trap 'rm -rf "$work"' EXIT
+
+while [ $# -gt 0 ]; do
+  name=$1
+  version=$2
+  file=$folder/$3
+  shift 3
+  if [ -f "$file" ]; then touch "$file"; continue; fi
+  is_installed || continue
+
+  rm -rf "$work"
+  mkdir "$work" || exit
+  find "$folder" -name "${name}_*" -mtime +30 -exec rm -f {} +
+  from_cache
+  if [ ! -f "$work/whole" ] && [ "$format" = deb ]; then (set -e; pack_again); fi
+  if [ -f "$work/whole" ]; then sync "$work/whole"; mv "$work/whole" "$file" || exit; else echo "$name"; fi
+done

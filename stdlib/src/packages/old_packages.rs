@@ -1,0 +1,93 @@
+//! Keeps the files of the installed packages on a node, so that an undo needs no repository. A distribution removes a package from
+//! its repository when it publishes the next one, and a mirror may do the same.
+
+use runtime::shell_script::ShellScript;
+
+use super::format::Format;
+use super::{InstallMode, Package, Packages, without_epoch};
+use crate::finding::NO_OLD_PACKAGE;
+use crate::verb::*;
+
+/// The folder with the files. When kup keeps a package, it deletes those versions of it that it has kept over 30 days ago.
+const FOLDER: &str = "/var/lib/kup/packages";
+
+/// Keeps these packages. Fails if an undo would find one nowhere, unless the user has accepted this.
+pub(crate) async fn keep(cx: &Context, packages: &Packages<'_>, old: &[Package]) -> Result<()> {
+    let node = &packages.host.name;
+    let missing = try_to_keep(packages, old).await?;
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    let listed: Vec<String> = missing.iter().map(|one| format!("{} {}", one.name, one.version)).collect();
+    let text =
+        format!("kup could not go back to {}, because no repository and no cache has it", listed.join(", "));
+    let cache = packages.tool.conventions().caches[0];
+    let finding = NO_OLD_PACKAGE
+        .on(node, text)
+        .with_hint(format!("add this version to a repository, or copy the file of the package to {cache}"));
+    if cx.accepted.contains(&finding.name()) { Ok(()) } else { Err(Failure::of(vec![finding])) }
+}
+
+/// Keeps these packages, and returns those that an undo would find nowhere.
+pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> {
+    let missing = copy(packages, old).await?;
+    let Some(first) = missing.first() else { return Ok(missing) };
+
+    // Each minor release has a separate repository.
+    let mut source = Packages { host: packages.host, options: Vec::new(), ..*packages };
+    let updated = source.use_repository_of(first).await;
+    let downloaded = source.ask(source.install(&missing, InstallMode::DownloadInstalled).await?).await;
+
+    // A broken repository of another vendor only matters if the download fails.
+    match downloaded.or_else(|failure| updated.and(Err(failure))) {
+        Err(failure) if failure.class == Class::Transient => Err(failure),
+        Err(_) => Ok(missing),
+        Ok(()) => {
+            // The repository has them, so an undo can still download them.
+            for package in copy(packages, &missing).await? {
+                tracing::warn!("{} does not keep the file of {}", packages.host.name, package.name);
+            }
+            Ok(Vec::new())
+        }
+    }
+}
+
+/// Returns the paths of the kept files, or `None` if one of them is missing.
+pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Option<Vec<String>> {
+    let kept = packages.host.files("-A", FOLDER).await.ok()?;
+    let format = packages.tool.conventions().format;
+
+    let mut paths = Vec::new();
+    for package in old {
+        let name = file_name(format, package);
+        if !kept.contains(&name) {
+            return None;
+        }
+        paths.push(format!("{FOLDER}/{name}"));
+    }
+    Some(paths)
+}
+
+/// Keeps the packages that the node can provide by itself. Returns the others.
+async fn copy(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> {
+    const SCRIPT: ShellScript = ShellScript::sh("kup-keep", include_str!("keep.sh"));
+    if old.is_empty() {
+        return Ok(Vec::new());
+    }
+
+    let conventions = packages.tool.conventions();
+    let mut argv = SCRIPT.argv(&[conventions.format.name(), FOLDER, &conventions.caches.join(" ")]);
+    for package in old {
+        argv.extend([package.name.clone(), package.version.clone(), file_name(conventions.format, package)]);
+    }
+
+    let output = packages.host.run(Command::change(argv)).await?;
+    failure::expect_work("the copy of the installed packages", &output)?;
+    let is_missing = |package: &&Package| output.stdout.lines().any(|name| name == package.name);
+    Ok(old.iter().filter(is_missing).cloned().collect())
+}
+
+fn file_name(format: Format, package: &Package) -> String {
+    format!("{}_{}.{}", package.name, without_epoch(&package.version), format.name())
+}
