@@ -213,6 +213,10 @@ pub enum Kind {
     Query,
     /// Writes the file in its argument `path`.
     File,
+    /// Sets up packages or a service that the user has chosen.
+    Setup,
+    /// Fails unless its argument holds. No step can change this.
+    Condition,
     /// Changes objects of the cluster. Its check can read anything.
     Object,
     /// Restores etcd from a snapshot.

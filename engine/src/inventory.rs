@@ -228,6 +228,15 @@ impl Node {
 }
 
 impl Inventory {
+    /// Returns the facts of a node that only a login shows.
+    pub fn host_facts(&self) -> &'static [&'static str] {
+        if self.cluster.is_empty() {
+            &["cgroup", "package_manager", "os", "arch", "kernel", "kernel_version"]
+        } else {
+            &["cgroup", "package_manager", "etcd", "stacked"]
+        }
+    }
+
     /// Returns whether the user wants the run to include a node.
     pub fn is_chosen(&self, node: &str) -> bool {
         self.only.is_empty() || self.only.iter().any(|only| only == node)

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use dsl::eval::{Data, Env, Facts, eval, parse_value, read_data};
 use dsl::nearest;
 use dsl::program::{Expr, Param, ParamRole, Program, Set};
-use dsl::value::{Batch, BatchSize, LOCAL, Secret, Type, Value};
+use dsl::value::{LOCAL, Secret, Type, Value};
 use dsl::window::Window;
 use indexmap::IndexMap;
 
@@ -181,36 +181,9 @@ pub fn resolve(
             }
         }
     }
-    fit_batch(program, given, facts, &mut values);
 
     let values = program.params.iter().map(|param| values[param.id as usize].clone());
     if errors.is_empty() { Ok(values.collect()) } else { Err(errors) }
-}
-
-/// Lets the default of `batch` fit the setting for failures. A failed worker keeps its place in the batch, so a smaller one
-/// would end the run before it has used its failures. Only a user may take more than half of the workers at once.
-fn fit_batch(
-    program: &Program,
-    given: &IndexMap<String, GivenValue>,
-    facts: &dyn Facts,
-    values: &mut [Value],
-) {
-    let failures =
-        program.params.iter().find(|param| param.is_setting && param.role == Some(ParamRole::Failures));
-    let batch = program.params.iter().find(|param| param.name == "batch");
-    let (Some(failures), Some(batch)) = (failures, batch) else { return };
-    if given.contains_key(&batch.name) || batch.set_at.is_some() {
-        return;
-    }
-
-    let Value::Number(allowed) = values[failures.id as usize] else { return };
-    let Ok(allowed) = u32::try_from(allowed) else { return };
-    let Value::Batch(Batch(sizes)) = &mut values[batch.id as usize] else { return };
-    let [share @ BatchSize::Share(_)] = sizes[..] else { return };
-    let workers = facts.set(Set::Workers).len();
-    if (share.of(workers)..workers.div_ceil(2)).contains(&(allowed as usize)) {
-        *sizes = vec![BatchSize::Count(allowed + 1)];
-    }
 }
 
 /// Reads the value that a user has given for a parameter.

@@ -178,8 +178,16 @@ pub struct Note {
 impl Note {
     /// Returns the note of a finished step. `warnings` is `None` in an older journal.
     pub fn of_step(value: &Value, warnings: Option<&[String]>) -> Note {
-        let sentence = if *value == Value::None { String::new() } else { value.to_string() };
+        let mut sentence = if *value == Value::None { String::new() } else { value.to_string() };
         let warnings = warnings.map_or_else(|| old::warnings(&sentence), <[String]>::to_vec);
+
+        // The result of a command can be a whole file.
+        let (lines, bytes) = (sentence.lines().count(), sentence.len());
+        if warnings.is_empty() && lines > 3 {
+            sentence = format!("{lines} lines, {bytes} bytes");
+        } else if warnings.is_empty() && bytes > 4000 {
+            sentence = format!("{bytes} bytes");
+        }
         Note { sentence, warnings, offers: Vec::new() }
     }
 

@@ -81,6 +81,7 @@ mod rollback;
 mod run_access;
 mod run_key;
 mod run_screen;
+mod runbooks;
 mod safe_steps;
 mod samples;
 mod saved_files;

@@ -127,7 +127,7 @@ fn the_default_batch_has_room_for_the_failures() {
 
     assert_eq!(plan("1+5@v1.36.8")["params"]["batch"], "10%");
     assert_eq!(plan("1+20@v1.36.8 --failures 1")["params"]["batch"], "10%");
-    assert_eq!(plan("1+5@v1.36.8 --set failures=2")["params"]["batch"], "3");
+    assert_eq!(plan("1+5@v1.36.8 --set failures=2")["params"]["batch"], "10%");
     assert_eq!(plan("1+5@v1.36.8 --failures 3")["params"]["batch"], "10%", "more than half of the workers");
 
     let ran = kup.run("upgrade v1.37.3 --sim 1+5@v1.36.8 --failures 1 --fault F23@w2 --yes").exits(3);

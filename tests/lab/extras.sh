@@ -3,6 +3,7 @@
 #           kernel         the same, and unpacks User-mode Linux
 #           vendors        packs containerd 1.7 and 2.2 as Ubuntu and Docker do, in repositories from which 1.7 has gone
 #           company VERSION  a repository of Kubernetes with an address of its own, which has only this version
+#           agents         a repository with a small service and its library, from which an older service has gone
 #           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
 #           gpu            builds the image of tools/gpu-plugin as a file, which the nodes see as /srv/gpu-plugin.tar
 #           keepalived     downloads the packages of keepalived that the nodes lack
@@ -65,6 +66,21 @@ company() {
   index "$out"
 }
 
+agent() { # agent NAME DEPENDS OUTDIR
+  mkdir -p "$W/$1/lib/systemd/system"
+  printf '[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n' > "$W/$1/lib/systemd/system/$1.service"
+  pack "$1" 1.0-1 "$2" "a service that does nothing" "$W/$1" "$3"
+}
+
+agents() {
+  local out=$LAB/repo/agents
+  [ ! -e "$out/Release.key" ] || return 0
+  agent old-agent "" "$out/gone"
+  agent new-agent agent-library "$out/amd64"
+  pack agent-library 1.0-1 "" "a dependency" "$W/library" "$out/amd64"
+  index "$out"
+}
+
 kernel() {
   containerd
   [ -e "$LAB/uml" ] || ( cd "$W" && apt-get -qq -o APT::Sandbox::User=root download user-mode-linux && dpkg -x ./*.deb uml && mv uml "$LAB/" )
@@ -105,6 +121,6 @@ tutorial() {
 }
 
 case ${1:-} in
-  company | containerd | etcd | gpu | kernel | keepalived | tutorial | vendors) "$@";;
-  *) die "usage: extras.sh company VERSION|containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial|vendors";;
+  agents | company | containerd | etcd | gpu | kernel | keepalived | tutorial | vendors) "$@";;
+  *) die "usage: extras.sh agents|company VERSION|containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial|vendors";;
 esac

@@ -104,10 +104,14 @@ impl<'a> Checker<'a> {
             }
         }
 
-        // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
+        // A task of the file hides verbs of other modules with the same name, and a task of a module that it uses hides those
+        // that are always in scope. So new verbs of kup break no playbook.
+        let is_chosen = |id: &u32| !self.loaded.prelude.contains(&self.declarations[*id as usize].0);
         for same_name in scope.values_mut() {
             if same_name.iter().any(is_own) {
                 same_name.retain(is_own);
+            } else if same_name.iter().any(is_chosen) {
+                same_name.retain(is_chosen);
             }
         }
 

@@ -158,7 +158,7 @@ pub(crate) static KEYWORDS: Table = Table(&[
     ("preflight", "the verb is also checked when the plan is made, and a failure blocks the run"),
     (
         "kind",
-        "the role of the verb: restart, command, query, file, object, restore, drain, soak, wait, \
+        "the role of the verb: restart, command, query, file, setup, condition, object, restore, drain, soak, wait, \
          drain_check, recovery, node_test, attachment_begin, attachment_end or release",
     ),
     ("takes", "the usual duration of the verb: `takes 23s`, `takes 7s on control_plane`"),

@@ -40,7 +40,8 @@ fn reads(law: Law, program: &Program, task: &Task, call: &Step) -> bool {
         Law::ControlPlaneFirst | Law::NoSkew | Law::OneMinorAtATime => !header.ensures.is_empty(),
         Law::SnapshotFirst | Law::DrainFirst | Law::NeedsFirst => !header.needs.is_empty(),
         Law::OneControlPlaneAtATime | Law::Budget => {
-            let is_command = header.kind == Kind::Command || may_write_manifest(task, call);
+            let is_command = matches!(header.kind, Kind::Command | Kind::Setup | Kind::Restart)
+                || may_write_manifest(task, call);
             !header.ensures.is_empty()
                 || header.effect == Effect::DisruptsNode
                 || (is_command && !is_local(task, call))

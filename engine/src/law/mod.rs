@@ -116,7 +116,8 @@ fn is_command(step: &Step) -> bool {
 pub fn interrupted(step: &Step) -> Option<&str> {
     // The kubelet restarts a static pod when its manifest changes.
     let writes_manifest = step.written_file().is_some_and(|path| path.starts_with(MANIFESTS));
-    let interrupts = step.effect == Effect::DisruptsNode || is_command(step) || writes_manifest;
+    let changes_services = matches!(step.kind, Kind::Command | Kind::Setup | Kind::Restart);
+    let interrupts = step.effect == Effect::DisruptsNode || changes_services || writes_manifest;
     step.node.as_deref().filter(|_| interrupts)
 }
 

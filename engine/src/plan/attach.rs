@@ -192,7 +192,9 @@ impl<'p> Draft<'p> {
             if counts {
                 let text = format!("set {}={}", self.program.param(*setting).name, value.brief());
                 let node = found.frame.here.as_deref();
-                source.used = Some(self.effects.begin(found.index, Line::Set(line), text, node));
+                let used = self.effects.begin(found.index, Line::Set(line), text, node);
+                self.effects.note_value(used, *setting, &value);
+                source.used = Some(used);
             }
             found.sources.push(source);
             found.values.push((*setting, value));

@@ -34,6 +34,9 @@ pub struct Attachment {
     /// The values that steps have taken from it. Empty in plans of kup 0.4.0.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub values: Vec<OwnValue>,
+    /// A sentence for each of its lines that another attachment replaces everywhere.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replaced: Vec<String>,
 }
 
 /// A value that an attachment gives to some steps.
@@ -102,7 +105,8 @@ pub fn own_values(plan: &Plan) -> Vec<String> {
     const MOST: usize = 8;
 
     let mut lines = Vec::new();
-    for Attachment { place, text: point, values, .. } in &plan.attachments {
+    for Attachment { place, text: point, values, replaced, .. } in &plan.attachments {
+        lines.extend(replaced.iter().map(|line| format!("{line} ({place}, {point})")));
         for OwnValue { text, subjects } in values.iter().take(MOST) {
             let subjects: Vec<&str> = subjects.iter().map(String::as_str).collect();
             lines.push(format!("{text} for {} ({place}, {point})", names(&subjects)));

@@ -2,7 +2,7 @@
 //! inputs always give the same plan.
 
 use std::borrow::Cow;
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
@@ -21,13 +21,14 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 
 use super::attach::Outages;
-use super::effects::{Effects, Source};
+use super::effects::{Effects, PartialSet, Source};
 use super::expand::Place;
 use super::missing_facts::{none_in_text, refuse_missing_facts};
 use super::node_tests::Untested;
 use super::policies::{self, Policies};
 use super::{
-    Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, expand, hooks, pools, stale_facts,
+    Attachment, Gate, Note, Plan, ScopeId, Step, Takes, Work, edges, effective_undo, expand, hooks,
+    node_settings, pools, stale_facts,
 };
 use crate::applications::{NodeSettings, Settings};
 use crate::claim::Name;
@@ -39,9 +40,31 @@ pub(super) type Result<T, E = Diagnostic> = std::result::Result<T, E>;
 /// Expands a program over an inventory. `params` are the values of [`Program::params`]. On failure, it returns all errors at once.
 pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Result<Plan, Vec<Diagnostic>> {
     let values = values_by_id(program, params, inventory).map_err(|error| vec![error])?;
-    let mut draft = Draft::new(program, inventory, &values);
+    let (mut plan, partial_sets) = expand_all(program, inventory, &values)?;
+
+    let mut old_args = HashMap::new();
+    for set in partial_sets {
+        let mut for_all = values.clone();
+        for_all[set.setting as usize] = set.value.clone();
+        if let Ok((whole, _)) = expand_all(program, inventory, &for_all) {
+            node_settings::spread(&mut plan, &set, &program.param(set.setting).name, &whole, &mut old_args);
+        }
+    }
+    if !inventory.only.is_empty() {
+        leave_out_snapshots_for_others(&mut plan, program, inventory, params);
+    }
+    Ok(plan)
+}
+
+/// Runs all passes. `values` are those of all parameters and settings.
+fn expand_all(
+    program: &Program,
+    inventory: &Inventory,
+    values: &[Value],
+) -> Result<(Plan, Vec<PartialSet>), Vec<Diagnostic>> {
+    let mut draft = Draft::new(program, inventory, values);
     if Outages::are_needed(program) {
-        let mut first = Draft::new(program, inventory, &values);
+        let mut first = Draft::new(program, inventory, values);
         expand::pass(&mut first);
         draft.outages = Outages::of(&first.plan, inventory);
     }
@@ -50,16 +73,17 @@ pub fn build(program: &Program, inventory: &Inventory, params: &[Value]) -> Resu
     edges::pass(&mut draft); // the order of the text becomes edges
     stale_facts::pass(&mut draft); // rejects choices that depend on a fact which an earlier step changes
     hooks::pass(&mut draft); // the hooks
+    effective_undo::pass(&mut draft.plan); // the restarts and drains of a rollback
     draft.sum_up_effects();
+
+    let partial_sets = draft.effects.partial_sets(program);
+    draft.plan.reads_host_facts = draft.cluster.has_read_host_facts.get();
     let of_nodes = std::mem::take(&mut draft.node_settings);
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
     plan.applications =
         Some(Settings { of_nodes, ..Settings::new(|name| setting(name).map(|id| &values[*id as usize])) });
-    if !inventory.only.is_empty() {
-        leave_out_snapshots_for_others(&mut plan, program, inventory, params);
-    }
-    Ok(plan)
+    Ok((plan, partial_sets))
 }
 
 /// Returns the values of all parameters and settings. Those that are not in `params` have their defaults.
@@ -241,6 +265,7 @@ impl<'p> Draft<'p> {
             matches: 0,
             may_miss: written.may_miss.clone(),
             values: Vec::new(),
+            replaced: Vec::new(),
         };
         // These capacities are a lower bound. They avoid copying large vectors again and again while they grow.
         let stages = program.stages.len();
@@ -526,6 +551,7 @@ pub(super) struct Cluster<'p> {
     changing: HashSet<&'p str>,
     /// The facts among these that were read since this set was last cleared.
     read: RefCell<BTreeSet<(String, String)>>,
+    has_read_host_facts: Cell<bool>,
 }
 
 impl<'p> Cluster<'p> {
@@ -534,6 +560,7 @@ impl<'p> Cluster<'p> {
         Cluster {
             changing: ensured.map(|claim| claim.fact.as_str()).collect(),
             read: RefCell::default(),
+            has_read_host_facts: Cell::default(),
             inventory,
             pool_sizes: pools::sizes(inventory),
             sets: [Set::Nodes, Set::ControlPlane, Set::Workers, Set::Etcd]
@@ -548,6 +575,9 @@ impl Facts for Cluster<'_> {
     }
 
     fn nodes(&self, set: Set) -> Cow<'_, Value> {
+        if set == Set::Etcd {
+            self.has_read_host_facts.set(true);
+        }
         let known = self.sets.iter().find(|(known, _)| *known == set);
         known.map_or_else(|| Cow::Owned(Value::Nodes(self.set(set))), |(_, nodes)| Cow::Borrowed(nodes))
     }
@@ -556,6 +586,9 @@ impl Facts for Cluster<'_> {
         let source = if fact == "kernel_version" { "kernel" } else { fact };
         if self.changing.contains(source) {
             self.read.borrow_mut().insert((node.to_string(), source.to_string()));
+        }
+        if self.inventory.host_facts().contains(&fact) {
+            self.has_read_host_facts.set(true);
         }
         self.inventory.fact(node, fact)
     }

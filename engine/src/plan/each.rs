@@ -4,7 +4,7 @@ use std::cmp::Ordering;
 
 use dsl::eval::Facts;
 use dsl::law::Law;
-use dsl::program::{Each, Expr, ExprKind, Func, OrderKey, Point, Set};
+use dsl::program::{Each, Expr, ExprKind, Func, OrderKey, Param, ParamRole, Point, Set};
 use dsl::span::Span;
 use dsl::value::{Batch, BatchSize, Value};
 
@@ -56,6 +56,9 @@ impl<'p> Draft<'p> {
         let canaries = if each.canary.is_some() { Some(lanes.canary) } else { None };
         let has_canaries = lanes.canary > 0;
         let scope = self.scope(ScopeKind::Each(lanes), key, Some(place.scope));
+        if !one_by_one && matches!(batch[..], [BatchSize::Share(_)]) && self.takes_batch_setting(each) {
+            self.plan.eaches_with_batch_setting.push(scope);
+        }
 
         // Add one lane for each element.
         let mut lane_ids = Vec::with_capacity(elements.len());
@@ -113,6 +116,13 @@ impl<'p> Draft<'p> {
         if takes_nodes_out {
             self.limit_order(scope, &batch, &barriers, own_pace, &place.policies);
         }
+    }
+
+    /// Returns whether an `each` has `batch=batch`, in a playbook that takes its `failures` from the setting.
+    fn takes_batch_setting(&self, each: &Each) -> bool {
+        let is_budget = |param: &Param| param.is_setting && param.role == Some(ParamRole::Failures);
+        let Some(ExprKind::Param(id)) = each.batch.as_ref().map(|batch| &batch.kind) else { return false };
+        self.program.param(*id).name == "batch" && self.program.params.iter().any(is_budget)
     }
 
     /// Evaluates the set or list of an `each`. Notes an empty set, and nodes without a group.

@@ -8,6 +8,7 @@ use dsl::diagnostic::Diagnostic;
 use dsl::program::{
     self, Attachment, Expr, ExprKind, Kind, ParamRole, Point, Policy, Program, TaskBody, Timeout,
 };
+use dsl::span::Span;
 use dsl::value::{Value, duration};
 use indexmap::{IndexMap, IndexSet};
 
@@ -49,6 +50,16 @@ struct Use {
     node: Option<String>,
     stage: String,
     outcome: Cell<Outcome>,
+    /// For a `set`: the setting and its value.
+    set: Option<(u32, Value)>,
+}
+
+/// A value that a `set` gives to some nodes, while other steps read the setting too.
+pub(super) struct PartialSet {
+    pub(super) setting: u32,
+    pub(super) value: Value,
+    pub(super) span: Span,
+    pub(super) nodes: IndexSet<String>,
 }
 
 impl Use {
@@ -78,6 +89,8 @@ pub(super) struct Effects {
     pub(super) stage: String,
     /// The stages that read these settings, wherever their values come from.
     readers: RefCell<IndexSet<(u32, String)>>,
+    /// Those of these settings that are also read outside of the points that set them.
+    read_outside: RefCell<IndexSet<u32>>,
 }
 
 impl Effects {
@@ -96,8 +109,29 @@ impl Effects {
         let node = node.map(String::from);
         let outcome = Cell::new(Outcome::NoStep);
         self.open.push(self.uses.len());
-        self.uses.push(Use { attachment, line, text, node, stage: self.stage.clone(), outcome });
+        self.uses.push(Use { attachment, line, text, node, stage: self.stage.clone(), outcome, set: None });
         self.uses.len() - 1
+    }
+
+    /// Records the value of a `set` that has begun.
+    pub(super) fn note_value(&mut self, used: usize, setting: u32, value: &Value) {
+        self.uses[used].set = Some((setting, value.clone()));
+    }
+
+    /// Returns the values that apply to some nodes, for settings that other steps read too.
+    pub(super) fn partial_sets(&self, program: &Program) -> Vec<PartialSet> {
+        let mut sets: IndexMap<(usize, &str), PartialSet> = IndexMap::new();
+        for used in self.uses.iter().filter(|used| used.outcome.get() == Outcome::Applied) {
+            if let (Some((setting, value)), Some(node), Line::Set(line)) = (&used.set, &used.node, used.line)
+                && self.read_outside.borrow().contains(setting)
+            {
+                let span = program.attachments[used.attachment].settings[line].1.span;
+                let new =
+                    || PartialSet { setting: *setting, value: value.clone(), span, nodes: IndexSet::new() };
+                sets.entry((used.attachment, &used.text)).or_insert_with(new).nodes.insert(node.clone());
+            }
+        }
+        sets.into_values().collect()
     }
 
     /// Ends the lines of a point, which are the open ones from the index `first` on. `asks` is whether a step follows its approvals.
@@ -127,6 +161,9 @@ impl Effects {
             if outcome == Outcome::Applied {
                 outcome = Outcome::Replaced(source.attachment);
             }
+        }
+        if outcome == Outcome::Applied && self.assigned.contains(&setting) {
+            self.read_outside.borrow_mut().insert(setting);
         }
     }
 
@@ -286,6 +323,14 @@ impl<'p> Draft<'p> {
             }
             self.plan.idle_lines.extend(idle_line(self.program, &self.effects, &uses, !values.is_empty()));
 
+            if values.is_empty()
+                && let Some(other) = replacement(&uses)
+            {
+                let text = uses[0].text.trim_start_matches("set ");
+                let line = format!("{text} is replaced by {}", self.program.attachments[other].place);
+                self.plan.attachments[attachment].replaced.push(line);
+            }
+
             // The plan shows each approval at its gate.
             for (text, subjects) in values.into_iter().filter(|_| line != Line::Approve) {
                 let value = OwnValue { text: text.to_string(), subjects: subjects.into_iter().collect() };
@@ -293,6 +338,12 @@ impl<'p> Draft<'p> {
             }
         }
     }
+}
+
+/// Returns the attachment that replaces a line at one of its points.
+fn replacement(uses: &[&Use]) -> Option<usize> {
+    uses.iter()
+        .find_map(|used| if let Outcome::Replaced(other) = used.outcome.get() { Some(other) } else { None })
 }
 
 /// Returns the error for a line of an attachment, if the steps of a point ignore it, or if it applies nowhere. `uses`
@@ -323,21 +374,17 @@ fn idle_line(
         let error = error(text, &[hint_for_ignored(program, effects, first, applies_somewhere)]);
         return Some(IdleLine { error, is_about_a_node: first.node.is_some() });
     }
-    if applies_somewhere || attachment.may_miss.is_some() {
+    if applies_somewhere || attachment.may_miss.is_some() || replacement(uses).is_some() {
         return None;
     }
 
     // The line applies nowhere. Explain this with the point at which it came closest.
     let used = uses.iter().max_by_key(|used| used.outcome.get())?;
-    let (cause, hint) = match (used.outcome.get(), used.line) {
-        (Outcome::Replaced(other), _) => (
-            format!("{} replaces it at each point", program.attachments[other].place),
-            "remove one of the two lines; at the same point the last attachment wins, so write the general one first",
-        ),
-        (_, Line::Window) => {
+    let (cause, hint) = match used.line {
+        Line::Window => {
             ("its point changes nothing".to_string(), "only changes wait for a window; remove the line")
         }
-        (_, Line::Approve) if attachment.point == Point::Workers => (
+        Line::Approve if attachment.point == Point::Workers => (
             "it asks after the canaries, and no node comes after them".to_string(),
             "`at outage where worker` asks before each worker, and `at stage NAME` before a stage",
         ),

@@ -271,6 +271,7 @@ impl<'p> Draft<'p> {
             self.attach_after(matches, &place, result.as_ref());
             result
         };
+        self.note_refusal(step, first);
         if let Some((binding, result)) = step.result.as_ref().zip(result) {
             frame.bind(binding.slot, result);
         }
@@ -407,6 +408,7 @@ impl<'p> Draft<'p> {
             retry,
             own_retry: place.policies.sets_retry(),
             undo,
+            undo_after: Vec::new(),
             needs: claims.needs,
             ensures: claims.ensures,
             follows: claims.follows,

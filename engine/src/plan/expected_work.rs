@@ -136,6 +136,9 @@ fn late_checks(expectation: &Expectation<'_>, wanted: &[bool], counts: &[bool]) 
             .filter(|i| blocks.is_attached[*i])
             .for_each(|i| later[i] = after_any[i] || !counts[i]);
     }
+    for (step, is_later) in plan.steps.iter().zip(&mut later) {
+        *is_later &= step.kind != Kind::Condition;
+    }
     (later, too_early)
 }
 

@@ -31,6 +31,18 @@ impl Plan {
         all.map(StepId)
     }
 
+    /// Returns the drain or the cordon in the same lane that keeps the node of a step out of service when the step begins.
+    pub(crate) fn drain_around(&self, id: StepId) -> Option<StepId> {
+        let node = self.step(id).node.as_deref()?;
+        let is_about_node = |other: &StepId| {
+            let step = self.step(*other);
+            *other < id && service::kept_out(step).or(service::returned(step)) == Some(node)
+        };
+        self.steps_beside(id)
+            .rfind(is_about_node)
+            .filter(|last| service::kept_out(self.step(*last)).is_some())
+    }
+
     /// Returns whether a step only takes its node out of service: a cordon, a drain, `leave service`, or a step in the `before`
     /// of an attachment that has an `after`.
     pub(crate) fn takes_out(&self, id: StepId) -> bool {

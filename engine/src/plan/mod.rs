@@ -12,6 +12,7 @@ mod claims;
 mod digest;
 mod each;
 mod edges;
+mod effective_undo;
 mod effects;
 mod expand;
 mod expected_work;
@@ -20,8 +21,10 @@ mod hooks;
 mod lanes;
 mod missing_facts;
 mod new_settings;
+mod node_settings;
 mod node_tests;
 mod old_plans;
+mod own_refusal;
 mod policies;
 mod pools;
 mod question;
@@ -31,6 +34,7 @@ mod scope;
 mod serialize;
 pub mod service;
 mod show;
+mod spare_places;
 mod stale_facts;
 mod step;
 mod undo;
@@ -147,6 +151,18 @@ pub struct Plan {
     /// The settings for the applications of the cluster. `None` in plans of kup 0.3.0 and older, whose runs do not watch them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applications: Option<Settings>,
+    /// The number of failed lanes that take no place in the batch of an `each`, where it is not 0.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub spare: Vec<(ScopeId, usize)>,
+    /// The drains for which the playbook itself writes `emptydir=refuse`.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub refusing_drains: BTreeSet<StepId>,
+    /// The blocks whose `batch` is a share from the setting with this name, if the setting `failures` applies. A stored plan has none.
+    #[serde(skip)]
+    pub eaches_with_batch_setting: Vec<ScopeId>,
+    /// Whether the plan depends on a fact that only a login shows. A stored plan says no.
+    #[serde(skip)]
+    pub reads_host_facts: bool,
     /// The lines of attachments that have no effect. A stored plan has none.
     #[serde(skip)]
     pub idle_lines: Vec<IdleLine>,

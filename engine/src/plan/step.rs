@@ -10,7 +10,7 @@ use indexmap::IndexMap;
 use petgraph::stable_graph::NodeIndex;
 use serde::{Deserialize, Serialize};
 
-use super::{ScopeId, UndoClaims, serialize};
+use super::{ScopeId, StepId, UndoClaims, serialize};
 use crate::claim::{Claim, Name};
 
 /// One verb on one node, with all its values.
@@ -50,6 +50,9 @@ pub struct Step {
     pub own_retry: bool,
     /// How to undo the step.
     pub undo: Undo,
+    /// For a restart or a reboot: the changes that it lets take effect. Its undo repeats it, and comes after theirs.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undo_after: Vec<StepId>,
     /// The facts that must hold before the step, for example `drained(w1)`.
     pub needs: Vec<Claim>,
     /// The facts that hold after the step.
@@ -136,9 +139,10 @@ impl Step {
         self.text.split(' ').take_while(is_unnamed).collect::<Vec<&str>>().join(" ")
     }
 
-    /// Returns whether only the user knows the purpose of the step: it runs a command or a script, or writes a file.
+    /// Returns whether only the user knows the purpose of the step: it runs a command or a script, writes a file, or sets up a
+    /// package or a service.
     pub fn is_custom(&self) -> bool {
-        matches!(self.kind, Kind::Command | Kind::File)
+        matches!(self.kind, Kind::Command | Kind::File | Kind::Setup)
     }
 
     /// Returns the path of the file that the step writes, if it is known before the run.

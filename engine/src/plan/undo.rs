@@ -58,6 +58,7 @@ impl Step {
             gives: None,
             retry: undo.retry,
             undo: Undo::Nothing,
+            undo_after: Vec::new(),
             work: Work::Runs,
             kind,
             effect,
@@ -79,10 +80,18 @@ impl Step {
 impl Draft<'_> {
     /// Returns how to undo a call of a verb.
     pub(super) fn undo(&mut self, call: &Call, args: &Args, frame: &Frame) -> Result<Undo> {
-        if let Some(block) = &call.policy.undo {
-            let steps = self.flatten(block, frame, 0)?;
-            return Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) });
+        let Some(block) = &call.policy.undo else { return self.undo_of_header(call, args, frame) };
+
+        // The files that a command `keeps` come back before the steps of its block.
+        let mut steps = Vec::new();
+        if self.task(call).header.kind == Kind::Command {
+            steps.extend_from_slice(self.undo_of_header(call, args, frame)?.steps());
         }
+        steps.extend(self.flatten(block, frame, 0)?);
+        Ok(if steps.is_empty() { Undo::Nothing } else { Undo::Steps(steps) })
+    }
+
+    fn undo_of_header(&mut self, call: &Call, args: &Args, frame: &Frame) -> Result<Undo> {
         let here = frame.here.as_deref();
         let is_lifted = call.policy.allows(Law::UndoOrSaySo);
         for (class, when) in &self.task(call).header.undo {

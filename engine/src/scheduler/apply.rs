@@ -360,7 +360,9 @@ impl State {
             self.scope_mut(lane).failed = true;
         }
 
-        if self.mode == Mode::Going && (failure.pauses || self.pauses_after(plan, step)) {
+        if self.mode == Mode::Going
+            && (State::overrides_handler(plan, step, failure) || self.pauses_after(plan, step))
+        {
             self.stops.add_failure(plan.step(step));
         }
     }

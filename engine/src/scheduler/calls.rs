@@ -80,8 +80,7 @@ impl Scheduler {
         let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));
         let is_probe = matches!(operation, Operation::Probe(..));
         let claimed_drained = if is_probe { self.claimed_drained(id) } else { None };
-        let accepted = self.plan.accepted.iter().chain(&self.state.accepted);
-        let accepted: Vec<String> = accepted.map(|one| one.finding.clone()).collect();
+        let accepted = self.plan.accepted_for(step, &self.state.accepted);
 
         let mut calls = Vec::with_capacity(actions.len());
         for (key, action, args, later) in actions {

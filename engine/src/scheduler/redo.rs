@@ -1,7 +1,7 @@
 //! Records the steps that must run again, because a step was undone after its successors had started. They keep their place
 //! in the graph, where they count as passed. `decide/redo.rs` gives them their order.
 
-use dsl::program::Effect;
+use dsl::program::{Effect, Kind};
 
 use super::state::{State, StepState};
 use crate::plan::{Plan, StepId, Undo};
@@ -41,7 +41,27 @@ impl State {
     /// Returns whether a step that has succeeded can run again without an undo. Later steps may have used its result.
     fn can_repeat(&self, plan: &Plan, id: StepId) -> bool {
         let step = plan.step(id);
-        step.gives.is_none() && (step.undo == Undo::Nothing || !self.step(id).changed)
+        let needs_no_undo = step.undo == Undo::Nothing || self.is_needless_restart(plan, id);
+        step.gives.is_none() && (needs_no_undo || !self.step(id).changed)
+    }
+
+    /// Returns whether a step is a restart that a rollback need not repeat: the steps before it have changed nothing, or the
+    /// rollback repeats the same restart of a later step.
+    pub(super) fn is_needless_restart(&self, plan: &Plan, id: StepId) -> bool {
+        let restart = plan.step(id);
+        // A command of the user runs as often as the playbook says.
+        if restart.undo_after.is_empty() || restart.kind == Kind::Command {
+            return false;
+        }
+
+        let has_worked = |other: StepId| self.step(other).changed || self.step(other).undo_attempt > 0;
+        let is_later_twin = |other: &StepId| {
+            let step = plan.step(*other);
+            let is_newer = *other > id && self.step(*other).end_place > self.step(id).end_place;
+            is_newer && step.undo == restart.undo && plan.drain_around(*other) == plan.drain_around(id)
+        };
+        !restart.undo_after.iter().copied().any(has_worked)
+            || plan.steps_beside(id).filter(is_later_twin).any(has_worked)
     }
 
     /// Lets a step that has succeeded run again, such as the restart after an installation.
@@ -54,7 +74,8 @@ impl State {
         record.changed = false;
         record.undo_state = None;
         // A reboot must not find the note of its first time. A command of the user that runs only once must find it.
-        if step.undo == Undo::Nothing && step.effect != Effect::Reads && !step.is_custom() {
+        let has_no_undo = step.undo == Undo::Nothing || !step.undo_after.is_empty();
+        if has_no_undo && step.effect != Effect::Reads && !step.is_custom() {
             record.round = record.attempt;
         }
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use dsl::program::OnFailure;
+use dsl::program::{Effect, Kind, OnFailure};
 use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
@@ -10,7 +10,7 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use super::changes::Changes;
 use super::suspects::Suspects;
 use crate::applications::Notes;
-use crate::event::{Fired, Outcome};
+use crate::event::{Failure, Fired, Outcome};
 use crate::exceptions::Exceptions;
 use crate::finding::Accepted;
 use crate::law::OutOfService;
@@ -393,6 +393,15 @@ impl State {
     /// Returns whether a step runs after its turn, and has not ended.
     pub(super) fn is_late(&self, id: StepId) -> bool {
         self.late.iter().any(|late| late.step == id)
+    }
+
+    /// Returns whether a failure pauses the run, whatever `on failure` says. Only the waits that protect applications do this
+    /// against a rollback, which would drain more nodes. A check that the user has written leads to the user's handler.
+    pub(super) fn overrides_handler(plan: &Plan, failed: StepId, failure: &Failure) -> bool {
+        let step = plan.step(failed);
+        let is_own_check = step.effect == Effect::Reads && step.kind != Kind::Recovery;
+        let ends_run = matches!(plan.on_failure, OnFailure::Rollback | OnFailure::Abort);
+        failure.pauses && !(is_own_check && ends_run)
     }
 
     /// Returns whether `on failure` pauses the run, now that a step has failed.

@@ -12,6 +12,7 @@ const PLAYBOOKS: &[(&str, &str)] = &[
     ("aks", include_str!("../../playbooks/aks.kup")),
     ("binaries", include_str!("../../playbooks/binaries.kup")),
     ("certs-renew", include_str!("../../playbooks/certs-renew.kup")),
+    ("cgroups-v2", include_str!("../../playbooks/cgroups-v2.kup")),
     ("cilium", include_str!("../../playbooks/cilium.kup")),
     ("containerd", include_str!("../../playbooks/containerd.kup")),
     ("eks", include_str!("../../playbooks/eks.kup")),

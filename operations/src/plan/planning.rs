@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use dsl::diagnostic::Diagnostic;
-use dsl::program::{Effect, Kind, Program};
+use dsl::program::{Effect, Expr, ExprKind, Kind, Program};
 use engine::claim::Name;
 use engine::event::Failure;
 use engine::finding::Accepted;
@@ -150,9 +150,11 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
-    let (mut inventory, lost) = stdlib::inventory::read_with_lost(&read_only(ports.clone()), hosts, without)
-        .await
-        .map_err(Refusal::Inventory)?;
+    let needs_login = |shown: &Inventory| needs_login(program, given, only, shown);
+    let (mut inventory, lost) =
+        stdlib::inventory::read_for(&read_only(ports.clone()), hosts, without, &needs_login)
+            .await
+            .map_err(Refusal::Inventory)?;
     stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
     let accepted = accept::in_cluster(accepted, &inventory)
         .map_err(|e| Refusal::Accepted { message: e.message, hint: e.hints.concat() })?;
@@ -176,6 +178,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     // Add what a later process needs to continue the run.
     let origins = params::origins(program, given).into_iter();
     plan.origins = origins.map(|(name, origin)| (name, origin.to_string())).collect();
+    plan.add_spare_places(inventory.nodes.values().filter(|node| node.is_worker()).count());
     plan.accepted = accepted;
     applications::complete(&mut plan, program, &playbook_dir)
         .map_err(|error| Refusal::Params(vec![error]))?;
@@ -218,6 +221,25 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         cluster: ClusterName::default(),
         hash: OnceLock::new(),
     })
+}
+
+/// Returns whether a playbook needs ssh, judged by its plan for what the API shows. Without such a plan, a fact may be missing.
+fn needs_login(
+    program: &Program,
+    given: &IndexMap<String, GivenValue>,
+    only: &[String],
+    shown: &Inventory,
+) -> bool {
+    let mut is_host_fact = |part: &Expr| matches!(&part.kind, ExprKind::Fact(_, fact) if shown.host_facts().contains(&fact.as_str()));
+    let mut defaults = program.params.iter().filter_map(|param| param.default.as_ref());
+    if defaults.any(|default| default.any(&mut is_host_fact)) {
+        return true;
+    }
+
+    let shown = Inventory { only: only.to_vec(), ..shown.clone() };
+    let Ok(values) = params::resolve(program, given, &shown) else { return true };
+    let Ok(plan) = plan::build(program, &shown, &values) else { return true };
+    plan.steps.is_empty() || stdlib::inventory::needs_login(&plan, &shown)
 }
 
 /// Returns whether a plan can run without a node that does not answer: it changes nothing in the cluster, and each step works on

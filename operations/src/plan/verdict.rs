@@ -161,10 +161,12 @@ fn small_batch(planned: &Planned) -> Option<Reason> {
     let is_worker = |node: &str| session.inventory.nodes.get(node).is_some_and(|node| node.is_worker());
     let drains = plan.steps.iter().filter(|step| step.changes() && step.drains());
     let drains = drains.filter(|step| step.node.as_deref().is_some_and(is_worker));
-    let eaches = drains.filter_map(|step| plan.lanes(plan.each_of(plan.lane_of(step.scope)?)?));
-    let largest =
-        eaches.filter_map(|each| each.batches.iter().max().filter(|size| **size < each.lanes.len())).min()?;
-    (*largest <= allowed as usize).then(|| Reason {
+    let places = |each| {
+        let lanes = plan.lanes(each)?;
+        Some(lanes.batches.iter().max()? + plan.spare_places(each)).filter(|size| *size < lanes.lanes.len())
+    };
+    let largest = drains.filter_map(|step| places(plan.each_of(plan.lane_of(step.scope)?)?)).min()?;
+    (largest <= allowed as usize).then(|| Reason {
         topic: Topic::PossiblePause,
         entries: Vec::new(),
         about: "failures".to_string(),

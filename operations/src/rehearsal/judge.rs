@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-use dsl::program::{Kind, Program};
+use dsl::program::Program;
 use dsl::span::Span;
 use engine::law::{Law, Violation};
 use engine::plan::{Plan, ScopeId, Step, StepId};
@@ -86,8 +86,7 @@ fn own_lines(plan: &Plan, actions: &Actions) -> IndexMap<Span, StepId> {
 
     let mut lines = IndexMap::new();
     for (id, step) in plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes()) {
-        if matches!(step.kind, Kind::Command | Kind::File) || has_own_undo(step, actions) || has_claims(step)
-        {
+        if step.is_custom() || has_own_undo(step, actions) || has_claims(step) {
             lines.entry(step.span).or_insert(id);
         }
     }

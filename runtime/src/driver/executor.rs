@@ -41,7 +41,7 @@ type OnWait<'a> = &'a (dyn Fn(Reason, Duration) + Sync);
 /// An action with its input.
 pub(super) struct Job {
     action: Arc<dyn Action>,
-    cx: Context,
+    pub(super) cx: Context,
 }
 
 impl Job {
@@ -569,7 +569,7 @@ impl Executor {
     /// Returns the job of a step with the arguments that the plan knows.
     pub(super) fn before_run(&self, id: StepId) -> Result<Job, Failure> {
         let step = self.plan.step(id);
-        let accepted = self.plan.accepted.iter().map(|one| one.finding.clone()).collect();
+        let accepted = self.plan.accepted_for(step, &[]);
         let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
         self.step(id, 1, vec![call])
     }

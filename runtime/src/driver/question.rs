@@ -23,7 +23,9 @@ impl Executor {
             let context = ScriptContext { scope: Some(lane), node, ..ScriptContext::default() };
             let call = Call { key, args: step.args.clone(), ..Call::default() };
 
-            let result = self.read(step, &self.single(step, call, 1, context)?).await;
+            let mut job = self.single(step, call, 1, context)?;
+            job.cx.gives = true;
+            let result = self.read(step, &job).await;
             if result.is_err() && self.has_left(node).await {
                 // All steps of this node will be skipped, so its place does not matter.
                 return Ok(false);

@@ -163,6 +163,7 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
             timeout: 600_000,
             retry,
             own_retry: false,
+            undo_after: Vec::new(),
             undo: if *key == "steps" { Undo::Steps(vec![undo.clone(), undo]) } else { Undo::Itself },
             needs: vec![],
             ensures: vec![],
@@ -210,6 +211,10 @@ fn plan(keys: &[&str], in_order: bool, on_failure: OnFailure) -> Plan {
         task_claims: Default::default(),
         shortened: Default::default(),
         unmatched: vec![],
+        spare: Vec::new(),
+        refusing_drains: Default::default(),
+        eaches_with_batch_setting: Vec::new(),
+        reads_host_facts: false,
         notes: vec![],
         fails_now: Default::default(),
     }

@@ -58,6 +58,7 @@ pub(crate) fn plan() -> Plan {
         timeout: 600_000,
         retry,
         own_retry: i == 1,
+        undo_after: Vec::new(),
         undo,
         needs: vec![],
         ensures: vec![format!("{verb}ed(w1)").into()],
@@ -129,6 +130,10 @@ pub(crate) fn plan() -> Plan {
         task_claims: Default::default(),
         shortened: Default::default(),
         unmatched: vec![],
+        spare: Vec::new(),
+        refusing_drains: Default::default(),
+        eaches_with_batch_setting: Vec::new(),
+        reads_host_facts: false,
         notes: vec![],
         fails_now: Default::default(),
     }

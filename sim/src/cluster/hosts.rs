@@ -2,9 +2,9 @@
 
 use crate::node::install::Role;
 use crate::node::static_pods::{first_static_pods, hash};
-use crate::node::{container_runtime, kubespray, self_built, windows};
+use crate::node::{cgroups, container_runtime, kubespray, self_built, windows};
 use crate::release::Release;
-use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Shape, System};
+use crate::shape::{Components, Distribution, EtcdPlace, Member, PackageManager, Pool, Shape, System};
 use crate::world::etcd::Data;
 use crate::world::layout::Layout;
 use crate::world::manifests::{manifest, manifest_path};
@@ -50,6 +50,7 @@ pub(super) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
     if pool.os == System::Windows {
         windows::set_up(node, &version);
     }
+    set_facts(node, &pool);
     if pool.reboot_wanted {
         node.require_reboot();
     }
@@ -57,6 +58,22 @@ pub(super) fn add_worker(world: &mut World, name: &str, version: Option<&str>) {
         node.files.write("/etc/machine-id", format!("{id}\n"), 0o444);
         node.machine_id = id;
     }
+}
+
+/// Gives a worker the software that its pool names.
+fn set_facts(node: &mut Node, pool: &Pool) {
+    if let Some(version) = pool.cgroup {
+        cgroups::set_up(node, version);
+    }
+    if let Some(runtime) = &pool.runtime {
+        container_runtime::set_runtime(node, runtime);
+    }
+    if let Some(kernel) = &pool.kernel {
+        node.files.remove_files(&[&format!("/boot/vmlinuz-{}", node.kernel())]);
+        node.files.write(&format!("/boot/vmlinuz-{kernel}"), "", 0o644);
+        node.files.write("/proc/sys/kernel/osrelease", format!("{kernel}\n"), 0o444);
+    }
+    node.packages.others.extend(pool.installed.iter().map(|name| (name.clone(), "1.0-1".to_string())));
 }
 
 fn add_node<'w>(
@@ -96,6 +113,9 @@ fn add_earlier_upgrades(shape: &Shape, node: &mut Node) {
 fn install_programs(shape: &Shape, node: &mut Node, version: &str) {
     if shape.rpms && shape.distribution() == Distribution::Rke2 {
         node.install_rpms(version);
+    }
+    if let Some(version) = shape.cgroup {
+        cgroups::set_up(node, version);
     }
     if let Some(release) = &shape.containerd {
         container_runtime::set_release(node, release);

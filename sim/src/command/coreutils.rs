@@ -39,7 +39,6 @@ pub(super) fn run(files: &mut Files, argv: &[&str], stdin: &[u8]) -> Option<Outp
         },
         // A simulated process has ended when the command that stops it returns.
         ["tail", pid, .., "/dev/null"] if pid.starts_with("--pid=") => success(""),
-        ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => success("cgroup2fs\n"),
         ["stat", "-c", format, paths @ ..] | ["stat", "-L", "-c", format @ "%a", paths @ ..] => {
             stat(files, format, paths)
         }

@@ -42,7 +42,8 @@ pub(super) fn rpm(node: &mut Node, args: &[&str]) -> Output {
     let args = Args::parse(args, &["--qf", "--queryformat"]);
     let format = args.value(&["--qf", "--queryformat"]).unwrap_or("%{NAME}-%{VERSION}-%{RELEASE}.x86_64\n");
     let mut output = Output::default();
-    for word in args.words {
+    let words = if args.has(&["-a"]) { node.packages.names() } else { args.words };
+    for word in words {
         let known = node.packages.version(word).map(Release::rpm);
         let Some((name, version)) = known.as_deref().map(|rpm| (word, rpm)).or(node.packages.other(word))
         else {

@@ -19,7 +19,8 @@ pub(super) fn query(packages: &Packages, args: &[&str]) -> Output {
     let args = Args::parse(args, &[]);
     let format = args.value(&["-f", "--showformat"]).unwrap_or("${Package}\t${Version}\n");
     let format = format.replace("\\n", "\n").replace("${db:Status-Status}", "installed");
-    for_each(&args.words, |name| match version(packages, name) {
+    let names = if args.words.is_empty() { packages.names() } else { args.words };
+    for_each(&names, |name| match version(packages, name) {
         Some(version) => Ok(format.replace("${Package}", name).replace("${Version}", &version)),
         None => Err(format!("dpkg-query: no packages found matching {name}")),
     })

@@ -19,6 +19,7 @@ mod installation;
 mod journalctl;
 mod kubeadm;
 mod kubectl;
+mod named;
 mod node_test;
 mod old_packages;
 pub(crate) mod outline;
@@ -48,7 +49,7 @@ use crate::cli::{ToolResult, failure, success};
 use crate::clock;
 use crate::node::process::{CommandResult, Process};
 use crate::node::symptoms::swap;
-use crate::node::{container_runtime, kubelet, static_pods};
+use crate::node::{cgroups, container_runtime, kubelet, static_pods};
 use crate::shape::PackageManager;
 use crate::world::node::CRICTL;
 use crate::world::{CommandRecord, FaultKind, Node, virtual_address};
@@ -127,6 +128,9 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
         ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
+        _ if !process.is_user && named::names(argv).is_some() => return None,
+        ["update-grub"] | ["grubby", ..] => process.on(|n| cgroups::configure_boot(n, argv)),
+        ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => process.on(|n| success(cgroups::file_system(n))),
         ["sh", "-c", _, "kup-ask", file, "containerd", args @ ..] => {
             process.on(|n| containerd::downloaded(n, file, args))
         }
@@ -192,6 +196,9 @@ fn run_file_command(process: &Process, argv: &[&str], command: &Command) -> Opti
 fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) -> BoxFuture<'a, ToolResult> {
     async move {
         let Some((&program, args)) = argv.split_first() else { return Ok(not_found(argv)) };
+        if let Some(names) = named::names(argv).filter(|_| !process.is_user) {
+            return named::run(process, argv, names, command).boxed().await;
+        }
         if let Some((name, version)) = process.on(|n| crate::node::rancher::version_of(n, program)) {
             return rancher::binary(process, &name, &version, args).await;
         }

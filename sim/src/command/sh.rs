@@ -452,7 +452,7 @@ pub(super) fn answer(world: &World, node: &str, line: &str) -> Option<Output> {
     let now = world.now();
     let fits = |answer: &&Answer| {
         let is_here = answer.node.as_deref().is_none_or(|wanted| wanted == node);
-        is_here && answer.after <= now && answer.line.trim() == line.trim()
+        is_here && answer.after <= now && answer.fits(line)
     };
     let answer = world.shape.answers.iter().rfind(fits)?;
     let mut text = answer.output.clone();

@@ -96,8 +96,29 @@ pub(crate) fn release_at(node: &Node, path: &str) -> Option<(String, String)> {
     Some((name, version.trim_start_matches('v').split('-').next()?.to_string()))
 }
 
+const KUBELET_FLAGS: &str = "/var/lib/kubelet/kubeadm-flags.env";
+
+/// Gives a node a runtime such as `docker://24.0.7`.
+pub(crate) fn set_runtime(node: &mut Node, runtime: &str) {
+    if let Some(release) = runtime.strip_prefix("containerd://") {
+        return set_release(node, release);
+    }
+
+    let socket =
+        if runtime.starts_with("cri-o:") { "/var/run/crio/crio.sock" } else { "/var/run/cri-dockerd.sock" };
+    let flags = format!("KUBELET_KUBEADM_ARGS=\"--container-runtime-endpoint=unix://{socket}\"\n");
+    node.files.write(KUBELET_FLAGS, flags, 0o644);
+    node.other_runtime = Some(runtime.to_string());
+}
+
 /// Returns what the kubelet reports. The packages restart the service, so an installed package runs.
 pub(crate) fn reported(node: &Node) -> String {
+    // A move to containerd ends with this flag of the kubelet.
+    let flags = node.files.text(KUBELET_FLAGS).unwrap_or_default();
+    if let Some(other) = node.other_runtime.as_ref().filter(|_| !flags.contains("containerd.sock")) {
+        return other.clone();
+    }
+
     let release = match release_at(node, "/usr/bin/containerd") {
         _ if node.runtime_failure.is_some() => "Unknown".to_string(),
         Some((_, release)) => release,

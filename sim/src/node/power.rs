@@ -89,6 +89,7 @@ pub fn reboot(shared: &Shared, name: &str) {
         power_off(&mut world, name);
         let Some(node) = world.nodes.get_mut(name) else { return };
         node.boot();
+        super::cgroups::boot(node);
         node.boots
     };
     type Phase = fn(&mut World, &str);

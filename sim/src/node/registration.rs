@@ -167,6 +167,21 @@ fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, 
     if pool.gpu > 0 {
         labels["nvidia.com/gpu.present"] = json!("true");
     }
+    if let Some(arch) = &pool.arch {
+        labels["beta.kubernetes.io/arch"] = json!(arch);
+        labels["kubernetes.io/arch"] = json!(arch);
+        node["status"]["nodeInfo"]["architecture"] = json!(arch);
+    }
+    if let Some(name) = &pool.os_name {
+        node["status"]["nodeInfo"]["osImage"] = json!(name);
+    }
+    if let Some((address, all)) = pool.external_ips.get(index).zip(node["status"]["addresses"].as_array_mut())
+    {
+        all.push(json!({"type": "ExternalIP", "address": address}));
+    }
+    if pool.cordoned {
+        node["spec"]["unschedulable"] = json!(true);
+    }
     let taint = |text: &String| {
         let (key, effect) = text.rsplit_once(':')?;
         let (key, value) = key.split_once('=').unwrap_or((key, ""));

@@ -50,6 +50,9 @@ pub struct Shape {
     /// The release of containerd, such as `1.7.27`. Without it, the nodes have one that fits their version.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub containerd: Option<String>,
+    /// The version of the control groups of all nodes. Without it, they have v2.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub cgroup: Option<Cgroup>,
     /// Whether the nodes have `crictl`. Newer packages of kubeadm do not install it.
     #[serde(skip_serializing_if = "Clone::clone")]
     pub crictl: bool,
@@ -123,6 +126,7 @@ impl Default for Shape {
             control_plane_nodes: Vec::new(),
             unlabelled: Vec::new(),
             containerd: None,
+            cgroup: None,
             crictl: true,
             virtual_address: None,
             broken_failover: false,
@@ -158,6 +162,17 @@ pub struct Release {
     pub namespace: String,
     /// The chart with its version, as helm prints it: `cilium-1.17.4`.
     pub chart: String,
+}
+
+/// A version of the control groups.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cgroup {
+    /// The old hierarchies.
+    V1,
+    /// The unified hierarchy.
+    #[default]
+    V2,
 }
 
 /// A group of identical workers.
@@ -210,6 +225,30 @@ pub struct Pool {
     /// The zones. Nodes are assigned to them in turn.
     #[serde(default)]
     pub zones: Vec<String>,
+    /// The version of the control groups, if it differs from that of the shape.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cgroup: Option<Cgroup>,
+    /// The container runtime with its version, such as `docker://24.0.7`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub runtime: Option<String>,
+    /// The release of the kernel, as `uname -r` prints it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kernel: Option<String>,
+    /// The name of the operating system, which is the fact `os`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub os_name: Option<String>,
+    /// The architecture, such as `arm64`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub arch: Option<String>,
+    /// The external addresses, one for each node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub external_ips: Vec<String>,
+    /// Whether a person has cordoned the nodes.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cordoned: bool,
+    /// The names of further packages that are installed.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub installed: Vec<String>,
     /// Whether the nodes of an EKS node group use a custom image.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub custom_image: bool,

@@ -31,6 +31,21 @@ pub struct Answer {
     pub after: Duration,
 }
 
+impl Answer {
+    /// Returns whether this is the answer to a command line. In [`Answer::line`], `...` stands for any text.
+    pub fn fits(&self, line: &str) -> bool {
+        let mut parts = self.line.trim().split("...").collect::<Vec<&str>>().into_iter();
+        let Some(mut rest) = line.trim().strip_prefix(parts.next().unwrap_or_default()) else { return false };
+        let Some(last) = parts.next_back() else { return rest.is_empty() };
+        for part in parts {
+            let Some((_, after)) = rest.split_once(part) else { return false };
+            rest = after;
+        }
+        // A script has an answer for each of its lines.
+        rest.ends_with(last) && (!line.trim().contains('\n') || self.line.contains('\n'))
+    }
+}
+
 /// A worker that joins the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

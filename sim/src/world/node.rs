@@ -76,6 +76,10 @@ pub struct Node {
     pub unit_failures: IndexMap<String, String>,
     /// When the units of a self-built node last started, if this was after the start of the cluster.
     pub(crate) units_since: IndexMap<String, Duration>,
+    /// The version of the control groups, unless an argument of the kernel chooses the other one.
+    pub(crate) cgroup: crate::shape::Cgroup,
+    /// The runtime that the kubelet reports, if it is not containerd.
+    pub(crate) other_runtime: Option<String>,
     /// The installed and held packages.
     pub packages: Packages,
     /// When each package of Kubernetes was installed, if this was after the start of the cluster.

@@ -96,6 +96,12 @@ impl Packages {
         installed
     }
 
+    /// Returns the names of all installed packages.
+    pub(crate) fn names(&self) -> Vec<&str> {
+        let of_kubernetes = NAMES.into_iter().filter(|name| self.version(name).is_some());
+        of_kubernetes.chain(self.others.keys().map(String::as_str)).collect()
+    }
+
     /// Removes other packages.
     pub(crate) fn remove_others(&mut self, names: &[&str]) {
         self.others.retain(|name, _| !names.contains(&name.as_str()));
@@ -104,7 +110,8 @@ impl Packages {
     /// Returns the name and the version of another package that is installed. The word can have a version, which must then
     /// be the same.
     pub(crate) fn other(&self, word: &str) -> Option<(&str, &str)> {
-        let (name, wanted) = self.split(word);
+        // A name can end in a number, as in nvidia-driver-535.
+        let (name, wanted) = if self.others.contains_key(word) { (word, None) } else { self.split(word) };
         let (name, version) = self.others.get_key_value(name)?;
         wanted.is_none_or(|wanted| version.starts_with(wanted)).then_some((name.as_str(), version.as_str()))
     }

@@ -184,20 +184,31 @@ impl ApiLookup {
         ApiLookup { kube, known: HashMap::new() }
     }
 
+    /// Returns the resources of an API group and version, without subresources.
+    async fn resources(&mut self, version: &str) -> Result<impl Iterator<Item = &APIResource>> {
+        if !self.known.contains_key(version) {
+            let what = format!("list the kinds of {version}");
+            let list = if version.contains('/') {
+                api::find(&what, self.kube.list_api_group_resources(version)).await?
+            } else {
+                api::find(&what, self.kube.list_core_api_resources(version)).await?
+            };
+            self.known.insert(version.to_string(), list.map(|list| list.resources));
+        }
+        Ok(self.known[version].iter().flatten().filter(|resource| !resource.name.contains('/')))
+    }
+
+    /// Returns the kind of an API that a user means with a word such as `deployment`.
+    pub(crate) async fn kind_in(&mut self, version: &str, word: &str) -> Result<Option<String>> {
+        let is_meant =
+            |resource: &&APIResource| resource.kind.eq_ignore_ascii_case(word) || resource.name == word;
+        Ok(self.resources(version).await?.find(is_meant).map(|resource| resource.kind.clone()))
+    }
+
     /// Returns the API of an object, or `None` if its kind does not exist. Removes the namespace
     /// from the name if the kind is not namespaced.
     pub(crate) async fn api_of(&mut self, name: &mut ObjectName) -> Result<Option<Api<DynamicObject>>> {
-        if !self.known.contains_key(&name.version) {
-            let what = format!("list the kinds of {}", name.version);
-            let list = match name.group() {
-                "" => api::find(&what, self.kube.list_core_api_resources(&name.version)).await?,
-                _ => api::find(&what, self.kube.list_api_group_resources(&name.version)).await?,
-            };
-            self.known.insert(name.version.clone(), list.map(|list| list.resources));
-        }
-        let kinds = self.known.get(&name.version).and_then(Option::as_ref);
-        let found =
-            kinds.and_then(|kinds| kinds.iter().find(|k| k.kind == name.kind && !k.name.contains('/')));
+        let found = self.resources(&name.version).await?.find(|resource| resource.kind == name.kind).cloned();
         let Some(found) = found else { return Ok(None) };
         let (group, version) = name.version.split_once('/').unwrap_or(("", &name.version));
         let gvk = GroupVersionKind::gvk(group, version, &name.kind);

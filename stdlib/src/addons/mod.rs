@@ -5,6 +5,7 @@ use runtime::action::{Verb, verb};
 use crate::checks::{check, dry_run};
 
 mod apply_manifest;
+pub(crate) mod ensure_field;
 mod field_diff;
 mod helm;
 mod helm_upgrade;

@@ -1,11 +1,19 @@
-//! Commands, scripts and files of the user, and steps that wait. The verbs are declared in `run.kup`.
+//! Commands, scripts, files, services and conditions of the user, and steps that wait. The verbs are declared in `run.kup`.
 
+use crate::addons::ensure_field::Ensure;
+use crate::checks::check;
+use crate::packages::ensure::EnsurePackages;
 use crate::verb::*;
 
+mod file;
+mod kept_files;
 mod read_command;
+mod require;
+mod result;
 mod run_command;
 mod run_once;
 pub(crate) mod run_script;
+mod service;
 mod soak;
 mod template;
 mod wait_until;
@@ -14,7 +22,15 @@ mod write_file;
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
+        verb("ensure annotation", Ensure::Annotation),
+        verb("ensure field", Ensure::Field),
+        verb("ensure label", Ensure::Label),
+        verb("ensure packages", EnsurePackages),
+        verb("ensure service", service::EnsureService),
         verb("read command", read_command::ReadCommand),
+        check("require", |cx| Box::pin(require::check(cx))),
+        verb("restart service", service::RestartService),
+        verb("restore kept files", kept_files::RestoreKeptFiles),
         verb("run command", run_command::RunCommand),
         verb("run script", run_script::RunScript),
         verb("soak", soak::Soak),

@@ -1,7 +1,6 @@
 //! `read command`: runs a read-only command of the user.
 
-use crate::commands::reading_line;
-use crate::commands::run_once::last_lines;
+use crate::commands::{reading_line, result};
 use crate::verb::*;
 
 /// Runs the command with `sh`. The user promises that it changes nothing.
@@ -20,11 +19,10 @@ impl Action for ReadCommand {
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
         let output = host.run(reading_line(&host, args::text(cx, "line")?)).await?;
-        let output = cx.secrets.mask_output(output);
         if !output.ok() {
-            return Err(failure::exit_code(&output));
+            return Err(failure::exit_code(&cx.secrets.mask_output(output)));
         }
-        Ok(Progress::Done(Value::Text(last_lines(&output.stdout))))
+        Ok(Progress::Done(Value::Text(result::of(cx, output)?)))
     }
 }
 

@@ -42,11 +42,11 @@ mod tests {
     const DOES: &str = "sh -c uptime; true";
 
     #[tokio::test]
-    async fn runs_a_command_once_and_returns_its_last_lines() {
+    async fn runs_a_command_once_and_returns_its_output() {
         let fixture = Fixture::default().says(DOES, "1\n2\n3\n4\n");
         let mut cx = fixture.step(&[line("uptime; true")]);
         cx.gives = true;
-        assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text("2\n3\n4".into())));
+        assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text("1\n2\n3\n4\n".into())));
         expect_test::expect![[r#"
             write /var/lib/kup/r1-a2906e1d50.once 600
             sh -c uptime; true
@@ -55,7 +55,7 @@ mod tests {
         "#]]
         .assert_eq(&fixture.sent());
         // kup crashed before the result was in the journal. The node has stored the result and the output.
-        assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text("2\n3\n4".into())));
+        assert_eq!(perform(&RunCommand, &cx).await, Ok(Value::Text("1\n2\n3\n4\n".into())));
         assert_eq!(fixture.sent(), "");
     }
 

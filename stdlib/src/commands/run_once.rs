@@ -6,7 +6,7 @@
 
 use runtime::port::{NOT_STARTED, OnceOutput, STARTED, SUCCEEDED, ShellError};
 
-use crate::commands::reading_line;
+use crate::commands::{kept_files, reading_line, result};
 use crate::host::FOLDER;
 use crate::verb::*;
 
@@ -25,6 +25,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Check> {
             return Ok(done("`unless` says that it is done"));
         }
     }
+    kept_files::check(cx).await?;
     Ok(needs("", ""))
 }
 
@@ -39,6 +40,8 @@ pub(crate) async fn start(cx: &Context, host: &Host, argv: Vec<String>) -> Resul
         }
         command.stdin = content.into_bytes();
     }
+    kept_files::keep(cx, host).await?;
+
     let probed = args::optional_text(cx, "unless").is_some();
     if detached {
         // This may fail, so it comes before the marker is written.
@@ -97,11 +100,10 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
 }
 
 async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
-    let output = cx.secrets.mask_output(output);
     let detached = cx.long && !host.is_local();
     let marked = args::optional_text(cx, "unless").is_none();
     if output.ok() {
-        let said = last_lines(&output.stdout);
+        let said = result::of(cx, output)?;
         // The host already records the success, in the marker or in the unit. This also stores the output for a later process.
         if marked && (detached || cx.gives) {
             Marker::Ended(Some(said.clone())).write(cx, host).await?;
@@ -111,20 +113,13 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
     if marked && detached {
         Marker::None.write(cx, host).await?;
     }
-    Err(failure::exit_code(&output))
+    Err(failure::exit_code(&cx.secrets.mask_output(output)))
 }
 
 fn half_done(host: &Host) -> Failure {
     Failure::unknown(format!("it was started on {}, and its outcome is unknown", host.name)).with_hint(
         "check what it did: `kup retry` runs it again, and `kup skip` leaves it out. With `unless=\"...\"`, a command that succeeds if the work is done, kup checks this itself",
     )
-}
-
-/// Returns the last lines of the output, which are the result of the step.
-pub(crate) fn last_lines(text: &str) -> String {
-    let tail = failure::tail(text);
-    let lines: Vec<&str> = tail.lines().collect();
-    lines[lines.len().saturating_sub(3)..].join("\n")
 }
 
 /// The marker for a command without `unless`.

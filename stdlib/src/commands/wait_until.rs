@@ -1,7 +1,6 @@
 //! `wait until`: repeats a read-only command of the user until it exits with 0.
 
-use crate::commands::reading_line;
-use crate::commands::run_once::last_lines;
+use crate::commands::{reading_line, result};
 use crate::verb::*;
 
 /// The result that the step waits for.
@@ -36,9 +35,9 @@ impl Action for WaitUntil {
         let every = args::duration(cx, "every")?;
         let line = reading_line(&host, args::text(cx, "line")?);
         let answer = host.answered(host.shell.run(&line).await)?;
-        Ok(match answer.map(|output| cx.secrets.mask_output(output)) {
-            Ok(output) if output.ok() => Progress::Done(Value::Text(last_lines(&output.stdout))),
-            Ok(output) => pending(handle, reason(&output), every),
+        Ok(match answer {
+            Ok(output) if output.ok() => Progress::Done(Value::Text(result::of(cx, output)?)),
+            Ok(output) => pending(handle, reason(&cx.secrets.mask_output(output)), every),
             Err(reason) => pending(handle, reason, every),
         })
     }

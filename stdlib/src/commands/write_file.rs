@@ -1,19 +1,17 @@
 //! `write file`: writes a file on a host. The new file replaces the old one in a single step, so no program reads half of
-//! it. For the undo, a copy of the old file stays next to the new one, because a journal must not contain it.
+//! it.
 
+use crate::commands::file::{Attributes, File};
 use crate::commands::template;
 use crate::host::hash;
 use crate::verb::*;
-
-/// What `stat` prints: the mode, the user and the group by their numbers, then by their names, and the type.
-const FORMAT: &str = "%a|%u|%g|%U|%G|%F";
 
 pub(crate) struct WriteFile;
 
 #[async_trait]
 impl Action for WriteFile {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        let file = File::of(cx)?;
+        let file = File::at(cx, args::text(cx, "path")?)?;
         let content = match content(cx).await {
             // A plan cannot read secrets, so only the run finds out whether the file already has this content.
             Err(failure) if is_secret(cx) && !failure.certain => None,
@@ -23,7 +21,8 @@ impl Action for WriteFile {
         let owner = owner(cx)?;
         let mode = mode(cx, old.as_ref())?;
         let Some(old) = old else {
-            return Ok(needs_with("no file", "", record([("new", Value::Bool(true))])));
+            let folders = texts(&file.missing_folders().await?);
+            return Ok(needs_with("no file", "", record([("new", Value::Bool(true)), ("folders", folders)])));
         };
         let before = record([("new", Value::Bool(false))]);
         let Some(content) = content else { return Ok(needs_with("", "", before)) };
@@ -39,15 +38,18 @@ impl Action for WriteFile {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let file = File::of(cx)?;
+        let file = File::at(cx, args::text(cx, "path")?)?;
         let content = content(cx).await?;
         let old = file.attributes().await?;
         let mode = format!("{:o}", mode(cx, old.as_ref())?);
         let same = format!("--reference={}", file.path);
         let owner = args::optional_text(cx, "owner").or(old.is_some().then_some(same.as_str()));
-        match &old {
-            Some(_) => file.keep(cx).await?,
-            None => file.expect_folder().await?,
+        if old.is_some() {
+            file.keep(&old_version(cx)).await?;
+        } else {
+            for folder in file.missing_folders().await? {
+                file.change(["mkdir", "-p", "-m", "0755", &folder]).await?;
+            }
         }
         let part = file.part("new");
         let written = file.host.shell.write(&part, &content, 0o600).await;
@@ -64,11 +66,18 @@ impl Action for WriteFile {
     }
 
     async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
-        let file = File::of(cx)?;
+        let file = File::at(cx, args::text(cx, "path")?)?;
         if before.get("new") == Some(&Value::Bool(true)) {
-            return file.change(["rm", "-f", file.path]).await;
+            file.change(["rm", "-f", file.path, &file.part("new")]).await?;
+            for folder in read_texts(before.get("folders")).iter().rev() {
+                // A folder stays if something else has put a file into it.
+                file.host
+                    .run(Command { root: !file.host.is_local(), ..Command::change(["rmdir", folder]) })
+                    .await?;
+            }
+            return Ok(());
         }
-        let kept = file.kept(cx);
+        let kept = file.part(&old_version(cx));
         if file.is("-e", &kept).await? {
             return file.put(&kept).await;
         }
@@ -81,124 +90,9 @@ impl Action for WriteFile {
     }
 }
 
-/// A file on its host.
-struct File<'c> {
-    host: Host,
-    path: &'c str,
-}
-
-impl<'c> File<'c> {
-    fn of(cx: &'c Context) -> Result<File<'c>> {
-        let path = args::text(cx, "path")?;
-        if !path.starts_with('/') || path.ends_with('/') {
-            return Err(Failure::last(format!("`{path}` is not the full path of a file"))
-                .with_hint("write for example `write file \"/etc/app.conf\"`")
-                .for_certain());
-        }
-        Ok(File { host: Host::of(cx)?, path })
-    }
-
-    fn reading<const N: usize>(&self, argv: [&str; N]) -> Command {
-        Command { root: !self.host.is_local(), ..Command::read(argv) }
-    }
-
-    async fn change<const N: usize>(&self, argv: [&str; N]) -> Result<()> {
-        let command = Command { root: !self.host.is_local(), ..Command::change(argv) };
-        self.host.ask(command).await.map(drop)
-    }
-
-    /// Returns the attributes of the file, or `None` if it does not exist.
-    async fn attributes(&self) -> Result<Option<Attributes>> {
-        let output = self.host.run(self.reading(["stat", "-c", FORMAT, self.path])).await?;
-        if !output.ok() && output.stderr.contains("No such file or directory") {
-            return Ok(None);
-        }
-        let line = failure::expect("stat", output)?.stdout;
-        let unreadable = || Failure::last(format!("`stat` printed `{}`", failure::tail(&line)));
-        let fields: Vec<&str> = line.trim_end().split('|').collect();
-        let [mode, uid, gid, user, group, kind] = fields[..] else { return Err(unreadable()) };
-        let mode = u32::from_str_radix(mode, 8).map_err(|_| unreadable())?;
-        if !kind.starts_with("regular") {
-            let text = format!("{} on {} is a {kind}", self.path, self.host.name);
-            return Err(Failure::last(text).with_hint("write the path of the file itself").for_certain());
-        }
-        let user = [uid, user].map(str::to_string);
-        let group = [gid, group].map(str::to_string);
-        Ok(Some(Attributes { mode, user, group }))
-    }
-
-    async fn hash(&self) -> Result<String> {
-        let output = self.host.ask(self.reading(["sha256sum", self.path])).await?;
-        Ok(hash::in_line(&output).to_string())
-    }
-
-    fn folder(&self) -> &str {
-        match self.path.rsplit_once('/') {
-            Some(("", _)) | None => "/",
-            Some((folder, _)) => folder,
-        }
-    }
-
-    async fn expect_folder(&self) -> Result<()> {
-        let folder = self.folder();
-        if self.is("-d", folder).await? {
-            return Ok(());
-        }
-        let hint = format!("create it in an earlier step: `run command \"mkdir -p {folder}\"`");
-        Err(Failure::last(format!("{} has no folder {folder}", self.host.name)).with_hint(hint))
-    }
-
-    /// Returns what `test` says about a path.
-    async fn is(&self, flag: &str, path: &str) -> Result<bool> {
-        Ok(self.host.run(self.reading(["test", flag, path])).await?.ok())
-    }
-
-    /// Returns the path of another version of the file, in the same folder. Programs that read all files of a folder, such
-    /// as the kubelet and cron, ignore names with a dot at the beginning.
-    fn part(&self, version: &str) -> String {
-        let name = self.path.rsplit('/').next().unwrap_or_default();
-        format!("{}/.{name}.kup-{version}", self.folder().trim_end_matches('/'))
-    }
-
-    /// Returns the path at which this step keeps the old file.
-    fn kept(&self, cx: &Context) -> String {
-        self.part(&format!("{}-{}", cx.run_id, background::step_hash(cx)))
-    }
-
-    /// Keeps a copy of the old file. It gets its name at the end, so no copy with this name is incomplete.
-    async fn keep(&self, cx: &Context) -> Result<()> {
-        let kept = self.kept(cx);
-        let part = self.part("new");
-        if self.is("-e", &kept).await? {
-            // An earlier attempt may have replaced the file.
-            return Ok(());
-        }
-        self.change(["cp", "-a", self.path, &part]).await?;
-        self.change(["mv", "-f", "-T", &part, &kept]).await
-    }
-
-    /// Replaces the file by another one in the same folder.
-    async fn put(&self, part: &str) -> Result<()> {
-        self.change(["mv", "-f", "-T", part, self.path]).await?;
-        self.host.relabel(&[self.path]).await
-    }
-}
-
-/// The attributes of a file. The user and the group have a number and a name.
-struct Attributes {
-    mode: u32,
-    user: [String; 2],
-    group: [String; 2],
-}
-
-impl Attributes {
-    fn owner(&self) -> String {
-        format!("{}:{}", self.user[1], self.group[1])
-    }
-
-    fn belongs_to(&self, user: &str, group: &str) -> bool {
-        self.user.iter().any(|known| known == user) && self.group.iter().any(|known| known == group)
-    }
+/// Returns the name under which this step keeps the old file.
+fn old_version(cx: &Context) -> String {
+    format!("{}-{}", cx.run_id, background::step_hash(cx))
 }
 
 fn is_secret(cx: &Context) -> bool {
@@ -442,9 +336,21 @@ mod tests {
                 let failure = WriteFile.check(&step(&cluster, &args)).await.unwrap_err();
                 assert_eq!((failure.message.as_str(), failure.certain), (wrong, true));
             }
-            let cx = step(&cluster, &[content, ("path", text("/etc/none/app.conf"))]);
-            let failure = WriteFile.start(&cx, &Value::None).await.unwrap_err();
-            assert_eq!(failure.message, "n1 has no folder /etc/none");
+        });
+    }
+
+    #[test]
+    fn creates_the_missing_folders_and_removes_them() {
+        on_host(|cluster| async move {
+            let shell = cluster.ports().shells.on("n1");
+            let has = async |folder| shell.run(&Command::read(["test", "-d", folder])).await.unwrap().ok();
+            let cx = step(&cluster, &[("text", text("a")), ("path", text("/etc/app/app.d/a.conf"))]);
+            let before = undo_state(&cx, ("no file", "")).await;
+            WriteFile.start(&cx, &before).await.unwrap();
+            assert!(matches!(WriteFile.check(&cx).await, Ok(Check::Done(_))));
+
+            WriteFile.undo(&cx, &before).await.unwrap();
+            assert_eq!((has("/etc").await, has("/etc/app").await), (true, false));
         });
     }
 }

@@ -47,6 +47,7 @@ pub async fn hosts_at(
 /// Returns how ssh reaches each node. `written` is a pattern such as `ops@InternalIP`, or the destination of one of the nodes.
 pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, Hinted> {
     let pattern = nodes.iter().find_map(|node| pattern_of(node, written)).unwrap_or(written.to_string());
+    let pattern = with_scheme(pattern);
     let mut found = Vec::new();
     let mut owners = HashMap::new();
     for node in nodes {
@@ -67,6 +68,12 @@ pub fn destinations(nodes: &[ListedNode], written: &str) -> Result<Vec<String>, 
         found.push(ssh);
     }
     Ok(found)
+}
+
+/// Turns `ops@InternalIP:2222` into a URL, which is the only form in which ssh takes a port with the host.
+fn with_scheme(pattern: String) -> String {
+    let has_port = pattern.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
+    if has_port && !pattern.contains("://") { format!("ssh://{pattern}") } else { pattern }
 }
 
 fn no_address(node: &ListedNode, written: &str) -> Hinted {
@@ -128,6 +135,8 @@ mod tests {
             ("w1.example.com", ["cp1.example.com", "w1.example.com"]),
             ("ssh://ops@InternalIP:22", ["ssh://ops@10.0.0.1:22", "ssh://ops@[fd00::1]:22"]),
             ("ssh://ops@[InternalIP]:22", ["ssh://ops@10.0.0.1:22", "ssh://ops@[fd00::1]:22"]),
+            ("ops@InternalIP:22", ["ssh://ops@10.0.0.1:22", "ssh://ops@[fd00::1]:22"]),
+            ("ops@10.0.0.1:22", ["ssh://ops@10.0.0.1:22", "ssh://ops@[fd00::1]:22"]),
         ] {
             assert_eq!(destinations(&nodes, written).unwrap(), expected);
         }

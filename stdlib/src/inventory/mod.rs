@@ -24,6 +24,7 @@ pub(crate) mod devices;
 mod error;
 mod listing;
 mod live_cluster;
+mod login;
 mod node_identity;
 pub(crate) mod other_tools;
 pub(crate) mod presence;
@@ -35,6 +36,7 @@ pub use crate::api::each as each_object;
 pub use destination::{destinations, hosts_at};
 pub use error::{InventoryError, UnreachableNode};
 pub use listing::{ClusterListing, ListedNode, guess, list};
+pub use login::needs_login;
 pub(crate) use node_identity::HostIdentity;
 pub use node_identity::{ChangedNode, changed_nodes};
 pub use other_tools::must_not_run_talos;
@@ -77,6 +79,16 @@ pub async fn read_with_lost(
     hosts: Option<&[Host]>,
     without: &[String],
 ) -> Result<(Inventory, Vec<UnreachableNode>), InventoryError> {
+    read_for(ports, hosts, without, &|_| true).await
+}
+
+/// Does the same, but logs in only if `needs_login` says so. It gets what the API and the hosts file show.
+pub async fn read_for(
+    ports: &Ports,
+    hosts: Option<&[Host]>,
+    without: &[String],
+    needs_login: &(dyn Fn(&Inventory) -> bool + Sync),
+) -> Result<(Inventory, Vec<UnreachableNode>), InventoryError> {
     let ApiInventory { mut inventory, serving, stacked, machines } = match (&ports.kube, hosts) {
         (Some(kube), _) => {
             let read = futures::try_join!(read_api(kube), health::cluster::stuck_pods(kube));
@@ -108,7 +120,9 @@ pub async fn read_with_lost(
     // only logs in to nodes if there is a hosts file.
     let managed = ports.kube.is_some() && inventory.nodes.values().all(|node| !node.control_plane);
     let mut lost = Vec::new();
-    if !managed || !hosts.is_empty() {
+    // Only the hosts themselves can confirm a role that the API does not show.
+    let knows_roles = ports.kube.is_none() || hosts.iter().all(|host| host.roles.is_empty());
+    if (!managed || !hosts.is_empty()) && (!knows_roles || needs_login(&inventory)) {
         must_not_run_talos(&inventory)?;
         lost = node_identity::ask_all(ports, &mut inventory, &machines).await?;
         let settled = roles::settle(ports, &inventory, &claims).await;

@@ -10,7 +10,23 @@ use crate::verb::*;
 /// The parts of a ClusterConfiguration that have flags.
 const WITH_FLAGS: [&str; 4] = ["/apiServer", "/controllerManager", "/scheduler", "/etcd/local"];
 
-/// Returns the document of a kind in a file. Refuses documents that no step would apply.
+/// The other kinds in a file for `kubeadm init`, which users often keep as their only file.
+const IGNORED: [&str; 5] = [
+    "InitConfiguration",
+    "JoinConfiguration",
+    "KubeProxyConfiguration",
+    "ResetConfiguration",
+    "UpgradeConfiguration",
+];
+
+/// Returns a warning for each document of a file that no step applies.
+pub(super) async fn ignored(cx: &Context, path: &str) -> Result<Vec<String>> {
+    let documents = document::of_file(cx, path).await?.unwrap_or_default();
+    let kinds = IGNORED.iter().filter(|kind| documents.iter().any(|document| document["kind"] == **kind));
+    Ok(kinds.map(|kind| format!("kup ignores the {kind} in {path}")).collect())
+}
+
+/// Returns the document of a kind in a file. Refuses unknown kinds, because they can be typing errors.
 pub(super) async fn read(cx: &Context, path: &str, kind: &ConfigurationKind) -> Result<Option<Json>> {
     let hint = "name a YAML file with a ClusterConfiguration, a KubeletConfiguration, or both";
     let mut documents = document::of_file(cx, path).await?.ok_or_else(|| document::missing(path, hint))?;
@@ -25,6 +41,9 @@ pub(super) async fn read(cx: &Context, path: &str, kind: &ConfigurationKind) -> 
 
     for (index, document) in documents.iter().enumerate() {
         let name = document["kind"].as_str().unwrap_or("document without a kind");
+        if IGNORED.contains(&name) {
+            continue;
+        }
         if !is_known(document) {
             let text = format!("{path} has a document that kup does not apply: {name}");
             let hint =

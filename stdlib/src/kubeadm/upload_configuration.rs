@@ -87,6 +87,14 @@ pub(crate) async fn next(
     }
 }
 
+/// Returns a warning for each document in the file `from` that kup does not apply.
+pub(crate) async fn ignored(cx: &Context) -> Result<Vec<String>> {
+    match cx.args.get("from") {
+        None | Some(Value::None) => Ok(Vec::new()),
+        Some(_) => change_file::ignored(cx, &args::path(cx, "from")?.display().to_string()).await,
+    }
+}
+
 /// Returns the new configuration, or `None` if the file does not contain this kind.
 async fn wanted(cx: &Context, kind: &ConfigurationKind, kept: &StoredConfiguration) -> Result<Option<Json>> {
     let path = args::path(cx, "from")?.display().to_string();

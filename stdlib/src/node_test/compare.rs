@@ -270,7 +270,8 @@ impl Comparison {
             "kubelet" => asked.kubelet,
             "containerd" | "crio" => asked.runtime,
             "kube-proxy" => false,
-            _ => asked.static_pods,
+            "etcd" | "kube-apiserver" | "kube-controller-manager" | "kube-scheduler" => asked.static_pods,
+            _ => asked.static_pods || asked.fewer_programs,
         };
         let is_asked = (has_new_settings && change.group == PORT) || asked.words.contains(port);
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);

@@ -2,6 +2,7 @@
 
 use std::collections::{HashMap, HashSet};
 
+use dsl::program::Kind;
 use engine::claim::Name;
 use engine::plan::{Plan, Step, StepId};
 
@@ -31,6 +32,8 @@ pub(super) struct Asked {
     pub(super) limits: bool,
     /// New static pods.
     pub(super) static_pods: bool,
+    /// The end of a service or a package.
+    pub(super) fewer_programs: bool,
     /// The words in the commands and files of the user.
     pub(super) words: HashSet<String>,
 }
@@ -68,6 +71,9 @@ impl Turn {
         if !step.is_custom() {
             return;
         }
+
+        asked.fewer_programs |=
+            step.kind == Kind::Setup && step.args.values().any(|value| *value == Value::Bool(false));
 
         // The plan does not have the text of a script.
         let is_script = action == "run script";

@@ -131,6 +131,10 @@ impl Tool for Apt {
         Ok(apt_get("install -y -q --no-install-recommends", rest))
     }
 
+    fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
+        apt_get("install -y -q --no-install-recommends --no-remove", [&words_of("--"), names].concat())
+    }
+
     fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
         // With its sources, apt would download a package that has the same version as a file.
         let no_sources = "-o Dir::Etc::SourceParts=/dev/null -o Dir::Etc::SourceList=/dev/null";

@@ -123,6 +123,10 @@ impl Tool for Dnf {
         Ok(Command::change([words_of(line), packages.options.clone(), exact, vec![lifted]].concat()))
     }
 
+    fn install_named(&self, _: &Packages<'_>, names: &[String]) -> Command {
+        Command::change([&words_of("dnf -y install --setopt=install_weak_deps=False"), names].concat())
+    }
+
     fn install_files(&self, _: &Packages<'_>, files: &[String]) -> Command {
         Command::change(
             [words_of(&format!("dnf -y install {NO_REPOSITORY} {}", lifted(None))), files.to_vec()].concat(),

@@ -29,17 +29,42 @@ impl Format {
 
     /// Returns the installed packages among `names`, in the same order.
     pub(super) async fn installed(self, host: &Host, names: &[String]) -> Result<Vec<Package>> {
-        let words: &[&str] = match self {
-            Format::Deb => &["dpkg-query", "-W", r"-f=${Package} ${Version} ${db:Status-Status}\n"],
-            Format::Rpm => &["rpm", "-q", "--qf", r"%{NAME} %{VERSION}-%{RELEASE}\n"],
-        };
-        let command = Command::read(words.iter().copied().chain(names.iter().map(String::as_str)));
+        let command = Command::read(self.query().iter().copied().chain(names.iter().map(String::as_str)));
         // If a package is missing, both commands exit with an error but still list the others.
         let said = query(host, command, ["no packages found matching", "is not installed"]).await?.stdout;
 
         let found: Vec<Package> = said.lines().filter_map(installed_package).collect();
         let last_of = |name: &String| found.iter().rfind(|package| package.name == *name).cloned();
         Ok(names.iter().filter_map(last_of).collect())
+    }
+
+    /// Returns all installed packages. rpm also lists the keys of repositories, which are left out.
+    pub(super) async fn all_installed(self, host: &Host) -> Result<Vec<Package>> {
+        let all = if self == Format::Rpm { Some("-a") } else { None };
+        let said = host.ask(Command::read(self.query().iter().copied().chain(all))).await?;
+        Ok(said
+            .lines()
+            .filter_map(installed_package)
+            .filter(|package| package.name != "gpg-pubkey")
+            .collect())
+    }
+
+    fn query(self) -> &'static [&'static str] {
+        match self {
+            Format::Deb => &["dpkg-query", "-W", r"-f=${Package} ${Version} ${db:Status-Status}\n"],
+            Format::Rpm => &["rpm", "-q", "--qf", r"%{NAME} %{VERSION}-%{RELEASE}\n"],
+        }
+    }
+
+    /// Returns the command that removes packages. It fails if another package needs one. A package manager would remove this
+    /// one too, even the kubelet.
+    pub(super) fn remove(self, names: &[String]) -> Command {
+        let words = match self {
+            Format::Deb => ["dpkg", "--remove", "--"],
+            Format::Rpm => ["rpm", "--erase", "--"],
+        };
+        let command = Command::change(words.into_iter().chain(names.iter().map(String::as_str)));
+        command.with_env("DEBIAN_FRONTEND", "noninteractive")
     }
 
     /// Returns the package that owns a file. rpm adds its version: `rke2-common-1.33.4~rke2r1-0.el9.x86_64`.

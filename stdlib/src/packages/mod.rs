@@ -14,6 +14,7 @@ use crate::verb::*;
 mod apt;
 pub(crate) mod dnf;
 pub(crate) mod downloaded;
+pub(crate) mod ensure;
 pub(crate) mod files;
 mod format;
 pub(crate) mod holds;

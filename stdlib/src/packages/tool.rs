@@ -106,6 +106,9 @@ pub(super) trait Tool: Sync {
     async fn install(&self, packages: &Packages<'_>, exact: &[Package], mode: InstallMode)
     -> Result<Command>;
 
+    /// Returns the command that installs the newest versions of some packages, and removes no other one.
+    fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command;
+
     /// Returns the command that installs the files of packages, also older ones. It needs no repository.
     fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command;
 

@@ -111,6 +111,10 @@ impl Tool for Zypper {
         Ok(change(packages, line, &Package::join(exact, '=')))
     }
 
+    fn install_named(&self, packages: &Packages<'_>, names: &[String]) -> Command {
+        change(packages, "--no-refresh install --no-recommends --name --", names)
+    }
+
     fn install_files(&self, packages: &Packages<'_>, files: &[String]) -> Command {
         // Some repositories only sign their index. kup has compared each file with the package that was installed.
         change(packages, "--no-refresh install --no-recommends --oldpackage --allow-unsigned-rpm", files)

@@ -282,7 +282,7 @@ fn software(kubelet: &Kubelet, to: Minor, findings: &mut Findings) {
         let text = format!(
             "control groups v1, with which a kubelet of {since} and later does not start (failCgroupV1)"
         );
-        let hint = "move these nodes to cgroups v2, with `SystemdCgroup = true` for containerd. Or set `failCgroupV1: false` for the kubelets with `kup run \
+        let hint = "move these nodes to cgroups v2 with `kup run std/cgroups-v2`. Or set `failCgroupV1: false` for the kubelets with `kup run \
                     std/kubeadm-config --set from=FILE --set omitted=keep`, and upgrade with `--set ignore_preflight_errors=SystemVerification`";
         findings.refuse(CGROUPS.on(&node.name, text).with_hint(hint));
     }

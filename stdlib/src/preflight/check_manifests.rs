@@ -33,6 +33,11 @@ const USUAL: &str = "/etc/kubernetes/patches";
 
 /// Implements `check manifests`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
+    let note = check_static_pods(cx).await?;
+    Ok(note.with_warnings(upload_configuration::ignored(cx).await?))
+}
+
+async fn check_static_pods(cx: &Context) -> Result<Note> {
     let refuse = !args::is(cx, "lost", "allow");
     let folder = options::patches(cx).map_err(Failure::for_certain)?;
     let only = args::node(cx, "node");

@@ -18,7 +18,7 @@ LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`",
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry", "runbook")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -28,6 +28,7 @@ WAYS_OUT = {
     "bad-runtime": ("The new containerd of a worker starts without its CRI plugin.", "The pause quotes its error, and the worker goes back alone."),
     "private-registry": ("containerd 2 ignores the CA of a registry, or cannot pull its sandbox image.", "The run pauses after the downloads, and names the setting or the image. No node has changed."),
     "ubuntu-runtime": ("Ubuntu's containerd 2.2 fails on a control plane node, and no repository has 1.7.", "At the pause, 1.7 runs again. After the repair, new pods can open {limit[open_files]} files, as before."),
+    "runbook": ("A runbook without undos is rolled back, and kup is killed in each direction.", "The files, packages, services and objects are as before, and the nodes have booted with the old file."),
     "killed-drain": ("kup is killed between two rounds of a drain.", "A database that starts in 90 s keeps {database[lowest_ready]} of its 2 pods ready."),
     "power-loss": ("A worker loses power for 60 s during its turn.", "The run ends without a person."),
     "lost-journal": ("A run is aborted while a control plane node is out of service, and its journal is deleted.", "`std/validate` fails, and `std/release` returns everything."),

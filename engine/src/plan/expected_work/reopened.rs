@@ -84,10 +84,12 @@ fn read_by<'p>(plan: &'p Plan, step: &'p Step) -> Vec<Place<'p>> {
             .into_iter()
             .chain(step.written_file().map(|path| Place::File(host, path)))
             .collect(),
+        Kind::Setup => vec![Place::Host(host)],
         Kind::Object => vec![Place::Anything],
         Kind::Ordinary
         | Kind::Restart
         | Kind::Query
+        | Kind::Condition
         | Kind::Restore
         | Kind::Drain
         | Kind::Soak

@@ -11,7 +11,7 @@ use crate::plan::StepId;
 use crate::reason::Reason;
 use crate::retry;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
+use crate::scheduler::{Mode, Operation, Phase, Scheduler, State, StepState};
 use crate::stop::StopCause;
 
 /// The work that a probe has found.
@@ -229,7 +229,7 @@ impl Scheduler {
 
         // Only a worker that may be lost is postponed. A missing image or a broken mirror would also break the node later.
         let may_be_lost = failure.class != Class::Final && !failure.is_busy();
-        let pauses = failure.pauses;
+        let pauses = State::overrides_handler(&plan, step, &failure);
         if failure.unreachable {
             self.cannot_restore(step);
         }

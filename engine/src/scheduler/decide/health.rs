@@ -19,7 +19,7 @@ impl Scheduler {
         }
 
         let node = service::kept_out(self.plan.step(drain))?;
-        if let Some(test) = self.failed_test(node, drain) {
+        if let Some(test) = self.test_before_undo(node, drain) {
             return Some(Health::Wait(test));
         }
         match self.state.suspects.cause(node) {
@@ -28,10 +28,13 @@ impl Scheduler {
         }
     }
 
-    /// Returns the test that a node has failed after a drain. Such a node looks healthy, so only this test shows whether the
-    /// undos have repaired it.
-    fn failed_test(&self, node: &str, drain: StepId) -> Option<StepId> {
-        if !self.state.node_tests.before.get(node)?.has_failed {
+    /// Returns the test after a drain, if the node has failed it, or if the rollback has repeated a restart. Such a node looks
+    /// healthy, so only this test shows whether it works as before.
+    fn test_before_undo(&self, node: &str, drain: StepId) -> Option<StepId> {
+        let has_failed = self.state.node_tests.before.get(node).is_some_and(|before| before.has_failed);
+        let is_repeated =
+            |id: StepId| !self.plan.step(id).undo_after.is_empty() && self.state.step(id).undo_attempt > 0;
+        if !has_failed && !self.plan.steps_beside(drain).any(is_repeated) {
             return None;
         }
         let test = self
@@ -42,7 +45,7 @@ impl Scheduler {
 
         // A user who skips the test has accepted the node as it is.
         let is_skipped = self.state.step(test).skipped_by.is_some() && !self.state.is_excluded(node);
-        if is_skipped { None } else { Some(test) }
+        if is_skipped || self.plan.step(test).is_turned_off() { None } else { Some(test) }
     }
 
     /// Returns the wait that must succeed before a rollback undoes a drain or a cordon. It is the one with which the playbook

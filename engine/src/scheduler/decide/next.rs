@@ -208,7 +208,18 @@ impl Scheduler {
     pub(super) fn has_place(&self, id: ScopeId) -> bool {
         let ScopeKind::Each(lanes) = &self.plan.scope(id).kind else { return false };
         let record = self.state.scope(id);
-        record.lanes_opened - record.lanes_closed < record.batch_size(lanes)
+        let open = record.lanes_opened - record.lanes_closed;
+        open.saturating_sub(self.failed_in_spare_places(id, lanes.lanes.iter())) < record.batch_size(lanes)
+    }
+
+    /// Returns how many of these lanes have failed, and take no place in the batch of their `each`.
+    pub(super) fn failed_in_spare_places<'l>(
+        &self,
+        each: ScopeId,
+        lanes: impl Iterator<Item = &'l ScopeId>,
+    ) -> usize {
+        let is_failed = |lane: &&ScopeId| self.state.scope(**lane).failed && !self.state.scope(**lane).closed;
+        lanes.filter(is_failed).take(self.plan.spare_places(each)).count()
     }
 
     /// Returns whether the scope lies in a failed lane.
@@ -268,7 +279,7 @@ impl Scheduler {
             }
 
             let full: Vec<ScopeId> = lanes.lanes.iter().copied().filter(contains_failed).collect();
-            let size = record.batch_size(lanes);
+            let size = record.batch_size(lanes) + self.plan.spare_places(each);
             if full.len() >= size {
                 return Some((full, size));
             }

@@ -77,6 +77,10 @@ impl Scheduler {
         for queue in queues {
             if let Some(pool) = queue.limits.pool {
                 in_pool[pool] += queue.open.len();
+                // A batch that the user has set for a pool is strict.
+                if !lanes.pools.has_own_windows {
+                    in_pool[pool] -= self.failed_in_spare_places(id, queue.open.iter());
+                }
             }
             for group in queue.limits.groups.iter() {
                 in_group[*group] += queue.open.len();

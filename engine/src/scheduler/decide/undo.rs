@@ -19,7 +19,7 @@ use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service}
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
 use crate::scheduler::timers::Timer;
-use crate::scheduler::{Operation, Scheduler, StepState, UnfinishedWork};
+use crate::scheduler::{Health, Operation, Scheduler, StepState, UnfinishedWork};
 
 /// The steps of a rollback.
 #[derive(Clone, Debug, Default)]
@@ -91,6 +91,7 @@ impl Scheduler {
 
         let mut next = newest_first(&self.plan, steps);
         next.retain(|id| self.can_undo(*id));
+        restart_after_undos(&self.plan, &mut next);
         self.run.undos.clear();
         self.run.rollback = RollbackQueue { next, not_undone: Vec::new() };
     }
@@ -172,7 +173,8 @@ impl Scheduler {
     /// Undoes what a failed step has already changed, if the step has an undo.
     pub(super) fn undo_failed_step(&mut self, step: StepId) {
         // The first interrupt lets running steps finish, and that includes this undo.
-        if self.run.interrupts <= 1 && self.can_undo(step) {
+        // A restart has nothing of its own to undo.
+        if self.run.interrupts <= 1 && self.can_undo(step) && self.plan.step(step).undo_after.is_empty() {
             self.undo_step(step, false);
         }
     }
@@ -236,7 +238,8 @@ impl Scheduler {
             Undo::Steps(steps) => steps.iter().map(|s| s.timeout).fold(0, u64::saturating_add).max(1),
             _ => step.timeout,
         };
-        let awaits_health = self.wait_before_undo(id).is_some() || self.ends_restore(id);
+        let awaits_health =
+            matches!(self.health_before_undo(id), Some(Health::Wait(_))) || self.ends_restore(id);
         own.saturating_add(drain).saturating_add(if awaits_health { HEALTH_TIMEOUT } else { 0 })
     }
 
@@ -330,7 +333,8 @@ impl Scheduler {
 
     /// Returns whether the step has an undo, and may have made a change that was not undone.
     pub fn can_undo(&self, id: StepId) -> bool {
-        matches!(self.plan.step(id).undo, Undo::Itself | Undo::Steps(_)) && self.has_changed(id)
+        let has_undo = matches!(self.plan.step(id).undo, Undo::Itself | Undo::Steps(_));
+        has_undo && self.has_changed(id) && !self.state.is_needless_restart(&self.plan, id)
     }
 
     /// Returns whether the step may have made a change that was not undone.
@@ -382,6 +386,39 @@ fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> 
         Reverse(path)
     });
     steps.into_iter().map(|(id, _)| id).collect()
+}
+
+/// Moves each restart behind the undos that it lets take effect. These and the restart come before the node returns to service.
+fn restart_after_undos(plan: &Plan, queue: &mut VecDeque<StepId>) {
+    let mut restarts: Vec<StepId> =
+        queue.iter().copied().filter(|id| !plan.step(*id).undo_after.is_empty()).collect();
+    restarts.sort();
+
+    for restart in restarts {
+        let changes = &plan.step(restart).undo_after;
+        let Some(old_place) = queue.iter().position(|id| *id == restart) else { continue };
+        queue.remove(old_place);
+
+        let drain = plan.drain_around(restart).and_then(|drain| queue.iter().position(|id| *id == drain));
+        let Some(mut place) = drain else {
+            // The earlier restarts of the lane keep their order.
+            let comes_first = |id: &StepId| {
+                let other = &plan.step(*id).undo_after;
+                changes.contains(id) || (*id < restart && other.iter().any(|change| changes.contains(change)))
+            };
+            let place = queue.iter().rposition(comes_first).map_or(old_place, |last| old_place.max(last + 1));
+            queue.insert(place, restart);
+            continue;
+        };
+
+        let before_drain: Vec<StepId> =
+            queue.iter().skip(place).copied().filter(|id| changes.contains(id)).collect();
+        queue.retain(|id| !before_drain.contains(id));
+        for id in before_drain.into_iter().chain([restart]) {
+            queue.insert(place, id);
+            place += 1;
+        }
+    }
 }
 
 /// Returns whether `later` may depend on `earlier`. Steps in different lanes do not depend on each other.

@@ -197,6 +197,7 @@ fn blank(key: String, scope: ScopeId, vertex: NodeIndex) -> Step {
         timeout: 60_000,
         retry: Retry { times: 0, min: 100, max: 1_000 },
         own_retry: false,
+        undo_after: Vec::new(),
         undo: Undo::Itself,
         needs: vec![],
         ensures: vec![],
@@ -232,6 +233,10 @@ pub(super) fn undo_step() -> UndoStep {
 pub(super) fn plan(on_failure: OnFailure, elements: &[Element]) -> Arc<Plan> {
     let mut builder = Builder {
         plan: Plan {
+            spare: Vec::new(),
+            refusing_drains: Default::default(),
+            eaches_with_batch_setting: Vec::new(),
+            reads_host_facts: false,
             applications: None,
             takes: Default::default(),
             attachments: Vec::new(),

@@ -277,7 +277,10 @@ impl Replay<'_> {
             // Repeat the planning too, because it took simulated time. The plan has already accepted the lost nodes.
             let looking = read_only(self.ports.clone());
             let hosts = self.simulation.hosts();
-            let read = stdlib::inventory::read_with_lost(&looking, Some(&hosts), &stored.inventory.excluded);
+            let had_logins = stored.inventory.nodes.values().any(|node| !node.cgroup.is_empty());
+            let needs_login = |_: &_| had_logins;
+            let read =
+                stdlib::inventory::read_for(&looking, Some(&hosts), &stored.inventory.excluded, &needs_login);
             let (inventory, _) = read.await.map_err(|e| Error::environment(e.to_string()).in_run(folder))?;
             let session = Session { inventory: Arc::new(inventory), ..session.clone() };
             driver::probe(&plan, &crate::library::actions(), &session).await;

@@ -46,7 +46,7 @@ impl Permissions {
 
     /// Returns the permissions of a step in a plan.
     pub(crate) fn of_step(plan: &Plan, step: &Step, now: Duration) -> Result<Permissions> {
-        let accepted = plan.accepted.iter().map(|one| one.finding.clone()).collect();
+        let accepted = plan.accepted_for(step, &[]);
         let permissions = Permissions::new(&step.args, accepted, Duration::from_millis(step.timeout), now)?;
         if step.kind == Kind::Drain {
             return Ok(permissions);

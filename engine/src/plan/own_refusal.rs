@@ -1,0 +1,56 @@
+//! An `emptydir=refuse` that the user has written is stronger than an accepted loss of data. The default is not.
+
+use dsl::program::{self, ExprKind};
+use dsl::value::Value;
+
+use super::build::Draft;
+use super::{Plan, Step, StepId};
+use crate::finding::Accepted;
+
+const SETTING: &str = "emptydir";
+const REFUSE: &str = "refuse";
+
+/// The kind of the finding with which a user accepts the loss.
+const DATA_LOSS: &str = "data-loss";
+
+impl Draft<'_> {
+    /// Records the drains of a call that has this argument. They are among the steps from the index `first` on.
+    pub(super) fn note_refusal(&mut self, call: &program::Step, first: usize) {
+        let Some(index) = self.task(call).params.iter().position(|param| param.name == SETTING) else {
+            return;
+        };
+        if matches!(&call.args[index].kind, ExprKind::Literal(value) if value.as_text() == Some(REFUSE)) {
+            let drains: Vec<StepId> =
+                self.plan.ids().skip(first).filter(|id| self.plan.step(*id).drains()).collect();
+            self.plan.refusing_drains.extend(drains);
+        }
+    }
+}
+
+impl Plan {
+    /// Returns the names of the accepted findings that count for a step. `later` are those that were accepted during the run.
+    pub fn accepted_for(&self, step: &Step, later: &[Accepted]) -> Vec<String> {
+        let mut names: Vec<String> =
+            self.accepted.iter().chain(later).map(|one| one.finding.clone()).collect();
+        if names.iter().any(|name| name.starts_with(DATA_LOSS)) && self.keeps_emptydirs(step) {
+            names.retain(|name| !name.starts_with(DATA_LOSS));
+        }
+        names
+    }
+
+    fn keeps_emptydirs(&self, step: &Step) -> bool {
+        // The undo of a step can be a drain.
+        let mut calls = std::iter::once(&step.args).chain(step.undo.steps().iter().map(|undo| &undo.args));
+        if !calls.any(|args| args.get(SETTING).and_then(Value::as_text) == Some(REFUSE)) {
+            return false;
+        }
+        if self.is_set(SETTING) {
+            return true;
+        }
+
+        let Some(node) = &step.node else { return false };
+        let mut attached = self.attachments.iter().flat_map(|attachment| &attachment.values);
+        attached.any(|value| value.text == format!("{SETTING}={REFUSE}") && value.subjects.contains(node))
+            || self.refusing_drains.iter().any(|id| self.step(*id).node == step.node)
+    }
+}

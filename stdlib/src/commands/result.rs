@@ -1,0 +1,72 @@
+//! The result of a command of the user: its whole output, or an error.
+
+use crate::verb::*;
+
+/// The largest result. Each one is stored in the journal, which can be a Secret.
+const LARGEST: usize = 256 * 1024;
+
+/// Returns the result of a command that has succeeded. If no step uses it, this is only the end of the output, for display.
+pub(super) fn of(cx: &Context, output: Output) -> Result<String> {
+    let printed = output.stdout.clone();
+    let masked = cx.secrets.mask_output(output).stdout;
+    if !cx.gives {
+        let tail = failure::tail(&masked);
+        let lines: Vec<&str> = tail.lines().collect();
+        return Ok(lines[lines.len().saturating_sub(3)..].join("\n"));
+    }
+
+    if masked.len() > LARGEST {
+        let text = format!("its output has {} bytes, but a result can have only {LARGEST}", masked.len());
+        return Err(Failure::last(text).with_hint("let the command write to a file, or print less"));
+    }
+    if masked.contains(['\0', char::REPLACEMENT_CHARACTER]) {
+        let text = "its output is not a text in UTF-8, so it cannot be a result";
+        return Err(Failure::last(text).with_hint("let the command write to a file, or add `| base64`"));
+    }
+
+    // A single line is a value, such as a version. Its line end would break each comparison.
+    let lines: Vec<&str> = masked.lines().filter(|line| !line.trim().is_empty()).collect();
+    if lines.len() <= 1 {
+        return Ok(lines.concat());
+    }
+    if masked != printed {
+        let text = "its output contains a secret of this run, and kup stores no secret in a result";
+        return Err(Failure::last(text).with_hint("let the command write to a file, or leave out this line"));
+    }
+    Ok(masked)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::fixture::Fixture;
+
+    fn result(stdout: &str, gives: bool) -> Result<String> {
+        let cx = Context { gives, ..Fixture::default().step(&[]) };
+        of(&cx, Output { stdout: stdout.to_string(), ..Output::default() })
+    }
+
+    #[test]
+    fn several_lines_stay_as_they_are() {
+        let file = "version = 3\r\n\n[runc]\n\tSystemdCgroup = true \n  a = 1\n\u{1b}[0m\n\n";
+        assert_eq!(result(file, true).as_deref(), Ok(file));
+        let longest = "a\n".repeat(LARGEST / 2);
+        assert_eq!(result(&longest, true), Ok(longest));
+    }
+
+    #[test]
+    fn a_single_line_has_no_line_end() {
+        assert_eq!(result("2.4.1\r\n", true).as_deref(), Ok("2.4.1"));
+        assert_eq!(result("\n a\tb \n\n", true).as_deref(), Ok(" a\tb "));
+        assert_eq!(result("\n", true).as_deref(), Ok(""));
+    }
+
+    #[test]
+    fn an_output_that_cannot_be_whole_fails_only_if_a_step_uses_it() {
+        for output in ["a".repeat(LARGEST + 1), "a\0b".to_string(), String::from_utf8_lossy(&[0xff]).into()] {
+            assert_eq!(result(&output, true).unwrap_err().class, Class::Final);
+            assert!(result(&output, false).is_ok());
+        }
+        assert_eq!(result("1\n2\n3\n4\n", false).as_deref(), Ok("2\n3\n4"));
+    }
+}

@@ -1,0 +1,187 @@
+//! `ensure service` and `restart service`: a unit of systemd that the user names.
+
+use serde::Serialize;
+
+use crate::host::systemd::property;
+use crate::host::unit_log::with_journal;
+use crate::verb::*;
+
+/// How long a service must stay up after its start. systemd reports success as soon as the process exists.
+const SETTLE: Duration = Duration::from_secs(2);
+
+/// The state of a service. `None` is a part that does not matter.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+struct State {
+    running: Option<bool>,
+    enabled: Option<bool>,
+}
+
+impl State {
+    fn wanted(cx: &Context) -> Result<State> {
+        let given =
+            |name: &str| if let Some(Value::Bool(value)) = cx.args.get(name) { Some(*value) } else { None };
+        let wanted = State { running: given("running"), enabled: given("enabled") };
+        if wanted == State::default() {
+            let hint = "write `running=true`, `enabled=true`, or both; `false` is the opposite";
+            return Err(Failure::last("the step says nothing about the service")
+                .with_hint(hint)
+                .for_certain());
+        }
+        Ok(wanted)
+    }
+
+    fn text(self) -> String {
+        let running = self.running.map(|is| if is { "running" } else { "stopped" });
+        let enabled = self.enabled.map(|is| if is { "enabled" } else { "disabled" });
+        running.into_iter().chain(enabled).collect::<Vec<_>>().join(" and ")
+    }
+}
+
+/// A service on its host.
+struct Service<'c> {
+    cx: &'c Context,
+    host: Host,
+    name: &'c str,
+}
+
+impl<'c> Service<'c> {
+    fn of(cx: &'c Context) -> Result<Service<'c>> {
+        let name = args::text(cx, "name")?;
+        // systemctl would take a pattern for many units.
+        if name.is_empty() || !name.chars().all(|c| c.is_ascii_alphanumeric() || ":_.-@\\".contains(c)) {
+            let hint = "write one name as for `systemctl`, for example \"docker\" or \"docker.socket\"";
+            return Err(Failure::last(format!("`{name}` is not the name of a unit"))
+                .with_hint(hint)
+                .for_certain());
+        }
+        Ok(Service { cx, host: Host::of(cx)?, name })
+    }
+
+    /// Returns the properties of the unit, or `None` if it does not exist.
+    async fn show(&self) -> Result<Option<String>> {
+        let show = ["systemctl", "show", "-p", "LoadState,ActiveState,UnitFileState", "--", self.name];
+        let shown = self.host.ask(Command::read(show)).await?;
+        // A process can outlive the file of its unit.
+        let is_gone = property(&shown, "LoadState") == "not-found" && !is_active(&shown);
+        Ok(if is_gone { None } else { Some(shown) })
+    }
+
+    /// Returns those parts of the state that `wanted` has. A missing service is stopped and disabled.
+    async fn state(&self, wanted: State) -> Result<State> {
+        let shown = self.show().await?.unwrap_or_default();
+        let is_enabled = matches!(property(&shown, "UnitFileState"), "enabled" | "alias");
+        Ok(State {
+            running: wanted.running.map(|_| is_active(&shown)),
+            enabled: wanted.enabled.map(|_| is_enabled),
+        })
+    }
+
+    async fn control(&self, verb: &str) -> Result<()> {
+        let output = self.host.run(Command::change(["systemctl", verb, "--", self.name])).await?;
+        if output.ok() {
+            return Ok(());
+        }
+        let failure = failure::classify(&format!("systemctl {verb} {}", self.name), &output);
+        Err(with_journal(&self.host, failure, self.name).await)
+    }
+
+    /// Starts or restarts the service with the current files of its unit.
+    async fn start(&self, verb: &str) -> Result<()> {
+        self.clear_failure().await?;
+        self.control(verb).await?;
+        self.cx.ports.clock.sleep(SETTLE).await;
+        Ok(())
+    }
+
+    /// Lets systemd forget earlier failures. After some of them, it refuses to start a unit.
+    async fn clear_failure(&self) -> Result<()> {
+        self.host.run(Command::change(["systemctl", "reset-failed", "--", self.name])).await.map(drop)
+    }
+
+    async fn change_to(&self, wanted: State) -> Result<()> {
+        self.host.change(&["systemctl", "daemon-reload"]).await?;
+        let now = self.state(wanted).await?;
+        if now.enabled != wanted.enabled {
+            self.control(if wanted.enabled == Some(true) { "enable" } else { "disable" }).await?;
+        }
+
+        if wanted.running == Some(true) && now.running != wanted.running {
+            self.start("start").await?;
+        } else if wanted.running == Some(false) && self.show().await?.is_some() {
+            // This also ends the restarts of a service that crashes.
+            self.control("stop").await?;
+            self.clear_failure().await?;
+        }
+        self.expect(wanted).await
+    }
+
+    /// Fails unless the service has a state.
+    async fn expect(&self, wanted: State) -> Result<()> {
+        let now = self.state(wanted).await?;
+        if now == wanted {
+            return Ok(());
+        }
+
+        let text =
+            format!("{} on {} is {}, and not {}", self.name, self.host.name, now.text(), wanted.text());
+        let hint = format!(
+            "see `systemctl status {}` there; a unit without `[Install]` cannot be enabled",
+            self.name
+        );
+        Err(with_journal(&self.host, Failure::last(text).with_hint(hint), self.name).await)
+    }
+}
+
+fn is_active(shown: &str) -> bool {
+    matches!(property(shown, "ActiveState"), "active" | "reloading")
+}
+
+pub(super) struct EnsureService;
+
+#[async_trait]
+impl Action for EnsureService {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let service = Service::of(cx)?;
+        let wanted = State::wanted(cx)?;
+        let now = service.state(wanted).await?;
+        if now == wanted {
+            return Ok(done(format!("{} is {}", service.name, now.text())));
+        }
+        Ok(needs_with(now.text(), wanted.text(), handle::write(&now)))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        Service::of(cx)?.change_to(State::wanted(cx)?).await?;
+        Ok(Progress::Done(Value::None))
+    }
+
+    async fn undo(&self, cx: &Context, before: &Value) -> Result<()> {
+        Service::of(cx)?.change_to(handle::read(before)?).await
+    }
+}
+
+pub(super) struct RestartService;
+
+#[async_trait]
+impl Action for RestartService {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let service = Service::of(cx)?;
+        if args::is(cx, "stopped", "skip") {
+            // A service that has failed was not stopped on purpose.
+            let shown = service.show().await?;
+            if shown.is_none_or(|shown| property(&shown, "ActiveState") == "inactive") {
+                return Ok(done(format!("{} is stopped", service.name)));
+            }
+        }
+        Ok(needs("", ""))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let service = Service::of(cx)?;
+        service.host.change(&["systemctl", "daemon-reload"]).await?;
+        service.start("restart").await?;
+        service.expect(State { running: Some(true), enabled: None }).await?;
+        Ok(Progress::Done(Value::None))
+    }
+}

@@ -1,0 +1,173 @@
+//! `ensure packages`: installs or removes packages of the distribution that the user names.
+//!
+//! An installation can bring dependencies. So the node keeps a list of all its packages from before the step, and one from after it.
+//! The undo reverses their difference, and nothing that happened later.
+
+use super::format::Format;
+use super::{InstallMode, KUBERNETES, Package, Packages, Project, is_rancher, old_packages};
+use crate::host::FOLDER;
+use crate::verb::*;
+
+const WHAT: &str = "the package manager";
+
+pub(crate) struct EnsurePackages;
+
+#[async_trait]
+impl Action for EnsurePackages {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let host = Host::of(cx)?;
+        let open = open_names(cx, &of_user(&host).await?).await?;
+        let (now, then) = states(cx);
+        if open.is_empty() {
+            return Ok(done(format!("{}: {then}", names(cx)?.join(", "))));
+        }
+        Ok(needs(format!("{}: {now}", open.join(", ")), then))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let host = Host::of(cx)?;
+        if let Some(handle) = background::find(cx, &host).await? {
+            return Ok(background::started(cx, &handle, &host, WHAT));
+        }
+
+        let packages = of_user(&host).await?;
+        let open = open_names(cx, &packages).await?;
+        if read_list(cx, &host, "before").await?.is_none() {
+            write_list(cx, &packages, "before").await?;
+        }
+
+        let command = if args::is_true(cx, "installed") {
+            // A broken repository of another vendor only matters if the installation fails.
+            if let Err(failure) = packages.update_all().await
+                && failure.is_busy()
+            {
+                return Err(failure);
+            }
+            packages.tool.install_named(&packages, &open)
+        } else {
+            old_packages::keep(cx, &packages, &packages.installed(&open).await?).await?;
+            format(&packages).remove(&open)
+        };
+        background::start(cx, &host, &host.with_proxies(command).await?, WHAT).await
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        background::follow(cx, handle, WHAT, async |host, output| {
+            let packages = of_user(&host).await?;
+            packages.expect(WHAT, &output).await?;
+            write_list(cx, &packages, "after").await?;
+
+            let open = open_names(cx, &packages).await?;
+            if open.is_empty() {
+                return Ok(Progress::Done(Value::None));
+            }
+            let text = format!("{} is still {} on {}", open.join(", "), states(cx).0, host.name);
+            Err(Failure::last(text)
+                .with_hint("write the name of the package itself, and not a name that it provides"))
+        })
+        .await
+    }
+
+    async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
+        let host = Host::of(cx)?;
+        let packages = of_user(&host).await?;
+        let Some(before) = read_list(cx, &host, "before").await? else {
+            // The step has failed before its first change, unless the node has lost the list.
+            if !open_names(cx, &packages).await?.is_empty() {
+                return Ok(());
+            }
+            let text = format!("{} no longer has {}", host.name, list(cx, "before"));
+            return Err(Failure::last(text)
+                .with_hint("it had the packages from before the run: restore them yourself"));
+        };
+        let now = format(&packages).all_installed(&host).await?;
+        let after = read_list(cx, &host, "after").await?.unwrap_or_else(|| now.clone());
+        let has = |all: &[Package], package: &Package| all.iter().any(|one| one.name == package.name);
+
+        let added = after.iter().filter(|package| !has(&before, package) && has(&now, package));
+        let added: Vec<String> = added.map(|package| package.name.clone()).collect();
+        if !added.is_empty() {
+            packages.ask(format(&packages).remove(&added)).await?;
+        }
+
+        let removed: Vec<Package> =
+            before.into_iter().filter(|one| !has(&after, one) && !has(&now, one)).collect();
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let command = match old_packages::files(&packages, &removed).await {
+            Some(files) => packages.tool.install_files(&packages, &files),
+            None => packages.install(&removed, InstallMode::Upgrade).await?,
+        };
+        packages.ask(command).await
+    }
+
+    async fn clean(&self, cx: &Context) {
+        background::clean(cx).await;
+    }
+}
+
+async fn of_user(host: &Host) -> Result<Packages<'_>> {
+    Ok(Packages::of(host).await?.of_project(Project::Other))
+}
+
+fn format(packages: &Packages<'_>) -> Format {
+    packages.tool.conventions().format
+}
+
+/// Returns the words for the state before the step and after it.
+fn states(cx: &Context) -> (&'static str, &'static str) {
+    if args::is_true(cx, "installed") {
+        ("not installed", "installed")
+    } else {
+        ("installed", "not installed")
+    }
+}
+
+fn names(cx: &Context) -> Result<Vec<String>> {
+    let names = args::words(cx, "names")?;
+    for name in &names {
+        let is_name = name.starts_with(|c: char| c.is_ascii_alphanumeric())
+            && name.chars().all(|c| c.is_ascii_alphanumeric() || "._+-".contains(c));
+        if !is_name {
+            let hint = "write each name in its own quotes, and without a version: `ensure packages \"jq\", \"socat\"`";
+            return Err(Failure::last(format!("`{name}` is not the name of a package"))
+                .with_hint(hint)
+                .for_certain());
+        }
+        if KUBERNETES.contains(&name.as_str()) || is_rancher(name) {
+            let text = format!("{name} is a part of Kubernetes, whose versions the laws must judge");
+            return Err(Failure::last(text)
+                .with_hint("`kup doc std/kubeadm` has the verbs for it")
+                .for_certain());
+        }
+    }
+    Ok(names)
+}
+
+/// Returns the packages that are not as the step wants them.
+async fn open_names(cx: &Context, packages: &Packages<'_>) -> Result<Vec<String>> {
+    let mut names = names(cx)?;
+    if names.is_empty() {
+        return Ok(names);
+    }
+    let installed = packages.installed(&names).await?;
+    names.retain(|name| {
+        installed.iter().any(|package| package.name == *name) != args::is_true(cx, "installed")
+    });
+    Ok(names)
+}
+
+fn list(cx: &Context, moment: &str) -> String {
+    format!("{FOLDER}/{}", background::step_file(cx, &format!("packages-{moment}")))
+}
+
+async fn write_list(cx: &Context, packages: &Packages<'_>, moment: &str) -> Result<()> {
+    let all = format(packages).all_installed(packages.host).await?;
+    packages.host.write_private(&list(cx, moment), &Package::join(&all, ' ').join("\n")).await
+}
+
+async fn read_list(cx: &Context, host: &Host, moment: &str) -> Result<Option<Vec<Package>>> {
+    let text = host.read(&list(cx, moment)).await?;
+    Ok(text.map(|text| text.lines().filter_map(|line| Package::new(line.split_once(' ')?)).collect()))
+}
