@@ -13,6 +13,10 @@ use thiserror::Error;
 pub use crate::obstacle::{Obstacle, advice};
 use crate::script::Answer;
 
+/// Marks a request to the API that the client must not repeat, because its sender measures the answers.
+#[derive(Clone, Copy)]
+pub struct AskOnce;
+
 /// All ports of one run.
 #[derive(Clone)]
 pub struct Ports {

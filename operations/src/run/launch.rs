@@ -89,7 +89,7 @@ pub async fn start(
         }
     };
 
-    let session = Session { run_id: environment.enter(&saved)?, ..session };
+    let session = with_named_requests(Session { run_id: environment.enter(&saved)?, ..session }, &saved);
     let inputs = vec![Input::StartRun { by: whoami(), why: String::new() }];
     let claim = key.map_or(Claim::Own, RunKey::claim);
     let ended = Execution { cx, operator, environment, saved, session, journal, claim }
@@ -99,6 +99,14 @@ pub async fn start(
         simulation.warn_of_missed_faults(cx);
     }
     ended
+}
+
+/// Lets the requests of a real run name it.
+fn with_named_requests(mut session: Session, saved: &RunRecord) -> Session {
+    if !saved.is_simulated() {
+        session.ports.kube = session.ports.kube.map(|client| runtime::real::for_run(client, &session.run_id));
+    }
+    session
 }
 
 /// Returns the first line of the journal of a run that starts `now`.
@@ -309,7 +317,8 @@ pub fn resume_if_reachable(
         let _ = secrets.reveal_all(saved.plan()).await;
         let run_id = environment.enter(&saved)?;
         let playbook_dir = saved.stored.playbook_dir.clone();
-        let session = Session { run_id, playbook_dir, ports, inventory, secrets };
+        let session =
+            with_named_requests(Session { run_id, playbook_dir, ports, inventory, secrets }, &saved);
         let environment = &environment;
         Execution { cx, operator, environment, saved, session, journal, claim }
             .run(lock, inputs, notify)

@@ -12,7 +12,7 @@ use std::error::Error;
 use std::sync::Arc;
 
 pub use clock::SystemClock;
-pub use cluster::{Cluster, Connect, ConnectError, ToolAccess, connect, connect_inside, server_of};
+pub use cluster::{Cluster, Connect, ConnectError, ToolAccess, connect, connect_inside, for_run, server_of};
 pub use local::Local;
 pub use secret_sources::LocalSecrets;
 pub use ssh::{Passwords, Ssh, SshOptions};

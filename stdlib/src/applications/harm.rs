@@ -111,13 +111,14 @@ impl Watch {
         let ask = async |connection: &str| {
             let request = http::Request::get(OBJECT)
                 .header(http::header::CONNECTION, connection)
+                .extension(runtime::port::AskOnce)
                 .body(Body::empty())
                 .ok()?;
             let answer = self.kube.send(request).await.ok()?;
             let status = answer.status();
             answer.into_body().collect_bytes().await.ok()?;
-            // An API that refuses the user is up.
-            (!status.is_server_error() && status != 429).then_some(())
+            // An API that refuses or throttles the user is up.
+            (!status.is_server_error()).then_some(())
         };
 
         // The second request closes its connection. So next time, one of the two needs a new connection, and one reuses the other.

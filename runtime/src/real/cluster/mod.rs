@@ -2,6 +2,7 @@
 
 mod credential;
 mod kubeconfig;
+mod manners;
 mod oidc;
 mod renewal;
 mod server_certificate;
@@ -29,6 +30,7 @@ use tower_http::decompression::DecompressionLayer;
 
 use self::credential::{Credential, Identity, pem};
 use self::kubeconfig::{Kubeconfig, SelectedContext, optional, text};
+pub use self::manners::for_run;
 use self::renewal::RenewingClient;
 use super::http_client::connector::Connector;
 use super::http_client::proxy;
@@ -49,7 +51,7 @@ pub struct Connect {
 /// A cluster, and a client for its API.
 #[derive(Clone)]
 pub struct Cluster {
-    /// The client. It reconnects automatically, and never retries a request.
+    /// The client. It reconnects automatically, and repeats only requests that had no effect.
     pub client: kube::Client,
     /// The address of the API.
     pub server: String,

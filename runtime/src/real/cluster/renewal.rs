@@ -19,7 +19,7 @@ use tokio::sync::Mutex;
 use tower::BoxError;
 
 use super::credential::Credential;
-use super::{ConnectError, Source, Target, starting_server};
+use super::{ConnectError, Source, Target, manners, starting_server};
 
 /// The timeout for one answer of the API.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,8 +50,22 @@ impl RenewingClient {
         let namespace = target.selected.namespace.clone();
         let renewing =
             Arc::new(RenewingClient { source, target, login, was_allowed: AtomicBool::new(false) });
-        let service = tower::service_fn(move |request| renewing.clone().send(request));
+        let service = tower::service_fn(move |request| renewing.clone().send_patiently(request));
         Ok(kube::Client::new(service, namespace))
+    }
+
+    /// Sends a request, and repeats it while the API server throttles it.
+    async fn send_patiently(self: Arc<Self>, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        for _ in 0..manners::MOST_REPEATS {
+            let (first, again) = with_copy(request);
+            let answer = self.clone().send(first).await?;
+            let Some(again) = again else { return Ok(answer) };
+            let Some(wait) = manners::wait_before_repeat(&again, &answer) else { return Ok(answer) };
+
+            tokio::time::sleep(wait).await;
+            request = again;
+        }
+        self.send(request).await
     }
 
     /// Sends a request. If the roles refuse it, makes sure that the API server has read them.
@@ -127,6 +141,7 @@ impl Login {
     }
 
     pub(super) async fn send(&self, mut request: Request<Body>) -> Result<Response<Body>, BoxError> {
+        manners::add_agent(&mut request);
         if let Some(header) = &self.credential.header {
             request.headers_mut().insert(AUTHORIZATION, header.clone());
         }

@@ -122,3 +122,44 @@ async fn a_silent_api_does_not_hold_a_call_for_ever() {
     assert!(error.to_string().contains("no answer to GET /version"), "{error}");
     assert!(held.await.unwrap().is_ok());
 }
+
+/// Sends a request to a server that gives these answers. Returns the last status, and the requests that the server has got.
+async fn throttled(answers: &[&'static str], request: http::request::Builder) -> (u16, Vec<String>) {
+    let (listener, text) = unsteady().await;
+    let (got, mut requests) = tokio::sync::mpsc::unbounded_channel();
+    let answers = answers.to_vec();
+    tokio::spawn(async move {
+        for head in answers {
+            let (mut socket, _) = listener.accept().await.unwrap();
+            let mut request = Vec::new();
+            while !request.ends_with(b"\r\n\r\n") {
+                assert!(socket.read_buf(&mut request).await.unwrap() > 0);
+            }
+            got.send(String::from_utf8(request).unwrap()).unwrap();
+            let answer = format!("HTTP/1.1 {head}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+            socket.write_all(answer.as_bytes()).await.unwrap();
+        }
+    });
+
+    let client = for_run(with(&text, None).await.unwrap().client, "r1");
+    let status = client.send(request.body(Body::empty()).unwrap()).await.unwrap().status().as_u16();
+    (status, std::iter::from_fn(|| requests.try_recv().ok()).collect())
+}
+
+#[tokio::test]
+async fn a_throttled_request_is_repeated_and_names_its_run() {
+    const LATER: &str = "429 Too Many Requests\r\nretry-after: 0";
+    let (status, requests) = throttled(&[LATER, LATER, "200 OK"], Request::get("/api/v1/nodes")).await;
+    assert_eq!((status, requests.len()), (200, 3));
+    let agent = format!("user-agent: kup/{} run/r1\r\n", env!("CARGO_PKG_VERSION"));
+    assert!(requests.iter().all(|request| request.contains(&agent)), "{requests:?}");
+
+    let (status, requests) = throttled(&[LATER; 12], Request::get("/api/v1/nodes")).await;
+    assert_eq!((status, requests.len()), (429, 11));
+    for once in [
+        Request::post("/api/v1/namespaces/a/pods/b/eviction"),
+        Request::get("/api/v1/nodes").extension(crate::port::AskOnce),
+    ] {
+        assert_eq!(throttled(&[LATER, "200 OK"], once).await.0, 429);
+    }
+}
