@@ -55,7 +55,10 @@ pub(super) fn spread(
     if !missing.is_empty() {
         let steps: Vec<String> = missing.into_iter().collect();
         let value = set.value.brief();
-        let text = format!("`set {name}={value}` for some nodes would run without {}", steps.join(" and "));
+        let text = format!(
+            "`set {name}={value}` for some nodes would run without these steps: {}",
+            steps.join(", ")
+        );
         let hint = format!("give `{name}` this value for the whole run, and choose the nodes with `--only`");
         let error = plan_error(
             code::K0905,

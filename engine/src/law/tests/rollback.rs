@@ -4,6 +4,9 @@ use super::*;
 
 const NONE: [&str; 0] = [];
 
+/// An own undo replaces the drain that kup would add.
+const WITHOUT_DRAIN: &str = "uncordon { undo { read command \"tell\" } }";
+
 /// Writes a command with an `undo` block.
 fn command(undo: &[&str]) -> String {
     format!("run command \"do\" {{ undo {{ {} }} }}", undo.join("\n"))
@@ -20,7 +23,9 @@ fn on_servers(steps: &[&str]) -> Vec<String> {
 #[test]
 fn an_undo_block_finds_its_node_uncordoned() {
     let reboots = command(&["reboot always=true"]);
-    let stages = each("workers", &["drain", &reboots, "uncordon"]);
+    assert_eq!(on_workers(&["drain", &reboots, "uncordon"]), NONE, "kup drains the node again");
+
+    let stages = each("workers", &["drain", &reboots, WITHOUT_DRAIN]);
     let cluster = cluster(OLD, OLD);
     let found = violations(&planned(&cluster, &stages, &[]), &cluster).remove(0);
     assert_eq!(found.text, "in a rollback, `reboot` can run on w1 after the node is uncordoned");
@@ -55,8 +60,8 @@ fn a_rollback_drains_again_for_a_task_that_needs_it() {
 #[test]
 fn no_rollback_passes_a_change_without_an_undo() {
     let reboots = command(&["reboot"]);
-    assert_eq!(on_workers(&["drain", &reboots, "run command \"once\"", "uncordon"]), NONE);
-    assert_eq!(on_workers(&["drain", &reboots, "uncordon", "run command \"once\""]), ["drain-first 4"]);
+    assert_eq!(on_workers(&["drain", &reboots, "run command \"once\"", WITHOUT_DRAIN]), NONE);
+    assert_eq!(on_workers(&["drain", &reboots, WITHOUT_DRAIN, "run command \"once\""]), ["drain-first 4"]);
 }
 
 #[test]

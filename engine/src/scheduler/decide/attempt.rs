@@ -261,6 +261,11 @@ impl Scheduler {
                 if may_be_lost {
                     self.postpone_worker(step);
                 }
+                if let Some(each) =
+                    lane.and_then(|lane| plan.each_of(lane)).filter(|each| plan.spare_places(*each) > 0)
+                {
+                    self.open_lanes(each);
+                }
                 return;
             }
             OnFailure::Continue(_) if lane.is_none() || guards_all => AfterStop::Pause(reason),
