@@ -14,6 +14,19 @@ use crate::vocabulary::{KEYWORDS, RESERVED, variant};
 use super::expr::{Frame, HEADER, Here, literal, none};
 use super::{Checker, Meaning, Progress, Verbs, cycles};
 
+/// The verbs that are always in scope since kup 0.6.0. A module from before can have a task with such a name, which then wins.
+const NEWER_VERBS: [&str; 9] = [
+    "ensure annotation",
+    "ensure field",
+    "ensure label",
+    "ensure packages",
+    "ensure service",
+    "require",
+    "restart service",
+    "restore kept files",
+    "try node",
+];
+
 impl<'a> Checker<'a> {
     /// Declares the tasks of all modules with their parameters, and builds the scopes.
     pub(super) fn declare(&mut self, root_is_module: bool) {
@@ -104,13 +117,12 @@ impl<'a> Checker<'a> {
             }
         }
 
-        // A task of the file hides verbs of other modules with the same name, and a task of a module that it uses hides those
-        // that are always in scope. So new verbs of kup break no playbook.
+        // A task of the file hides verbs of other modules with the same name, so that new verbs of kup break no playbook.
         let is_chosen = |id: &u32| !self.loaded.prelude.contains(&self.declarations[*id as usize].0);
-        for same_name in scope.values_mut() {
+        for (name, same_name) in &mut scope {
             if same_name.iter().any(is_own) {
                 same_name.retain(is_own);
-            } else if same_name.iter().any(is_chosen) {
+            } else if NEWER_VERBS.contains(&name.as_str()) && same_name.iter().any(is_chosen) {
                 same_name.retain(is_chosen);
             }
         }
