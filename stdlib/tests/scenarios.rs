@@ -373,11 +373,9 @@ fn finds_the_package_repository_in_any_file() {
         let new = shell.read(&format!("{folder}/company.list")).await.unwrap().unwrap();
         assert!(String::from_utf8(new).unwrap().contains("/v1.34/"));
         shell.write(&format!("{folder}/old.list"), &old, 0o644).await.unwrap();
-        let failure = scenario.install_kubeadm("w1").await.unwrap_err();
-        assert!(
-            failure.message.contains("company.list line 1 and /etc/apt/sources.list.d/old.list line 1"),
-            "{failure:?}"
-        );
+        // One of the two has the version, so kup need not choose a file.
+        scenario.install_kubeadm("w1").await.unwrap();
+        assert_eq!(shell.read(&format!("{folder}/old.list")).await.unwrap(), Some(old));
     });
 }
 

@@ -46,23 +46,23 @@ mod tests {
         of(&cx, Output { stdout: stdout.to_string(), ..Output::default() })
     }
 
-    #[test]
-    fn several_lines_stay_as_they_are() {
+    #[tokio::test]
+    async fn several_lines_stay_as_they_are() {
         let file = "version = 3\r\n\n[runc]\n\tSystemdCgroup = true \n  a = 1\n\u{1b}[0m\n\n";
         assert_eq!(result(file, true).as_deref(), Ok(file));
         let longest = "a\n".repeat(LARGEST / 2);
         assert_eq!(result(&longest, true), Ok(longest));
     }
 
-    #[test]
-    fn a_single_line_has_no_line_end() {
+    #[tokio::test]
+    async fn a_single_line_has_no_line_end() {
         assert_eq!(result("2.4.1\r\n", true).as_deref(), Ok("2.4.1"));
         assert_eq!(result("\n a\tb \n\n", true).as_deref(), Ok(" a\tb "));
         assert_eq!(result("\n", true).as_deref(), Ok(""));
     }
 
-    #[test]
-    fn an_output_that_cannot_be_whole_fails_only_if_a_step_uses_it() {
+    #[tokio::test]
+    async fn an_output_that_cannot_be_whole_fails_only_if_a_step_uses_it() {
         for output in ["a".repeat(LARGEST + 1), "a\0b".to_string(), String::from_utf8_lossy(&[0xff]).into()] {
             assert_eq!(result(&output, true).unwrap_err().class, Class::Final);
             assert!(result(&output, false).is_ok());

@@ -72,7 +72,10 @@ impl Settings {
         for (path, value) in &self.0 {
             let other = if value == "true" { "false" } else { "true" };
             if matches!(value.as_str(), "true" | "false") && new.has(path, other) && !new.has(path, value) {
-                all.push(format!("{}={other}", Settings::name(path)));
+                // A single word, such as `disable`, means nothing without its plugin.
+                let words = if Settings::name(path).contains('_') { 1 } else { 2 };
+                let start = path.rmatch_indices('.').nth(words - 1).map_or(0, |(at, _)| at + 1);
+                all.push(format!("{}={other}", &path[start..]));
             }
         }
         all.sort();

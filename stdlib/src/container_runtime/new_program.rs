@@ -36,7 +36,11 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
 
     let installed = binary::find_in_unit(host, CONTAINERD, CONTAINERD).await?;
     let installed = Downloaded::in_file(CONTAINERD, installed.as_deref().unwrap_or(CONTAINERD));
-    let old = settings(host, &installed, &dump).await?;
+    let mut old = settings(host, &installed, &dump).await?;
+    let is_printed = !old.is_empty();
+    if !is_printed {
+        old = Settings::parse(&host.read(file).await?.unwrap_or_default());
+    }
     let defaults = settings(host, &installed, &["config", "default"].map(String::from)).await?;
 
     let mut found = broken_settings(&host.name, file, &configuration, release);
@@ -49,9 +53,9 @@ pub(super) async fn ask(cx: &Context, host: &Host, program: String, release: &st
     expect_accepted(cx, found)?;
 
     let mut warnings = Vec::new();
-    if old.is_empty() {
+    if !is_printed {
         warnings.push(format!(
-            "the containerd of {} does not print its settings, so kup has not compared them",
+            "the containerd of {} does not print its settings, so kup has compared only those in {file}",
             host.name
         ));
     }

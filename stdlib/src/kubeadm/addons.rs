@@ -51,7 +51,7 @@ pub(crate) async fn pods_of(kube: &kube::Client, name: &str) -> Result<Option<Po
             let all = api::list(&what, &objects, ListParams::default()).await.map_err(|_| failure)?;
             all.into_iter().find(|object| api::name(&object.metadata) == name)
         }
-        found => found?,
+        found => found?.filter(|object| api::name(&object.metadata) == name),
     };
 
     // With `from_value`, the compiler would build a second parser for all parts of a pod.

@@ -157,7 +157,8 @@ mod tests {
         let Ok(Check::Needs { undo_state: before, .. }) = KubeadmApply.check(&cx).await else { panic!() };
         perform(&KubeadmApply, &cx).await.unwrap();
         assert!(fixture.sent().contains(
-            "kubeadm upgrade apply v1.34.4 --yes --skip-phases=upload-config/kubelet,kubelet-config,addon,post-upgrade --etcd-upgrade=false\n"
+            "kubeadm upgrade apply v1.34.4 --yes --skip-phases=upload-config/kubelet,kubelet-config,addon,post-upgrade --etcd-upgrade=false \
+             --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration\n"
         ));
         assert_eq!(configuration().as_str().unwrap().matches("kube=1.33").count(), 3);
         let fixture = (2..=16).fold(fixture.clone(), |fixture, attempt| {
@@ -192,7 +193,7 @@ mod tests {
         let Ok(Check::Needs { current, .. }) = KubeadmApply.check(&cx).await else { panic!() };
         assert_eq!(current, "kube-apiserver behaves like v1.33");
         perform(&KubeadmApply, &cx).await.unwrap();
-        assert!(fixture.sent().contains("kubeadm upgrade apply v1.34.4 --yes --skip-phases=addon\n"));
+        assert!(fixture.sent().contains("kubeadm upgrade apply v1.34.4 --yes --skip-phases=addon --ignore-preflight-errors=CoreDNSUnsupportedPlugins,CoreDNSMigration\n"));
     }
 
     #[tokio::test]

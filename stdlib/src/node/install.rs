@@ -129,6 +129,7 @@ mod tests {
             ls -A /var/lib/kup
             apt-mark showhold
             apt-cache madison kubelet kubectl
+            kup-keep kubelet 1.33.4-1.1 kubelet_1.33.4-1.1.deb kubectl 1.33.4-1.1 kubectl_1.33.4-1.1.deb
             mkdir -p -m 0700 /var/lib/kup
             write /var/lib/kup/r1-a2906e1d50.held 600
             apt-mark unhold kubelet

@@ -60,6 +60,7 @@ pack_again() {
   dpkg-query -L "$name" > "$work/paths"
   if grep -v '^/' "$work/paths" >&2; then return 1; fi
 
+  # shellcheck disable=SC2094  # The loop only reads the list.
   while IFS= read -r path; do
     if [ "$path" = /. ] || grep -qxF "$path" "$work/edited"; then continue; fi
     # /lib is a folder in many packages, and a link on the node.

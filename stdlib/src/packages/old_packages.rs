@@ -41,7 +41,7 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
 
     // A broken repository of another vendor only matters if the download fails.
     match downloaded.or_else(|failure| updated.and(Err(failure))) {
-        Err(failure) if failure.class == Class::Transient => Err(failure),
+        Err(failure) if failure.class != Class::Final => Err(failure),
         Err(_) => Ok(missing),
         Ok(()) => {
             // The repository has them, so an undo can still download them.

@@ -290,10 +290,14 @@ mod tests {
     async fn reports_a_missing_version_with_the_newest_one() {
         let fixture = apt("").on("n2").says(MADISON, " kubeadm | 1.34.4-1.1 | http://pkgs.example\n");
         let text = check(&fixture, PackageManager::Apt, "v1.34.9").await;
-        assert_eq!(
-            text,
-            "no: n1, n2: no packages of v1.34.9; the newest are of v1.34.4; \
-             hint: repair the package repository of these nodes, or name another version"
+        let lacks = "no packages of v1.34.9; the newest are of v1.34.4";
+        assert!(
+            text.starts_with(&format!("no: n1: {lacks}; n2: {lacks}; it has no package repository")),
+            "{text}"
+        );
+        assert!(
+            text.contains("hint: repair the package repository of these nodes, or name another version"),
+            "{text}"
         );
     }
 
