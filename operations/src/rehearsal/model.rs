@@ -211,7 +211,8 @@ impl<'p> Model<'p> {
 
         // Read the inventory from the simulated cluster, as a plan does.
         let ports = cluster.ports();
-        let read = stdlib::inventory::read_with_lost(&ports, Some(&hosts), &[]).await;
+        let is_talos = stdlib::inventory::must_not_run_talos(&self.inventory).is_err();
+        let read = stdlib::inventory::read_for(&ports, Some(&hosts), &[], &|_| !is_talos).await;
         let mut inventory = read.map_err(|e| e.to_string())?.0;
         // A command can name this address, which simulated nodes do not have.
         for node in inventory.nodes.values_mut() {
