@@ -1,11 +1,13 @@
 """The rows whose packages are like those of Ubuntu, Docker and a company: their repositories do not keep the old version."""
 
 import json
+from functools import partial
 from typing import Any
 
 from cluster import HERE, Cluster
 from container_runtime import CONFIGURATION, changes, runtimes
 from control_plane import PAUSED
+from node_test import wait_until
 from other_clusters import single_node
 from worker_back import state
 
@@ -39,7 +41,9 @@ def install_old(cluster: Cluster, vendor: str) -> None:
         if OLD not in cluster.on(node, "containerd --version"):
             cluster.on(node, INSTALL.format(vendor=vendor, package=PACKAGES[vendor]), text=SOURCE.format(vendor))
         reported = f"--for=jsonpath={{.status.nodeInfo.containerRuntimeVersion}}=containerd://{OLD}"
-        cluster.kubectl("wait", reported, f"node/{node}", "--timeout=90s")
+        # The API server can restart with its runtime.
+        wait = [HERE / "op", "kubectl", "wait", reported, f"node/{node}", "--timeout=20s"]
+        assert wait_until(partial(cluster.call, *wait, check=False), 150), f"{node} does not report containerd {OLD}"
 
 
 def open_files(cluster: Cluster, node: str) -> str:
@@ -121,7 +125,9 @@ def private_registry(trial: Any) -> None:
     cluster.on(node, f"cat > {CONFIGURATION}", text=usual + PRIVATE_CA)
     expect_no_change(trial, node, "harbor.example.tls.ca_file")
 
-    # The lab has no registry.
+    # The lab has no registry, and kup would wait for it until the timeout.
+    (cluster.folder / "short.kup").write_text("at download runtime { timeout 40s }\n")
+    trial.options = ["--with", "short.kup"]
     sandbox = "registry.k8s.io/pause:3.10"
     cluster.on(node, f"grep -v sandbox_image > {CONFIGURATION}; ctr -n k8s.io images rm {sandbox}.1", text=usual)
     expect_no_change(trial, node, f"{sandbox}.1")
