@@ -239,7 +239,7 @@ fn a_package_that_kup_cannot_keep_needs_a_decision_before_any_change() {
     sim::runtime().block_on(async {
         let root = tempfile::tempdir().unwrap();
         let store = Store::new(root.path());
-        let run = upgrade(with_old_package(DNF), AUTO).await;
+        let run = upgrade(with_old_package(&format!("{DNF}packages = \"dnf\"\n")), AUTO).await;
         assert_eq!(run.begin(&store, None).await, Some(Outcome::Paused));
 
         let failures = failures(&run, &store);
@@ -257,10 +257,10 @@ fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default(
     let kup = Kup::new().with("shape.toml", APT);
     kup.run(&format!("plan {PLAN}"))
         .exits(0)
-        .says("containerd 1.7.27 to 2.3.9, with the old limit of open files");
+        .prints("containerd 1.7.27 to 2.3.9, with the old limit of open files");
 
     let ran = kup.run(&format!("run {PLAN} --set turn_off=old_limits --yes")).exits(0);
-    ran.says("containers can open only 1,024 files").says("the limit of pods for open files is 1024");
+    ran.prints("containers can open only 1,024 files").prints("the limit of pods for open files is 1024");
 }
 
 #[test]

@@ -10,6 +10,8 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ("operations/src/plan/applications.rs", &["check addresses"]),
     // The snapshots of k3s and RKE2 have the same claims, but `std/etcd-restore` cannot restore them.
     ("operations/src/plan/way_back.rs", &["etcd "]),
+    // The plan names the release that this verb has chosen.
+    ("src/report/plan/node_kinds.rs", &["install runtime"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
     ("src/run/output.rs", &["etcd backup"]),
     // Without drains, the watch follows the pods only for this verb.
@@ -51,6 +53,9 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     ),
 ];
 
+/// This file lists the verbs that lose nothing without a login. A verb without `root` can still read a node, so no header says this.
+const WITHOUT_LOGIN: &str = "stdlib/src/inventory/login.rs";
+
 /// The actions without `poll` whose change can take minutes. `ARCHITECTURE.md` names their verbs.
 const BLOCKING: &[&str] = &[
     "stdlib/providers/src/rancher/snapshot.rs",
@@ -63,8 +68,11 @@ const BLOCKING: &[&str] = &[
 
 /// The actions without `poll` that only read, or that send a few short requests.
 const SHORT: &[&str] = &[
+    "stdlib/src/addons/ensure_field.rs",
     "stdlib/src/checks.rs",
+    "stdlib/src/commands/kept_files.rs",
     "stdlib/src/commands/read_command.rs",
+    "stdlib/src/commands/service.rs",
     "stdlib/src/commands/write_file.rs",
     "stdlib/src/etcd/read_member.rs",
     "stdlib/src/etcd/read_snapshot.rs",
@@ -112,7 +120,7 @@ fn only_the_listed_files_know_a_verb_by_name() {
     let files = files(&["runtime/src/", "stdlib/src/", "stdlib/providers/src/", "operations/src/", "src/"]);
 
     let mut found: BTreeSet<(&str, &str)> = BTreeSet::new();
-    for (file, text) in &files {
+    for (file, text) in files.iter().filter(|(file, _)| *file != WITHOUT_LOGIN) {
         for comparison in COMPARISONS {
             for rest in text.split(comparison).skip(1) {
                 found.insert((file.as_str(), rest.split('"').next().unwrap_or_default()));

@@ -92,7 +92,7 @@ fn a_mistake_in_the_file_stops_the_plan() {
         ("Cluster", "scheduler: { extraArgs: [{ name: v, value: “2” }] }", "typographic quotes"),
         ("Cluster", "apiServer: { extraargs: [] }", "unknown field \"apiServer.extraargs\""),
         ("Kubelet", "maxpods: 200", "unknown field \"maxpods\""),
-        ("Kubelet", "---\nkind: KubeProxyConfiguration", "does not apply: KubeProxyConfiguration"),
+        ("Kubelet", "---\nkind: ClusterConfig", "does not apply: ClusterConfig"),
         ("Kubelet", "---\nkind: KubeletConfiguration", "more than one KubeletConfiguration"),
     ] {
         let kup = Kup::new().with("c.yaml", format!("kind: {kind}Configuration\n{rest}\n"));

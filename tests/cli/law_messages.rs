@@ -43,7 +43,11 @@ fn each_right_example_of_kup_explain_passes_kup_check() {
 #[test]
 fn check_and_plan_refuse_an_undo_that_reboots_a_full_node_and_the_proposed_change_works() {
     let change = "run command \"tune\" { undo { reboot always=true } }";
-    let kup = playbook("", &each("workers", &["drain", change, "uncordon"]));
+    playbook("", &each("workers", &["drain", change, "uncordon"])).run("check my.kup").exits(0);
+
+    // An undo of the user replaces the drain that kup would add.
+    let own = "uncordon { undo { run command \"tell\" on=local } }";
+    let kup = playbook("", &each("workers", &["drain", change, own]));
     kup.run("check my.kup")
         .exits(2)
         .says("error[K0806]: in a rollback")

@@ -158,7 +158,10 @@ fn the_commands_of_a_user_get_the_check_unless_they_repair_the_node() {
 fn a_setting_with_which_the_new_containerd_runs_no_pods_blocks_its_upgrade() {
     let mirrors = "version = 2\n[plugins.\"io.containerd.grpc.v1.cri\".registry.mirrors.\"docker.io\"]\nendpoint = [\"https://m.example\"]\n";
     let text = findings(CONTAINERD, &[(RUNTIME, mirrors)], "true");
-    assert!(text.starts_with("blocked: w1: containerd 2.2.0 does not load its CRI plugin"), "{text}");
+    assert!(
+        text.starts_with("blocked: w1: containerd 2.2.0 has a bug, which 2.2.2 fixes: it does not load"),
+        "{text}"
+    );
     let text = findings(("containerd", &[("release", "2.2.2")]), &[(RUNTIME, mirrors)], "true");
     assert!(
         !text.contains("blocked") && text.contains("the kubelet has the cgroup driver systemd"),

@@ -157,7 +157,10 @@ fn containerd_must_come_from_a_package_on_every_node_before_the_first_drain() {
     for (shape, reason) in [
         ("3+2@v1.33.7+k3s3", "cp1 belongs to k3s, which contains its own containerd"),
         ("1+2@v1.33.7+rke2r3", "cp1 belongs to rke2, which contains its own containerd"),
-        ("built.toml", "the package containerd.io is not installed on cp1, cp2, cp3 and 2 more"),
+        (
+            "built.toml",
+            "the package containerd.io or containerd is not installed on cp1, cp2, cp3 and 2 more",
+        ),
         ("1+1@v1.33.4 --set package=containerd", "the package containerd is not installed on cp1, w1"),
     ] {
         let ran = kup.run(&format!("run std/containerd --set release=2.1.4 --sim {shape} --yes")).exits(4);

@@ -86,6 +86,14 @@ fn a_runbook_needs_no_undo_and_its_rollback_restarts_after_the_undos() {
 }
 
 #[test]
+fn the_rollback_of_the_move_to_cgroups_v2_brings_v1_back() {
+    let kup = Kup::new().with("c.toml", SHAPE);
+    kup.run("run std/cgroups-v2 --sim c.toml --yes").exits(0);
+    kup.run("rollback --yes").exits(0);
+    expect_after(kup, r#"require (node.cgroup == v1) "${node} still has v2""#);
+}
+
+#[test]
 fn a_playbook_that_reboots_in_an_undo_reboots_only_once() {
     let file = r#"write file "/etc/a" text="a""#;
     let reboots = |steps: &str| {
@@ -161,7 +169,7 @@ fn wrong_names_are_reported_by_the_plan() {
         (r#"ensure label "a" "b" of="web""#, "names no object"),
         (r#"run command "true" keeps="etc/a""#, "is not the full path"),
     ] {
-        with_lane(step).run("plan p.kup --sim c.toml").exits(4).prints(message);
+        with_lane(step).run("plan p.kup --sim c.toml").exits(4).says(message);
     }
 }
 
@@ -211,7 +219,7 @@ fn a_set_for_some_nodes_reaches_their_downloads_or_is_refused() {
             .with("x.kup", format!("at outage where pool == \"cache\" {{ {line} }}\n"))
     };
     let plan = format!("plan {UPGRADE} --set emptydir=delete --with x.kup");
-    kup("set container_runtime=\"2.1\"").run(&plan).exits(2).says("`download runtime`").says("--only");
+    kup("set container_runtime=\"2.1\"").run(&plan).exits(4).says("`download runtime`").says("--only");
 
     let plan = kup("set mirror=\"https://own.example/core:/stable:\"")
         .run(&format!("{plan} --json"))

@@ -33,11 +33,17 @@ fn data_nodes(has_budgets: bool) -> String {
 #[test]
 fn one_of_two_drains_that_wait_for_each_other_gives_way() {
     let kup = Kup::new().with("c.toml", data_nodes(true));
-    let ran = kup
-        .run("run std/kubeadm-minor --set target=v1.34.2 --set batch=2 --set health=warn --sim c.toml --yes --json")
-        .exits(0);
-    assert_eq!(steps(&ran, "drain_gave_way"), ["workers/data3/drain"]);
-    assert_eq!(steps(&ran, "step_failed"), [""; 0]);
+    let run = "run std/kubeadm-minor --set target=v1.34.2 --set batch=2 --set health=warn --sim c.toml --yes --json";
+
+    // Only with some timings, each drain gets a place in a budget that the other one needs.
+    let mut gave_way = Vec::new();
+    for seed in 0..4 {
+        let ran = kup.run(&format!("{run} --seed {seed}")).exits(0);
+        assert_eq!(steps(&ran, "step_failed"), [""; 0]);
+        gave_way.extend(steps(&ran, "drain_gave_way"));
+    }
+    gave_way.dedup();
+    assert_eq!(gave_way, ["workers/data3/drain"]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ fn a_run_executes_one_branch_and_skips_the_other_one() {
         .exits(0)
         .prints("old1 when `now == \"Kubernetes v1.33.4\"` is true\n")
         .prints("new1 skipped drain: `now == \"Kubernetes v1.33.4\"` is false\n");
-    kup.run("status").exits(0).prints("4 not needed");
+    kup.run("status").exits(0).prints("5 not needed");
 }
 
 #[test]

@@ -54,8 +54,23 @@ const ELSEWHERE: [&str; 8] =
 /// Verbs that the contract cannot cover: helm runs on the user's computer, and the only member of an etcd
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
-const ALONE: [&str; 6] =
-    ["check release", "helm upgrade", "wait release", "etcd remove member", "wait applications", "try node"];
+/// The verbs for a user's own services, packages and objects have the row `runbook`.
+const ALONE: [&str; 14] = [
+    "check release",
+    "helm upgrade",
+    "wait release",
+    "etcd remove member",
+    "wait applications",
+    "try node",
+    "ensure annotation",
+    "ensure field",
+    "ensure label",
+    "ensure packages",
+    "ensure service",
+    "require",
+    "restart service",
+    "restore kept files",
+];
 
 #[test]
 fn the_contract_has_every_command_and_request_for_kubeadm_clusters() {

@@ -25,6 +25,7 @@ const WITH_EVERYTHING: Given =
 /// The playbooks that get other clusters than in their table, mostly with more nodes.
 const SHAPES: &[(&str, &str)] = &[
     ("aks", AKS),
+    ("cgroups-v2", CGROUPS_V1),
     ("cilium", MIXED),
     ("containerd", MIXED),
     ("eks", EKS),
@@ -49,6 +50,8 @@ const SHAPES: &[(&str, &str)] = &[
 /// Two workers of each kind, because many mistakes only matter for the second node.
 const MIXED: &str = "version = \"v1.33.4\"\ncontrol_plane = 3\n[[pool]]\nname = \"w\"\ncount = 2\n\
     [[pool]]\nname = \"gpu\"\ncount = 2\ngpu = 1\n[[pool]]\nname = \"win\"\ncount = 2\nos = \"windows\"\n";
+const CGROUPS_V1: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 3\ncgroup = \"v1\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
 const BEHIND: &str = "version = \"v1.34.2\"\ncontrol_plane = 3\n[[pool]]\nname = \"w\"\ncount = 2\nversion = \"v1.33.4\"\n\
     [[pool]]\nname = \"gpu\"\ncount = 2\ngpu = 1\nversion = \"v1.33.4\"\n\
     [[pool]]\nname = \"win\"\ncount = 2\nos = \"windows\"\nversion = \"v1.33.4\"\n";
@@ -162,6 +165,11 @@ const SAFE: &[(&str, &str, &str)] = &[
     // Reboots and patches.
     ("", "without reboot", "a node can run without a reboot"),
     ("node-reboot", "control_plane | workers", CONTROL_PLANE_AND_WORKER),
+    ("cgroups-v2", "without move to cgroups", OLD_CGROUPS),
+    ("cgroups-v2", "workers | control_plane", CONTROL_PLANE_AND_WORKER),
+    ("move to cgroups", "without write file", OLD_CGROUPS),
+    ("move to cgroups", "without run command", OLD_CGROUPS),
+    ("move to cgroups", "write file |", OLD_CGROUPS),
     ("node-replace", "without reset node", "`join node` refuses a host that was not reset"),
     ("os-patch", "without patch os", "the old packages still work"),
     ("os-patch", "workers | gpu", "each loop has its own workers and its own batch"),
@@ -229,6 +237,7 @@ const CONTROL_PLANE_AND_WORKER: &str =
 const ONLY_KUBELETS: &str = "`rollback-worker` keeps the control plane; `rollback-control-plane` is refused";
 const OLD_CONTAINERD: &str = "the old release of containerd still works";
 const TWO_NETWORKS: &str = "both networks work until a person approves the removal of the old one";
+const OLD_CGROUPS: &str = "the node keeps cgroups v1, which still work";
 const OLD_KEY: &str = "the old configuration can read all Secrets";
 const NODE_GROUPS: &str = "the provider limits how many nodes of each group are out of service";
 

@@ -37,7 +37,7 @@ pub(super) enum FaultResult {
     Pauses(&'static str),
 }
 
-pub(super) const REHEARSALS: [Rehearsal; 32] = [
+pub(super) const REHEARSALS: [Rehearsal; 33] = [
     Rehearsal {
         playbook: "kubeadm-minor",
         own_given: None,
@@ -348,6 +348,18 @@ pub(super) const REHEARSALS: [Rehearsal; 32] = [
         ],
     },
     Rehearsal {
+        playbook: "cgroups-v2",
+        own_given: None,
+        shapes: [(V1_WORKERS, 10), (V1_WITH_DNF, 29), (V1_EVERYWHERE, 15)],
+        again: [0; 3],
+        // The compared state has no cgroups. `cli::runbooks` tests their way back.
+        rollback: [Rollback::Nothing, Rollback::Nothing],
+        faults: &[
+            ("F56@w1", 0, FaultResult::Pauses("cannot reach w1")),
+            ("F69@w1", 0, FaultResult::Pauses("does not work as it did before")),
+        ],
+    },
+    Rehearsal {
         playbook: "node-reboot",
         own_given: Some(&[]),
         shapes: [(REBOOT, 6), (REBOOT_DNF, 6), (REBOOT_EXTERNAL, 6)],
@@ -514,3 +526,10 @@ const GKE_POOLS: &str = "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"g
 const AKS_POOLS: &str = "version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"aks\"\n\
     [[pool]]\nname = \"ai\"\ncount = 1\ngpu = 4\n[[pool]]\nname = \"db\"\ncount = 1\nversion = \"v1.32.4\"\n\
     [[pool]]\nname = \"web\"\ncount = 2\n";
+
+// Clusters with cgroups v1.
+const V1_WORKERS: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 1\n[[pool]]\nname = \"w\"\ncount = 2\ncgroup = \"v1\"\n";
+const V1_WITH_DNF: &str = "version = \"v1.33.4\"\ncontrol_plane = 3\ncgroup = \"v1\"\n[[pool]]\nname = \"w\"\ncount = 2\npackages = \"dnf\"\n";
+const V1_EVERYWHERE: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 1\ncgroup = \"v1\"\n[[pool]]\nname = \"w\"\ncount = 2\n";

@@ -12,6 +12,7 @@ const PLAYBOOKS: &[Job] = &[
     },
     Job { playbook: "binaries", given: &[("target", "v1.34.2")], shape: BUILT },
     Job { playbook: "certs-renew", given: &[("left", "320d")], shape: "3+1@v1.33.4" },
+    Job { playbook: "cgroups-v2", given: &[], shape: CGROUPS_V1 },
     Job { playbook: "cilium", given: NETWORK, shape: "1+1@v1.33.4" },
     Job { playbook: "containerd", given: &[("release", "2.1.4")], shape: "1+2@v1.33.4" },
     Job { playbook: "eks", given: &[("cluster", "sim"), ("target", "v1.34")], shape: "0+2@v1.33.4-eks" },
@@ -63,6 +64,9 @@ const KEYS: Given = &[
     ("first", "command(echo round-two)"),
     ("only", "command(echo round-three)"),
 ];
+
+const CGROUPS_V1: &str =
+    "version = \"v1.33.4\"\ncontrol_plane = 1\ncgroup = \"v1\"\n[[pool]]\nname = \"w\"\ncount = 2\n";
 
 /// A cluster that kubeadm has upgraded.
 const UPGRADED: &str = "version = \"v1.34.2\"\nupgraded_from = \"v1.33.4\"\ncontrol_plane = 3\n[[pool]]\nname = \"w\"\ncount = 2\n";

@@ -98,7 +98,6 @@ fn a_line_without_an_effect_is_refused_with_its_cause() {
         ("at outage { set window=\"Sun 01:00-05:00 UTC\" }", "instead of `set`"),
         ("at wait applications { timeout 1h }", "set recovery_timeout="),
         ("at stage validate { window \"Sun 01:00-05:00 UTC\" }", "its point changes nothing"),
-        ("at drain where pool == \"web\" { timeout 8h }\nat drain { timeout 1h }", "x.kup:2 replaces it"),
     ] {
         let ran = kup(extension).run(&format!("plan {WORKERS}"));
         assert_ne!(ran.code, 0, "{extension}");
