@@ -123,7 +123,9 @@ impl Scheduler {
             }
 
             // A run that only finishes its nodes takes no further one out of service.
-            let mut open = self.state.queues[&each].iter().flat_map(|queue| &queue.open);
+            let open = self.state.queues[&each].iter().flat_map(|queue| &queue.open);
+            let mut open =
+                open.filter(|other| self.failed_in_spare_places(each, std::iter::once(*other)) == 0);
             if self.run.finishing.is_some() || open.any(|other| self.is_past_preparation(*other)) {
                 return true;
             }
