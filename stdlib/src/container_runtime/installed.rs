@@ -147,7 +147,7 @@ pub(super) fn runtime_of(host: &Host) -> Result<&'static Runtime> {
 
 /// Returns the names of the packages that can contain the runtime.
 fn package_names(cx: &Context, runtime: &Runtime) -> Result<Vec<String>> {
-    let Some(name) = args::optional_text(cx, "package") else { return Ok(runtime.packages.clone()) };
+    let Some(name) = unusual_package(cx) else { return Ok(runtime.packages.clone()) };
 
     let is_plain = name.chars().all(|c| c.is_ascii_alphanumeric() || ".+-_".contains(c));
     if !is_plain || !name.starts_with(|c: char| c.is_ascii_alphanumeric()) {
@@ -160,7 +160,7 @@ fn package_names(cx: &Context, runtime: &Runtime) -> Result<Vec<String>> {
 /// Returns the failure for nodes whose runtime has a source that kup cannot change.
 pub(super) fn no_package(cx: &Context, runtime: &Runtime, nodes: &str) -> Failure {
     let name = &runtime.name;
-    let (packages, hint) = match args::optional_text(cx, "package") {
+    let (packages, hint) = match unusual_package(cx) {
         Some(package) => (
             package.to_string(),
             format!(
@@ -268,4 +268,9 @@ pub(super) async fn release_of(host: &Host, path: &str) -> Result<String> {
                 .with_output(failure::tail(&said)))
         }
     }
+}
+
+/// Returns the package that a step names. The default of `std/containerd` also stands for the package of the distribution.
+fn unusual_package(cx: &Context) -> Option<&str> {
+    args::optional_text(cx, "package").filter(|name| *name != "containerd.io")
 }
