@@ -78,7 +78,8 @@ version = "v1.32.4"
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
 /// of patches, a virtual address, a repository with a login or an expired key, and a control plane node without curl.
-const RARE: [&str; 13] = [
+const RARE: [&str; 14] = [
+    "rmdir",
     "/usr/lib/apt/apt-helper",
     "rpm",
     "ip",

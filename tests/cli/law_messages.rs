@@ -46,7 +46,7 @@ fn check_and_plan_refuse_an_undo_that_reboots_a_full_node_and_the_proposed_chang
     playbook("", &each("workers", &["drain", change, "uncordon"])).run("check my.kup").exits(0);
 
     // An undo of the user replaces the drain that kup would add.
-    let own = "uncordon { undo { run command \"tell\" on=local } }";
+    let own = "uncordon { undo { read command \"true\" } }";
     let kup = playbook("", &each("workers", &["drain", change, own]));
     kup.run("check my.kup")
         .exits(2)

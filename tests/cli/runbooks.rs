@@ -231,7 +231,7 @@ fn a_set_for_some_nodes_reaches_their_downloads_or_is_refused() {
         .unwrap()
         .iter()
         .filter(has_mirror)
-        .map(|step| step["key"].as_str().unwrap())
+        .map(|step| step["step"].as_str().unwrap())
         .collect();
     assert!(steps.iter().any(|key| key.starts_with("downloads/cache1/")), "{steps:?}");
     assert!(steps.iter().all(|key| key.contains("cache1")), "{steps:?}");

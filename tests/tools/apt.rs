@@ -185,8 +185,11 @@ impl Shell for System {
             | "env"
             | "mkdir"
             | "rm" => {}
+            // `scripts/old_packages.rs` tests this script. Without its files, the undo uses the repository.
+            "sh" if args.get(2).is_some_and(|script| script == "kup-keep") => return Ok(Output::default()),
             // There is no running system.
             "systemctl" | "journalctl" => return Ok(Output::default()),
+            "sh" if args[1].contains("systemctl cat") => return Ok(Output::default()),
             "crio" => return Ok(Output { stdout: "crio version 1.33.2\n".into(), ..Output::default() }),
             _ => panic!("unexpected command: {:?}", command.argv),
         }

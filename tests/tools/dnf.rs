@@ -227,7 +227,8 @@ impl Shell for System {
             ["sh", "-c", _, "kup-keep", ..] => Ok(keep(
                 &words,
                 &self.path("root"),
-                &format!("{} {}", self.path("cache"), self.path("root/tmp")),
+                // dnf keeps the packages of a server in its cache, but not those of these local repositories.
+                &format!("{} {} {}", self.path("cache"), self.path("root/tmp"), self.path("core:")),
             )),
             ["ls", "-A", folder @ "/var/lib/kup/packages"] => Ok(Output {
                 stdout: self.does("ls", &["-A", &(self.path("root") + folder)]),
