@@ -76,7 +76,11 @@ impl Executor {
             None => last_reason().clone(),
         };
         let failure = Failure::last(format!("{node} is not healthy, so it stays cordoned"));
-        Err(failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback")))
+        let failure =
+            failure.because(cause).with_hint(format!("repair {node}, and then repeat the rollback"));
+        // The culprit shows later screens that the node still has its cordon, also if the API is away.
+        let of_a_node = failure.culprit.clone().filter(|culprit| culprit.as_node().is_some());
+        Err(Failure { culprit: of_a_node.or_else(|| Some(Box::new(Culprit::node(node)))), ..failure })
     }
 
     /// Waits until the API server and the member of etcd on the node of a step work.
