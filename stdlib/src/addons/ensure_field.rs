@@ -151,7 +151,7 @@ impl Target {
             let text = format!("{} has no place for `{}`", self.name.title(), path.join("."));
             Failure::last(text).with_hint("an index such as `[0]` must name an existing entry of a list")
         })?;
-        // The patch replaces a list as a whole, so nobody may have changed it since.
+        // The patch replaces a list as a whole, so it must fail if the object has changed.
         if (1..path.len()).any(|end| at(object, &path[..end]).is_array()) {
             patch["metadata"]["resourceVersion"] = object["metadata"]["resourceVersion"].clone();
         }

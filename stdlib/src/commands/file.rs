@@ -4,7 +4,7 @@
 use crate::host::hash;
 use crate::verb::*;
 
-/// What `stat` prints: the mode, the user and the group by their numbers, then by their names, and the type.
+/// The format for `stat`: the mode, the user and the group by their numbers, then by their names, and the type.
 const FORMAT: &str = "%a|%u|%g|%U|%G|%F";
 
 /// A file on its host.

@@ -52,7 +52,7 @@ impl Goal {
         let better = offered.iter().filter(|release| !is_candidate(release) && fit(release) > fit(now));
         match better.max_by_key(rank) {
             Some(best) => Some(Goal(best.clone())),
-            // What only its makers recommend is no reason to refuse the upgrade.
+            // A recommendation of its makers does not block the upgrade.
             None if fit(now).1 == Weight::Note => Some(Goal(now.to_string())),
             None => None,
         }

@@ -1,4 +1,4 @@
-//! What a plan does with each node that it tests. A change that the playbook asks for is no loss.
+//! The changes that a plan makes to each node that it tests. A change that the playbook asks for does not count as a loss.
 
 use std::collections::{HashMap, HashSet};
 

@@ -66,7 +66,7 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
         if let Some(taints) = other_taints(node) {
             patch["spec"]["taints"] = json!(taints);
         }
-        // Whoever has uncordoned a broken node has repaired it.
+        // If a person has uncordoned a broken node, kup assumes that it is repaired.
         remove_broken(node, &mut patch);
         (cordon_owner(node) == CordonOwner::None).then_some(patch)
     })

@@ -388,7 +388,7 @@ fn newest_first(plan: &Plan, mut steps: Vec<(StepId, u32)>) -> VecDeque<StepId> 
     steps.into_iter().map(|(id, _)| id).collect()
 }
 
-/// Moves each restart behind the undos that it lets take effect. These and the restart come before the node returns to service.
+/// Puts each restart after the undos that it lets take effect. These and the restart come before the node returns to service.
 fn restart_after_undos(plan: &Plan, queue: &mut VecDeque<StepId>) {
     let mut restarts: Vec<StepId> =
         queue.iter().copied().filter(|id| !plan.step(*id).undo_after.is_empty()).collect();

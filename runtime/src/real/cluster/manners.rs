@@ -1,4 +1,4 @@
-//! What the owner of an API server expects of a client: each request names its sender, and waits if the server asks for this.
+//! Each request to the API server names its sender, and waits if the server asks for this.
 //!
 //! kube's `RetryPolicy` would also repeat the answers 503 and 504, and evictions. The scheduler must see those.
 
