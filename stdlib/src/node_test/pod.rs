@@ -258,10 +258,10 @@ pub(crate) async fn delete(kube: &kube::Client, name: &str) -> Result<()> {
     api::find("delete the test pod", deleted).await.map(drop)
 }
 
-/// Deletes the test pods of a run.
+/// Deletes all test pods. The run holds the lock of the cluster, so those of other runs are leftovers.
 pub(super) async fn remove_all(session: &Session) {
     let Some(kube) = &session.ports.kube else { return };
-    for (_, name) in list(kube, &format!("{MARK}={}", mark(&session.run_id))).await.unwrap_or_default() {
+    for (_, name) in list(kube, MARK).await.unwrap_or_default() {
         drop(delete(kube, &name).await);
     }
 }
