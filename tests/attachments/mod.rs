@@ -113,6 +113,11 @@ impl<'u> Trial<'u> {
                 if line == "window none" || others().any(|other| other == line) {
                     continue;
                 }
+                // The plan says so if a later line replaces this one everywhere.
+                let says = format!("{} is replaced by", line.trim_start_matches("set "));
+                if plan.attachments[index].replaced.iter().any(|sentence| sentence.starts_with(&says)) {
+                    continue;
+                }
 
                 let mut blocks = all.clone();
                 blocks[index].lines.retain(|other| other != line);

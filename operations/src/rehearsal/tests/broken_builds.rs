@@ -206,7 +206,7 @@ static BUILDS: [Broken; 22] = [
         job: &REBOOT,
         mistakes: &[(
             "    reboot drained always=always\n    wait healthy control_plane\n",
-            "    drain\n    reboot always=always\n    uncordon\n",
+            "    drain\n    reboot always=always\n",
         )],
         finding: "one-control-plane-at-a-time: cp1 and cp2 are down",
         ..NONE
