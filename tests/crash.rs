@@ -102,15 +102,32 @@ fn killed(job: &Job, program: &Program, point: Point) -> End {
     })
 }
 
+/// Returns all points at which a run can be killed.
+fn points(whole: &End) -> Vec<Point> {
+    let mut points = Vec::new();
+    let mut written = 0;
+    for records in &whole.writes {
+        for _ in 0..*records {
+            written += 1;
+            points.push(Point::Record { written, before_the_effects: true });
+        }
+        // Effects begin only after a whole write.
+        points.push(Point::Record { written, before_the_effects: false });
+    }
+
+    // The last record marks the end of the run. After it there is nothing to resume.
+    points.retain(
+        |point| matches!(point, Point::Record { written, .. } if (1..whole.records).contains(written)),
+    );
+    points.extend((1..=whole.changes).map(Point::Change));
+    points
+}
+
 /// Kills a playbook at every `step`th point. The quick tier tries `quick` of them. Each run must end like an
 /// undisturbed one.
 #[track_caller]
 fn survives(job: &Job, program: &Program, whole: &End, step: usize, quick: usize) {
-    // The last record marks the end of the run. After it there is nothing to resume.
-    let records = (1..whole.records).flat_map(|written| {
-        [true, false].map(|before_the_effects| Point::Record { written, before_the_effects })
-    });
-    let points = tier::sample(records.chain((1..=whole.changes).map(Point::Change)).step_by(step), quick);
+    let points = tier::sample(points(whole).into_iter().step_by(step), quick);
     let wrong = side_by_side(&points, |point| {
         let difference = match std::panic::catch_unwind(|| killed(job, program, *point)) {
             Err(_) => Some("the run did not succeed".to_string()),

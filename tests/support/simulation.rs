@@ -172,12 +172,14 @@ struct CrashingStorage {
     file: File,
     left: Option<usize>,
     before_the_effects: bool,
+    writes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl Storage for CrashingStorage {
     fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let Some(left) = &mut self.left else { return self.file.write_all(bytes) };
         let records = bytes.iter().filter(|byte| **byte == b'\n').count();
+        self.writes.lock().unwrap().push(records);
+        let Some(left) = &mut self.left else { return self.file.write_all(bytes) };
         if records < *left || (records == *left && !self.before_the_effects) {
             *left -= records;
             return self.file.write_all(bytes);
@@ -201,6 +203,8 @@ pub(crate) struct End {
     pub(crate) begun: Vec<String>,
     pub(crate) records: usize,
     pub(crate) changes: usize,
+    /// The number of records in each write of the journal.
+    pub(crate) writes: Vec<usize>,
 }
 
 /// A simulated cluster, and the plan of a job for it.
@@ -213,6 +217,7 @@ pub(crate) struct SimulatedRun {
     limit: ChangeLimit,
     /// The time of the cluster at which a process has last begun to drive the run.
     driven_since: Mutex<Duration>,
+    writes: Arc<Mutex<Vec<usize>>>,
 }
 
 impl SimulatedRun {
@@ -285,6 +290,7 @@ impl SimulatedRun {
             run,
             limit,
             driven_since: Mutex::default(),
+            writes: Arc::default(),
         }
     }
 
@@ -320,7 +326,7 @@ impl SimulatedRun {
             Some(Point::Change(_)) | None => (None, false),
         };
         let file = File::options().append(true).open(&path).unwrap();
-        let deadly = CrashingStorage { file, left, before_the_effects };
+        let deadly = CrashingStorage { file, left, before_the_effects, writes: self.writes.clone() };
         let recorded = folder.read(&self.stored).unwrap();
         let keys = Keys::new(&self.stored.plan);
         let mut journal = Journal::new(Box::new(deadly), path, keys, &recorded, false);
@@ -404,7 +410,8 @@ impl SimulatedRun {
         // Waits until the cluster is stable, because a kubelet reports its version a little later.
         self.ports.clock.sleep(Duration::from_secs(300)).await;
         let (state, begun) = self.state().await;
-        End { state, begun, records: self.events(store).len(), changes: self.limit.changes() }
+        let writes = self.writes.lock().unwrap().clone();
+        End { state, begun, records: self.events(store).len(), changes: self.limit.changes(), writes }
     }
 
     /// Stores the command that started the run, as `kup run` does.
