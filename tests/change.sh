@@ -3,6 +3,7 @@
 # differ from COMMIT. By default, this is the commit at which the branch has left its upstream branch, or else HEAD.
 set -euo pipefail
 cd "$(dirname "$0")/.."
+export KUP_BUILD=${KUP_BUILD:-quick}
 . tests/setup.sh
 
 base=${1:-$(git merge-base HEAD '@{upstream}' 2> /dev/null || echo HEAD)}

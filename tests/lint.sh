@@ -10,4 +10,5 @@ tests/lint-scripts.sh
 with_tools actionlint
 tests/lab/matrix/page.py --check
 with_tools cargo-deny --locked --log-level error check licenses bans sources
-cargo clippy --workspace --all-targets --locked --quiet -- -D warnings
+# With `--release`, clippy and the tests share the build scripts and the macros of the libraries.
+cargo clippy --workspace --all-targets --locked --release --quiet -- -D warnings

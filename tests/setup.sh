@@ -7,8 +7,13 @@ export PATH=$PATH:$KUP_CACHE/tools/zypper/bin
 
 # How cargo builds the tests, in the root of the repository. Always the whole workspace: for a single package, cargo selects
 # other features and builds the libraries again.
-test_build=(--workspace --locked --release --config tests/profile.toml)
-# The kup of the last build. After the tests, it has their settings, until `cargo build --release` links the real one again.
+test_build=(--workspace --locked --release)
+case ${KUP_BUILD:-release} in
+  release) test_build+=(--config 'build.rustc-wrapper="tests/rustc.sh"') ;;
+  quick) test_build+=(--config tests/profile.toml) ;;
+  *) echo "KUP_BUILD must be release or quick, not \`$KUP_BUILD\`" >&2; exit 2 ;;
+esac
+# The kup of the last build.
 built_kup=${CARGO_TARGET_DIR:-target}/release/kup
 
 # Many tests wait for ssh or for other programs, so there are more threads than processors.
