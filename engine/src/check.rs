@@ -2,7 +2,7 @@
 
 use dsl::value::Value;
 
-use crate::reason::Note;
+use crate::problem::Note;
 
 /// The answer to the question whether the work of a step is already done.
 #[derive(Clone, Debug, PartialEq)]

@@ -8,13 +8,11 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::Noted;
-use crate::culprit::Culprit;
-use crate::finding::{Accepted, Finding};
 use crate::harm::Measured;
 use crate::keys::{known_hook, omits};
 use crate::node_test::Tested;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::reason::Reason;
+use crate::problem::{Accepted, Failure, Reason};
 use crate::stop::{StopAction, StopCause};
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
@@ -513,107 +511,4 @@ pub enum Outcome {
     Compensated,
     /// The run failed, and some of its changes remain.
     Failed,
-}
-
-/// The failure of a step.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Failure {
-    /// Whether a retry can help.
-    pub class: Class,
-    /// The cause, as a fragment that can follow "failed:".
-    pub message: String,
-    /// The causes at the end of the message. `None` in the journals of older versions. See [`Failure::reason`].
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub causes: Option<Box<[String]>>,
-    /// The end of the command's output, if a command was run. Contains only printable text.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub output: String,
-    /// A suggestion for the user.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub hint: String,
-    /// For a probe before the run: whether the step is certain to fail, because no verb can fix the cause.
-    #[serde(skip)]
-    pub certain: bool,
-    /// For a check: each problem that it found.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub findings: Vec<Finding>,
-    /// Whether a shared resource is locked or down: a node's package database, a mirror, a registry or the
-    /// API. The step is then retried as long as its timeout allows, even if its policy allows fewer attempts.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub busy: bool,
-    /// Whether kup had no connection to the node, so that the command did not start.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub unreachable: bool,
-    /// Whether applications have not recovered from a drain. The run then pauses, whatever its `on failure` says.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub pauses: bool,
-    /// What someone has to repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub culprit: Option<Box<Culprit>>,
-}
-
-/// Whether a retry can help. A step with an unknown outcome is never retried blindly.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Class {
-    /// The problem may disappear without help, so the step can be retried.
-    Transient,
-    /// It is unknown whether the change was made. The step must be probed before a decision.
-    Unknown,
-    /// A retry will not help.
-    Final,
-}
-
-impl Failure {
-    /// Creates a failure that may disappear without help.
-    pub fn transient(message: impl Into<String>) -> Failure {
-        Failure {
-            class: Class::Transient,
-            message: message.into(),
-            causes: Some(Box::default()),
-            output: String::new(),
-            hint: String::new(),
-            certain: false,
-            findings: Vec::new(),
-            busy: false,
-            unreachable: false,
-            pauses: false,
-            culprit: None,
-        }
-    }
-
-    /// Creates a failure caused by a shared resource that is locked or down.
-    pub fn busy(message: impl Into<String>) -> Failure {
-        Failure { busy: true, ..Failure::transient(message) }
-    }
-
-    /// Returns whether the only cause is a shared resource that is locked or down.
-    pub fn is_busy(&self) -> bool {
-        self.busy && self.class == Class::Transient
-    }
-
-    /// Creates a failure after which it is unknown whether the change was made.
-    pub fn unknown(message: impl Into<String>) -> Failure {
-        Failure { class: Class::Unknown, ..Failure::transient(message) }
-    }
-
-    /// Creates a failure that a retry cannot fix.
-    pub fn last(message: impl Into<String>) -> Failure {
-        Failure { class: Class::Final, ..Failure::transient(message) }
-    }
-
-    /// Adds the end of a command's output.
-    pub fn with_output(self, output: impl Into<String>) -> Failure {
-        Failure { output: output.into(), ..self }
-    }
-
-    /// Adds a suggestion for the user.
-    pub fn with_hint(self, hint: impl Into<String>) -> Failure {
-        Failure { hint: hint.into(), ..self }
-    }
-
-    /// Marks the failure as certain: no verb can fix the cause, so the user has to fix it before the run.
-    pub fn for_certain(self) -> Failure {
-        Failure { certain: true, ..self }
-    }
 }

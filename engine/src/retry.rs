@@ -3,9 +3,8 @@
 
 use dsl::program::Retry;
 
-use crate::culprit::ABSENCE;
-use crate::event::{Class, Failure};
 use crate::plan::StepId;
+use crate::problem::{Class, Failure, culprit::ABSENCE};
 
 /// The failed attempts of a step, or of its undo, since the retries were last counted from the start.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

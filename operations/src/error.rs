@@ -3,7 +3,7 @@
 use std::io;
 use std::path::Path;
 
-use engine::event::Failure;
+use engine::problem::Failure;
 use runtime::hinted::Hinted;
 use runtime::journal::{JournalError, RunDir, SecretsError};
 use runtime::lock::LockError;

@@ -15,11 +15,10 @@ use crate::node_tests::{NewNodeTests, NodeTests};
 use crate::port::Ports;
 use crate::session::Session;
 pub use engine::check::Check;
-use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
 use engine::law::LiveCluster;
 use engine::plan::{Plan, StepId};
-use engine::reason::{Note, Reason};
+use engine::problem::{Failure, Note, Reason};
 
 /// A verb implemented in Rust. Its types, effect and claims are declared in its header, which is written in kup.
 #[async_trait]

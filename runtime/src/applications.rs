@@ -6,9 +6,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use engine::applications::Notes;
-use engine::event::{Event, Failure};
+use engine::event::Event;
 use engine::plan::{Plan, StepId};
-use engine::reason::Reason;
+use engine::problem::{Failure, Reason};
 
 use crate::session::Session;
 

@@ -7,10 +7,10 @@ use std::io::{self, BufRead, BufReader};
 use std::path::{Path, PathBuf};
 
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::hash::Sha256;
 use engine::local_path;
 use engine::plan::{LocalFiles, Plan, Step};
+use engine::problem::Failure;
 use indexmap::IndexMap;
 
 use crate::action::Actions;

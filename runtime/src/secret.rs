@@ -22,8 +22,8 @@ use crate::address::mask_logins;
 use crate::credentials;
 use crate::port::Output;
 use engine::check::{Check, Returned};
-use engine::event::Failure;
 use engine::plan::Plan;
+use engine::problem::Failure;
 use engine::text::with_texts;
 
 /// Reads secrets from their source.

@@ -1,7 +1,7 @@
 //! `kup resume [RUN]` and `takeover`: continue a run from its journal.
 
 use engine::event::Outcome;
-use engine::finding::{Accepted, named};
+use engine::problem::{Accepted, named};
 use engine::scheduler::Input;
 use operations::identity::whoami;
 use operations::plan::accept;

@@ -1,8 +1,8 @@
 //! `kup status [RUN]`: prints the progress of a run, what it waits for, its failures and the next commands.
 
 use engine::event::Event;
-use engine::finding::Accepted;
 use engine::plan::StepId;
+use engine::problem::Accepted;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::accept;

@@ -1,8 +1,8 @@
 //! The failures of a run with their causes, for its last screen and for `kup status`.
 
 use dsl::program::Kind;
-use engine::event::Failure;
 use engine::plan::StepId;
+use engine::problem::Failure;
 use engine::scheduler::{Scheduler, State, StepState};
 use indexmap::IndexMap;
 use operations::plan::names::step_name;

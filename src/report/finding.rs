@@ -1,6 +1,6 @@
 //! The JSON format of the findings of checks and of accepted findings.
 
-use engine::finding::{Accepted, Finding};
+use engine::problem::{Accepted, Finding};
 use serde::{Deserialize, Serialize};
 
 /// A finding of a check.

@@ -3,10 +3,10 @@
 //! type `Event`.
 
 use dsl::value::Value;
-use engine::event::{Event, Failure, Fired, Outcome};
+use engine::event::{Event, Fired, Outcome};
 use engine::exceptions::Exceptions;
-use engine::finding::Accepted;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, StepId};
+use engine::problem::{Accepted, Failure};
 use operations::record::cluster_name::ClusterName;
 use operations::wording::utc_time;
 use serde::de::DeserializeOwned;

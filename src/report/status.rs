@@ -1,8 +1,8 @@
 //! The JSON format of `kup status` and `kup why`: the progress of a run, and why it waits.
 
-use engine::culprit::Culprit;
 use engine::exceptions::Exceptions;
 use engine::plan::ScopeId;
+use engine::problem::Culprit;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
 use operations::plan::names::stage;

@@ -2,12 +2,11 @@
 //! stage and a row for each step that ended, waits or failed. Pipes and CI get one line for each event.
 
 use dsl::program::{Effect, Kind};
-use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
+use engine::event::{Event, Fired, HookEnd, Outcome};
 use engine::exceptions::Exceptions;
-use engine::finding::Accepted;
 use engine::harm::{Measured, Reading};
 use engine::plan::{Gate, Plan, StepId};
-use engine::reason::Reason;
+use engine::problem::{Accepted, Failure, Reason};
 use engine::scheduler::Mode;
 use operations::plan::names::stage;
 use operations::record::summary::{RunSummary, change};

@@ -2,11 +2,10 @@
 
 use dsl::diagnostic::Diagnostic;
 use dsl::value::Value;
-use engine::event::Failure;
-use engine::finding::Accepted;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
+use engine::problem::{Accepted, Failure};
 use indexmap::IndexMap;
 use operations::library::shipped;
 use operations::options::RunOptions;

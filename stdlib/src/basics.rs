@@ -8,11 +8,8 @@ pub use std::time::Duration;
 
 pub use async_trait::async_trait;
 pub use dsl::value::{Minor, Value, Version};
-pub use engine::culprit::Culprit;
-pub use engine::event::{Class, Failure};
-pub use engine::finding::{Finding, Offer};
 pub use engine::inventory::{Inventory, Node, PackageManager};
-pub use engine::reason::{Note, Reason};
+pub use engine::problem::{Class, Culprit, Failure, Finding, Note, Offer, Reason};
 pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub use runtime::download::Download;
 pub use runtime::port::{Command, Output};

@@ -1,6 +1,6 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
-use engine::finding::WARNING_LINE;
+use engine::problem::WARNING_LINE;
 use futures::future::BoxFuture;
 
 use crate::basics::*;
@@ -277,6 +277,6 @@ mod tests {
             (failure.message.as_str(), failure.output.as_str()),
             ("swap is on; the disk is full", "note: one CoreDNS")
         );
-        assert_eq!(failure.class, engine::event::Class::Final);
+        assert_eq!(failure.class, engine::problem::Class::Final);
     }
 }

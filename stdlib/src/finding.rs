@@ -1,8 +1,7 @@
 //! The kinds of findings that checks report. The user can accept a finding by name: `disk-space@w3`. If a
 //! check has no names for its findings, the user accepts them all by the name of the check: `check-gpus`.
 
-use engine::event::Failure;
-use engine::finding::Finding;
+use engine::problem::{Failure, Finding};
 
 /// A kind of finding.
 #[derive(Clone, Debug, PartialEq, Eq)]

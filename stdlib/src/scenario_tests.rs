@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::inventory::PackageManager;
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::{Node, Pod};
 use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams, PostParams};
 use kube::core::{ApiResource, GroupVersionKind};

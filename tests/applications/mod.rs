@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use engine::event::{Event, Outcome};
-use engine::finding::Accepted;
+use engine::problem::Accepted;
 use engine::scheduler::Input;
 use runtime::journal::Store;
 use serde_json::Value;

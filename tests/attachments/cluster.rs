@@ -6,8 +6,9 @@ use std::sync::Arc;
 use dsl::program::{Effect, Kind};
 use dsl::value::{Type, Value};
 use engine::check::Check;
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Outcome};
 use engine::plan::{self, Gate, Plan, ScopeId, Step, StepId, Work, service};
+use engine::problem::Failure;
 use engine::scheduler::{Input, Operation, Scheduler};
 use sim::random::Random;
 

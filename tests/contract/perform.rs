@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use dsl::source::{LoadError, Loader};
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::inventory::Inventory;
 use engine::params::GivenValue;
 use engine::plan::{Step, Undo};
+use engine::problem::Failure;
 use runtime::action::{Action, Check, Context, Progress};
 use runtime::port::Ports;
 use runtime::session::Session;

@@ -184,7 +184,7 @@ fn a_node_is_drained_again_for_an_undo_block_that_needs_it() {
         let wanted = Input::Rollback { by: "ann".into(), why: String::new() };
         assert_eq!(world.resume(&store, &ann(), wanted).await, Outcome::Compensated);
         let drains = |event: &Event| {
-            matches!(event, Event::StepWaiting { reason, .. } if reason.awaited == Some(engine::reason::Awaited::AnotherDrain))
+            matches!(event, Event::StepWaiting { reason, .. } if reason.awaited == Some(engine::problem::Awaited::AnotherDrain))
         };
         assert!(world.events(&store).iter().any(drains));
     });

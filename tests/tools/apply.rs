@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use dsl::value::Value;
-use engine::event::Failure;
+use engine::problem::Failure;
 use runtime::action::{Check, Context, Progress};
 use runtime::real::{Cluster, Connect, SshOptions};
 use serde_json::{Value as Json, json};

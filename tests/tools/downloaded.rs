@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::inventory::PackageManager;
+use engine::problem::Failure;
 use runtime::action::Progress;
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use sim::world::lock;

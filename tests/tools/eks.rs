@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::event::Failure;
+use engine::problem::Failure;
 use runtime::action::{Check, Context, Progress};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells};
 use serde_json::{Value as Json, json};

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
+use engine::problem::Failure;
 use indexmap::IndexMap;
 use runtime::action::Progress;
 use runtime::port::{Command, Encryption, Output, Ports, Shell, ShellError, Shells};

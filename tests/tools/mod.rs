@@ -37,7 +37,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use dsl::value::Value;
-use engine::event::Failure;
+use engine::problem::Failure;
 use runtime::action::{Check, Context, Progress};
 use runtime::port::Ports;
 use runtime::secret::Secrets;

@@ -13,11 +13,10 @@ use super::servers::{self, ServerProblem, Severity, commanded, interrupted_by_un
 use super::versions::{own_version, server_version};
 use crate::claim::Name;
 use crate::component::{Kind, components};
-use crate::culprit::Culprit;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{deleted, kept_out, rejoined, started, stopped, taken_out, upgraded_server};
 use crate::plan::{Plan, ScopeKind, Step, StepId, Undo, Work};
-use crate::reason::Reason;
+use crate::problem::{Culprit, Reason};
 
 /// The state of the cluster at one moment of a run, as far as the laws need it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

@@ -7,7 +7,7 @@ use super::undo_needs_drained;
 use crate::event::Event;
 use crate::plan::service::{kept_out, returned, taken_out};
 use crate::plan::{Plan, StepId};
-use crate::reason::Awaited;
+use crate::problem::Awaited;
 
 /// The nodes that are or were out of service.
 #[derive(Clone, Debug, Default, PartialEq)]

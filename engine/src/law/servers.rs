@@ -6,11 +6,10 @@ use dsl::program::Effect;
 use super::live::{Conflict, LiveCluster};
 use super::{Law, interrupted, is_command};
 use crate::claim::Name;
-use crate::culprit::Culprit;
 use crate::inventory::{Inventory, Node};
 use crate::plan::service::{kept_out, rotated_out, started, stopped, taken_out};
 use crate::plan::{Plan, Step, Undo};
-use crate::reason::Reason;
+use crate::problem::{Culprit, Reason};
 
 /// Why a server is out of service.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -20,7 +20,7 @@ use super::expand::changes_node;
 use super::{Plan, Step, StepId, Work};
 use crate::check::Check;
 use crate::claim::{ANY, Claim, Name};
-use crate::event::Failure;
+use crate::problem::Failure;
 
 /// The result of probing one step: the answer of the action. It is an error if the action could not be asked, or
 /// if it is a check that failed.

@@ -55,7 +55,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::applications::Settings;
 use crate::claim::Claim;
-use crate::finding::Accepted;
+use crate::problem::Accepted;
 
 pub use self::attachments::{
     AttachedBlock, Attachment, IdleLine, OwnValue, own_values, unmatched_attachments,

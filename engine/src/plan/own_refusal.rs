@@ -5,7 +5,7 @@ use dsl::value::Value;
 
 use super::build::Draft;
 use super::{Plan, Step, StepId};
-use crate::finding::Accepted;
+use crate::problem::Accepted;
 
 const SETTING: &str = "emptydir";
 const REFUSE: &str = "refuse";

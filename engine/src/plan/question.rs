@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use super::UndoStep;
 use super::build::{Draft, Frame, Result, plan_error};
 use super::expand::{DEEPEST, too_deep};
-use crate::event::Failure;
+use crate::problem::Failure;
 
 /// A question about a lane. If the answer is true, the lane comes last.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -9,9 +9,9 @@ use dsl::value::{Value, Version};
 use indexmap::{IndexMap, IndexSet};
 
 use super::{Attachment, Gate, Hook, Lanes, Plan, ScopeId, ScopeKind, Step, StepId, Vertex, Work};
-use crate::finding::Accepted;
 use crate::inventory::Inventory;
 use crate::params::Origin;
+use crate::problem::Accepted;
 
 /// Returns the plan as `expect plan` compares it. Users keep this text in their tests, so its words must stay.
 pub fn show(plan: &Plan, inventory: &Inventory) -> String {

@@ -170,7 +170,7 @@ pub enum Work {
         desired: String,
     },
     /// The work is already done, for this reason. The run probes the step again when its turn comes.
-    Done(crate::reason::Note),
+    Done(crate::problem::Note),
     /// The step would only prepare or follow another step, and no such step has work. This can change during the run.
     Unused(String),
     /// The step never runs, for example because the cluster has a newer version already.

@@ -70,10 +70,10 @@ use dsl::value::Value;
 use petgraph::stable_graph::NodeIndex;
 
 use super::state::{LateStep, Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
-use crate::event::{Event, Failure, Fired, HookEnd, Outcome};
+use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::exceptions::KUP;
 use crate::plan::{Gate, Plan, ScopeId, ScopeKind, StepId, Vertex, service};
-use crate::reason::Reason;
+use crate::problem::{Failure, Reason};
 use crate::retry::Tries;
 
 impl State {

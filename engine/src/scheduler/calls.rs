@@ -9,8 +9,8 @@ use dsl::value::Value;
 use indexmap::IndexMap;
 
 use super::{Operation, Scheduler, StepState};
-use crate::event::Failure;
 use crate::plan::{Branch, StepId, Undo, eval_with_results};
+use crate::problem::Failure;
 use crate::shell_template::ShellTemplate;
 
 /// The arguments of an action by parameter.

@@ -3,11 +3,10 @@
 use dsl::value::Value;
 
 use crate::check::{Check, Returned};
-use crate::event::{Event, Failure, Fired, HookEnd};
-use crate::finding::Accepted;
+use crate::event::{Event, Fired, HookEnd};
 use crate::law::LiveCluster;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
-use crate::reason::Reason;
+use crate::problem::{Accepted, Failure, Reason};
 use crate::stop::StopCause;
 
 /// An input: what the driver reports to the scheduler, or what a user asks for.

@@ -10,13 +10,12 @@ use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 use super::changes::Changes;
 use super::suspects::Suspects;
 use crate::applications::Notes;
-use crate::event::{Failure, Fired, Outcome};
+use crate::event::{Fired, Outcome};
 use crate::exceptions::Exceptions;
-use crate::finding::Accepted;
 use crate::law::OutOfService;
 use crate::node_test;
 use crate::plan::{Gate, Lanes, Limits, Plan, ScopeId, StepId};
-use crate::reason::Reason;
+use crate::problem::{Accepted, Failure, Reason};
 use crate::retry::Tries;
 use crate::stop::Stops;
 

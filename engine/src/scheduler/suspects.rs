@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use dsl::program::Kind;
 
-use crate::event::{Event, Failure};
+use crate::event::Event;
 use crate::law::OutOfService;
 use crate::plan::{Plan, StepId, service};
+use crate::problem::Failure;
 
 /// These nodes, by name.
 #[derive(Clone, Debug, Default, PartialEq)]

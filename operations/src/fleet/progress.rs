@@ -6,7 +6,7 @@ use std::time::UNIX_EPOCH;
 
 use engine::event::Outcome;
 use engine::exceptions::Exceptions;
-use engine::reason::Reason;
+use engine::problem::Reason;
 use engine::scheduler::{Mode, StepState};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

@@ -7,7 +7,8 @@
 use std::fmt::Debug;
 use std::path::PathBuf;
 
-use engine::event::{Event, Failure};
+use engine::event::Event;
+use engine::problem::Failure;
 use runtime::journal::RunDir;
 use runtime::real::Connect;
 use serde::{Deserialize, Serialize};

@@ -2,9 +2,8 @@
 
 use std::sync::Arc;
 
-use engine::event::Failure;
-use engine::finding::{Accepted, Finding, named};
 use engine::inventory::Inventory;
+use engine::problem::{Accepted, Failure, Finding, named};
 use indexmap::IndexSet;
 use stdlib::finding::{Kind, Place, UNJUDGED_STEPS};
 

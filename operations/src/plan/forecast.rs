@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 use std::sync::Arc;
 
-use engine::event::Failure;
+use engine::problem::Failure;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};

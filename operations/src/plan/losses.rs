@@ -1,7 +1,7 @@
 //! Describes what the drains of a plan destroy: one warning for all emptyDirs, and one for the work that does not come back.
 
-use engine::event::Failure;
 use engine::plan::StepId;
+use engine::problem::Failure;
 use stdlib::drain_forecast::{Decision, Loss, LossKind, Losses, is_refusal};
 
 use crate::plan::reasons::{Entry, Reason, Topic};

@@ -3,8 +3,8 @@
 use std::collections::HashMap;
 
 use dsl::program::Kind;
-use engine::event::Failure;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 use runtime::session::Session;
 use stdlib::preflight::of_plan::{self, Found};
 

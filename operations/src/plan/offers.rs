@@ -1,9 +1,8 @@
 //! The decisions that a person can make before a run. Each is the value of a parameter that a check or the forecast offers.
 
-use engine::event::Failure;
-use engine::finding::{Finding, Offer};
 use engine::params::GivenValue;
 use engine::plan::Work;
+use engine::problem::{Failure, Finding, Offer};
 use stdlib::drain_forecast::{Decision, LossKind, is_refusal};
 
 use crate::options::RunOptions;

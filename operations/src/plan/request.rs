@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 
 use dsl::program::Program;
 use dsl::source::Sources;
-use engine::finding::Accepted;
 use engine::params::GivenValue;
+use engine::problem::Accepted;
 use indexmap::IndexMap;
 use runtime::port::Ports;
 

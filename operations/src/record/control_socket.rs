@@ -9,8 +9,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use engine::event::Event;
-use engine::finding::Accepted;
 use engine::plan::{Gate, NewSettings, Plan, StepId};
+use engine::problem::Accepted;
 use engine::scheduler::Input;
 use engine::stop::StopCause;
 use futures::StreamExt;

@@ -2,10 +2,10 @@
 //! the one that waited.
 
 use dsl::value::Value;
-use engine::culprit::{Culprit, Kind};
-use engine::event::{Failure, Outcome};
+use engine::event::Outcome;
 use engine::law::{is_server, must_go_back};
 use engine::plan::StepId;
+use engine::problem::{Culprit, Failure, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
 

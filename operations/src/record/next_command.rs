@@ -2,9 +2,9 @@
 //! module. Each run stores the command that started it, so that kup can propose the same command with other
 //! values.
 
-use engine::culprit;
 use engine::event::Outcome;
 use engine::plan::{Plan, StepId};
+use engine::problem::culprit;
 use engine::scheduler::Mode;
 use indexmap::IndexMap;
 

@@ -4,10 +4,10 @@ use std::collections::{HashMap, HashSet};
 
 use dsl::value::{Value, Version};
 use engine::claim::Name;
-use engine::culprit::Kind;
 use engine::exceptions::Exception;
 use engine::inventory::Node;
 use engine::plan::StepId;
+use engine::problem::culprit::Kind;
 use engine::scheduler::StepState;
 use serde::{Deserialize, Serialize};
 

@@ -5,13 +5,12 @@
 use std::collections::{BTreeSet, HashMap};
 
 use dsl::value::{Value, Version};
-use engine::event::{Event, Failure};
+use engine::event::Event;
 use engine::exceptions::KUP;
-use engine::finding::Accepted;
 use engine::harm::Harm;
 use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
-use engine::reason::{Awaited, Note};
+use engine::problem::{Accepted, Awaited, Failure, Note};
 use engine::scheduler::State;
 use indexmap::{IndexMap, IndexSet};
 

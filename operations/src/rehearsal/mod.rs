@@ -23,9 +23,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Outcome};
 use engine::params::GivenValue;
 use engine::plan::{Gate, Plan, StepId};
+use engine::problem::Failure;
 use engine::scheduler::{Input, Scheduler};
 use indexmap::IndexMap;
 use runtime::action::Actions;

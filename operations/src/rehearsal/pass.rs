@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use dsl::program::{ExprKind, Program};
 use dsl::value::Value;
-use engine::event::{Event, Failure, HookEnd};
+use engine::event::{Event, HookEnd};
 use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
+use engine::problem::Failure;
 use sim::Cluster;
 use sim::node::{Gap, GapCause, needs_repair};
 use sim::world::lock;

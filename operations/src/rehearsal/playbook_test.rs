@@ -11,10 +11,11 @@ use dsl::playbook_test::{
 };
 use dsl::span::Span;
 use dsl::value::Value;
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::params::{GivenValue, Origin};
 use engine::plan::{self, Hook, Plan, Step, StepId};
+use engine::problem::Failure;
 use runtime::session::Session;
 use sim::Cluster;
 

@@ -3,9 +3,8 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use engine::applications::Notes;
-use engine::event::Failure;
 use engine::plan::{ScopeId, StepId};
-use engine::reason::Reason;
+use engine::problem::{Failure, Reason};
 use engine::scheduler::Input;
 use tokio::task::JoinSet;
 

@@ -11,8 +11,8 @@ use super::within;
 use crate::action::Actions;
 use crate::download::Download;
 use crate::session::Session;
-use engine::event::Failure;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 
 /// The number of steps that answer at the same time.
 const AT_ONCE: usize = 64;

@@ -11,8 +11,7 @@ use std::time::Duration;
 
 use dsl::value::Value;
 use engine::check::Returned;
-use engine::culprit::LastingProblem;
-use engine::reason::{Awaited, Reason};
+use engine::problem::{Awaited, Reason, culprit::LastingProblem};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use tokio::sync::mpsc::UnboundedSender;
@@ -22,10 +21,11 @@ use crate::applications::Applications;
 use crate::download::Download;
 use crate::node_tests::NodeTests;
 use crate::session::Session;
-use engine::event::{Failure, HookEnd};
+use engine::event::HookEnd;
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
 use engine::plan::{Plan, StepId, UndoStep};
+use engine::problem::Failure;
 use engine::scheduler::{CLEANUP_TIMEOUT, Call, Input, Operation, Scheduler};
 
 use super::script_action::Script;

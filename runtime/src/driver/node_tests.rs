@@ -2,7 +2,7 @@
 
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::reason::{Awaited, Reason};
+use engine::problem::{Awaited, Reason};
 use engine::scheduler::{Input, State};
 
 use super::executor::Executor;

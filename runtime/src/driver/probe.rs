@@ -15,8 +15,8 @@ use super::within;
 use crate::action::{Actions, Check};
 use crate::local_files;
 use crate::session::Session;
-use engine::event::Failure;
 use engine::plan::{self, Plan, ProbeResult, Step, StepId};
+use engine::problem::Failure;
 
 /// The maximum number of concurrent probes.
 const MAX_PROBES: usize = 64;

@@ -7,8 +7,8 @@ use dsl::value::Value;
 use super::executor::{Executor, Job, no_answer};
 use super::script_context::ScriptContext;
 use super::within;
-use engine::event::{Class, Failure};
 use engine::plan::{ScopeId, UndoStep};
+use engine::problem::{Class, Failure};
 use engine::scheduler::Call;
 
 impl Executor {

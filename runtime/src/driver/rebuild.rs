@@ -15,9 +15,9 @@ use tokio::task::{JoinHandle, JoinSet};
 use crate::action::{Actions, Check, Progress};
 use crate::port::Clock;
 use crate::session::Session;
-use engine::event::{Class, Event, Failure};
+use engine::event::Event;
 use engine::plan::StepId;
-use engine::reason::{Awaited, Reason};
+use engine::problem::{Awaited, Class, Failure, Reason};
 use engine::scheduler::{CLEANUP_TIMEOUT, Operation, Phase, Scheduler, StepState};
 
 use super::executor::{Calls, Executor};

@@ -15,8 +15,8 @@ use crate::action::{Action, Check, Context, Progress};
 use crate::port::{HttpClient, Ports};
 use crate::script::{self, Answer, Placeholders, Request, ScriptResult, Verdict, masked};
 use crate::secret::Secrets;
-use engine::event::Failure;
 use engine::plan::Plan;
+use engine::problem::Failure;
 use engine::scheduler::Call;
 
 /// The maximum number of redirects to follow.

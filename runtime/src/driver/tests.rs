@@ -17,9 +17,9 @@ use crate::action::{Action, Announcer, Check, Context, Progress};
 use crate::journal::{Header, RunDir, Store, StoredPlan};
 use crate::port::{Clock, Ports, Shell, Shells};
 use crate::secret::Secrets;
-use engine::event::Failure;
 use engine::inventory::Inventory;
 use engine::plan::{Plan, Scope, ScopeId, ScopeKind, Step, Undo, UndoStep, Vertex, Work};
+use engine::problem::Failure;
 
 /// Tokio's clock. When it is paused, it jumps to the next deadline.
 struct Leaping(tokio::time::Instant);

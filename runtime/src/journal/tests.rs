@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use dsl::program::{Effect, Expr, ExprKind, Func, HookEvent, HookSubject, OnFailure, Op, Retry};
 use dsl::span::{FileId, Span};
 use dsl::value::{Batch, BatchSize, Type, Value};
-use engine::event::{Event, Failure, Fired, HookEnd, Outcome};
-use engine::finding::{Accepted, Finding};
+use engine::event::{Event, Fired, HookEnd, Outcome};
 use engine::inventory::{Inventory, Node, PackageManager};
 use engine::plan::{
     Gate, Hook, Lanes, Plan, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
 };
+use engine::problem::{Accepted, Failure, Finding};
 use indexmap::IndexMap;
 use petgraph::stable_graph::StableDiGraph;
 use proptest::prelude::*;

@@ -2,8 +2,8 @@
 //! kind of node.
 
 use dsl::value::Value;
-use engine::finding::Accepted;
 use engine::plan::{self, Work};
+use engine::problem::Accepted;
 use indexmap::IndexSet;
 use operations::plan::reasons::{Entry, Reason, Topic, most_urgent};
 use operations::plan::way_back::RUN;

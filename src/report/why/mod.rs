@@ -4,9 +4,9 @@
 
 mod blocked_by;
 
-use engine::event::{Failure, Outcome};
+use engine::event::Outcome;
 use engine::plan::{Gate, Plan, StepId};
-use engine::reason::Reason;
+use engine::problem::{Failure, Reason};
 use engine::scheduler::{Mode, OpenHook, StepState};
 use operations::record::culprits;
 use operations::record::place::store_of;

@@ -367,7 +367,7 @@ mod tests {
     use super::*;
     use crate::managed::Upgrade;
     use crate::testing::fixture::{Fixture, perform};
-    use engine::event::Class;
+    use engine::problem::Class;
     use runtime::action::{Action, Progress};
 
     const DESCRIBE: &str = "aws eks describe-cluster --name prod --output json";

@@ -374,7 +374,7 @@ fn merge_patch(from: &Json, to: &Json) -> Option<Json> {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
+    use engine::problem::Class;
 
     use super::*;
     use crate::document::merge;

@@ -233,7 +233,7 @@ fn same(one: &Json, other: &Json) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
+    use engine::problem::Class;
     use serde_json::json;
 
     use super::*;

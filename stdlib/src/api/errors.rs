@@ -1,7 +1,7 @@
 //! Classifies error responses of the Kubernetes API with the table `errors.toml`: whether the
 //! error may go away by itself, and what the user can do. Errors that the table does not list are final.
 
-use engine::event::Class;
+use engine::problem::Class;
 use serde::Deserialize;
 
 use crate::dated_table::{DatedTable, table};

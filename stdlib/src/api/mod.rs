@@ -360,7 +360,7 @@ pub(crate) async fn readyz(kube: &kube::Client) -> Result<Readiness> {
 
 #[cfg(test)]
 mod tests {
-    use engine::event::Class;
+    use engine::problem::Class;
 
     use super::*;
 

@@ -1,8 +1,7 @@
 //! The wait of a node for its applications: what it shows, and when it gives up. The time limit begins again with each pod that
 //! becomes ready, so a large workload can take as long as it needs.
 
-use engine::culprit::LastingProblem;
-use engine::reason::Awaited;
+use engine::problem::{Awaited, culprit::LastingProblem};
 use k8s_openapi::api::core::v1::{Container, Pod};
 use kube::api::{Api, ListParams};
 use runtime::applications::OnWait;

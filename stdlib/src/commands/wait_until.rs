@@ -88,7 +88,7 @@ mod tests {
             Reason::from("exit code 0").because("exit code 1: CREATING"),
             Reason::from("exit code 0").because("exit code 3"),
             Reason::from("waiting for n1 to answer")
-                .awaiting(engine::reason::Awaited::Host)
+                .awaiting(engine::problem::Awaited::Host)
                 .blaming(Culprit::node("n1").down()),
             Reason::from("exit code 0").because("exit code 127: sh: 1: state: not found"),
         ] {
@@ -113,6 +113,6 @@ mod tests {
         };
         let failed = reason().await;
         assert_eq!((failed.parts(), failed.awaited), (vec![WANTED, "exit code 1: a <- b"], None));
-        assert_eq!(reason().await.awaited, Some(engine::reason::Awaited::Host));
+        assert_eq!(reason().await.awaited, Some(engine::problem::Awaited::Host));
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
-use engine::finding::Finding;
+use engine::problem::Finding;
 
 use super::cluster::Cluster;
 use super::ids::AppId;

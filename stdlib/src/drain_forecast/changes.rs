@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::finding::Offer;
+use engine::problem::Offer;
 
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};

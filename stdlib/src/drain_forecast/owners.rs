@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::event::Failure;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 use k8s_openapi::api::core::v1::Namespace;
 use kube::api::Api;
 use runtime::port::Ports;

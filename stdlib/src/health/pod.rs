@@ -1,6 +1,6 @@
 //! Explains why a pod is not Ready: its image cannot be pulled, its container crashed, it gets no network, or no node can run it.
 
-use engine::reason::Reason;
+use engine::problem::Reason;
 use k8s_openapi::api::core::v1::{ContainerStatus, Event, Pod};
 use kube::api::{Api, ListParams};
 

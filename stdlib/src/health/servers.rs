@@ -89,8 +89,10 @@ pub(crate) async fn check_one(cx: &Context, node: &Node) -> Problem {
 /// asks that server for the cause. One of several servers can fail because of the others. `since` keeps the second of the first
 /// error.
 pub(crate) async fn explain_outage(cx: &Context, reason: Reason, since: &mut Option<u64>) -> Reason {
-    let is_of_api =
-        reason.culprit.as_ref().is_some_and(|culprit| culprit.kind == engine::culprit::Kind::Cluster);
+    let is_of_api = reason
+        .culprit
+        .as_ref()
+        .is_some_and(|culprit| culprit.kind == engine::problem::culprit::Kind::Cluster);
     let nodes: Vec<&Node> = cx.inventory.nodes.values().filter(|node| is_server(node)).collect();
     let now = cx.ports.clock.wall().as_secs();
     // An expired certificate or a missing right is the cause itself.

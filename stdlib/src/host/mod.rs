@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use dsl::value::LOCAL;
 use engine::inventory::Program;
-use engine::reason::Awaited;
+use engine::problem::Awaited;
 use futures::StreamExt;
 use runtime::port::{Ports, Shell, ShellError};
 

@@ -1,7 +1,7 @@
 //! The reasons why the inventory cannot be read, each with its hint.
 
-use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
+use engine::problem::Failure;
 use indexmap::{IndexMap, IndexSet};
 use runtime::hinted::Hinted;
 use runtime::port::{Obstacle, WITHOUT_API, advice};

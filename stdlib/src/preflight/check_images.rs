@@ -170,7 +170,7 @@ mod tests {
         let cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);
         let failure = super::check(&cx).await.unwrap_err();
         assert_eq!(failure.message, "kube-system has no ConfigMap kubeadm-config");
-        assert_eq!(failure.class, engine::event::Class::Final);
+        assert_eq!(failure.class, engine::problem::Class::Final);
     }
 
     #[tokio::test]

@@ -284,7 +284,7 @@ mod tests {
         match judged(nodes, to, candidates) {
             Ok(text) => text,
             Err(failure) => {
-                assert_eq!(failure.class, engine::event::Class::Final);
+                assert_eq!(failure.class, engine::problem::Class::Final);
                 format!("no: {}", failure.message)
             }
         }

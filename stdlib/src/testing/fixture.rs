@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use dsl::value::{Secret, Value};
-use engine::event::Failure;
 use engine::inventory::{Inventory, Node, PackageManager};
+use engine::problem::Failure;
 use indexmap::IndexMap;
 use runtime::action::{Action, Check, Context};
 use runtime::port::{Clock, Command, Encryption, Output, Ports, Shell, ShellError, Shells, encrypt};

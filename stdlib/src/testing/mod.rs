@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::event::Failure;
 use engine::inventory::Inventory;
+use engine::problem::Failure;
 use runtime::action::{Action, Context, Progress};
 use runtime::port::Ports;
 use runtime::session::Session;

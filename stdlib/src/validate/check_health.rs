@@ -18,7 +18,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
 mod tests {
     use super::*;
     use crate::testing::{Cluster, context, servers};
-    use engine::event::Class;
+    use engine::problem::Class;
 
     #[tokio::test]
     async fn checks_the_cluster_once() {

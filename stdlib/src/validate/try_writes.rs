@@ -80,7 +80,7 @@ async fn remove(maps: &Api<ConfigMap>, name: &str) -> Result<()> {
 mod tests {
     use super::*;
     use crate::testing::fixture::{Fixture, perform};
-    use engine::event::Class;
+    use engine::problem::Class;
     use serde_json::json;
 
     const MAPS: &str = "/api/v1/namespaces/default/configmaps";

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use dsl::value::Value;
 
 use super::*;
-use crate::event::{Event, Failure};
-use crate::reason::{Awaited, Reason};
+use crate::event::Event;
+use crate::problem::{Awaited, Failure, Reason};
 
 /// Drains, reboots and uncordons each worker.
 fn reboots() -> Plan {

@@ -7,8 +7,8 @@ use indexmap::IndexMap;
 
 use super::playbook::Folders;
 use super::*;
-use crate::event::Failure;
 use crate::plan::{Step, Work, expect_work, show};
+use crate::problem::Failure;
 
 fn works(plan: &Plan, prefix: &str) -> Vec<(String, bool)> {
     let of = plan.steps.iter().filter(|s| s.key.starts_with(prefix));

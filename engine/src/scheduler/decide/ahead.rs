@@ -8,7 +8,7 @@ use dsl::program::{Effect, Kind};
 
 use crate::event::Event;
 use crate::plan::{Gate, Plan, ScopeId, Step, StepId, Vertex};
-use crate::reason::{Awaited, Reason};
+use crate::problem::{Awaited, Reason};
 use crate::scheduler::Scheduler;
 
 /// The claims of the steps that change nothing that runs.

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use dsl::program::Effect;
 
 use super::lifecycle::AfterStop;
-use crate::event::{Event, Failure};
+use crate::event::Event;
 use crate::plan::{Lanes, ScopeId, StepId};
-use crate::reason::{Awaited, Reason};
+use crate::problem::{Awaited, Failure, Reason};
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Operation, Phase, Scheduler, StepState};
 use crate::stop::StopCause;

@@ -6,9 +6,9 @@ use dsl::value::Value;
 
 use super::lifecycle::AfterStop;
 use crate::check::{Check, Returned};
-use crate::event::{Class, Event, Failure};
+use crate::event::Event;
 use crate::plan::StepId;
-use crate::reason::Reason;
+use crate::problem::{Class, Failure, Reason};
 use crate::retry;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Operation, Phase, Scheduler, State, StepState};

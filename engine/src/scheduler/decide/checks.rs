@@ -4,8 +4,8 @@
 
 use crate::applications::NOT_RECOVERED;
 use crate::event::Event;
-use crate::finding::Accepted;
 use crate::plan::{StepId, Vertex};
+use crate::problem::Accepted;
 use crate::scheduler::{Scheduler, StepState};
 
 /// The maximum age of a check's result when a change starts, in milliseconds.

@@ -2,10 +2,10 @@
 
 use dsl::program::Effect;
 
-use crate::culprit::{Culprit, Kind};
-use crate::event::{Class, Event, Failure};
+use crate::event::Event;
 use crate::inventory::Node;
 use crate::plan::StepId;
+use crate::problem::{Class, Culprit, Failure, culprit::Kind};
 use crate::scheduler::{Input, Scheduler, StepState};
 use crate::stop::StopCause;
 

@@ -11,9 +11,10 @@ use std::collections::{BTreeMap, HashMap};
 use petgraph::algo::tarjan_scc;
 use petgraph::graph::DiGraph;
 
-use crate::event::{Event, Failure};
+use crate::event::Event;
 use crate::law;
 use crate::plan::{StepId, Undo, Vertex, service};
+use crate::problem::Failure;
 use crate::scheduler::{Mode, Scheduler, StepState};
 
 /// How long a drain must be blocked before it counts, in milliseconds. Another node may come back in this time.

@@ -4,8 +4,9 @@ use dsl::program::Kind;
 use dsl::value::Value;
 
 use crate::claim::Name;
-use crate::event::{Class, Event, Failure};
+use crate::event::Event;
 use crate::plan::{Step, StepId, service};
+use crate::problem::{Class, Failure};
 use crate::scheduler::{Health, Scheduler};
 
 /// How long a node has to become healthy in a rollback, and a server after its restore, in milliseconds.

@@ -10,9 +10,9 @@ use dsl::program::OnFailure;
 
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
-use crate::event::Failure;
 use crate::law::{self, Conflict, Law, LiveCluster, Places};
 use crate::plan::{Step, StepId, service};
+use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Operation, Phase, Scheduler, StepState};
 

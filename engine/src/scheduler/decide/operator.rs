@@ -6,9 +6,10 @@
 use std::collections::BTreeSet;
 
 use super::lifecycle::AfterStop;
-use crate::event::{Event, Failure, Outcome};
+use crate::event::{Event, Outcome};
 use crate::exceptions::KUP;
 use crate::plan::{NewSettings, ScopeId, StepId, Vertex, Work};
+use crate::problem::Failure;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Mode, Phase, Scheduler, StepState};
 

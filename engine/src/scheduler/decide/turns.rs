@@ -2,8 +2,8 @@
 //! before each lane, because the answers change. They are not in the journal, so a resumed run asks again, too.
 
 use super::lifecycle::AfterStop;
-use crate::event::Failure;
 use crate::plan::{Gate, Lanes, Pools, ScopeId};
+use crate::problem::Failure;
 use crate::scheduler::state::Queue;
 use crate::scheduler::{Operation, Scheduler};
 

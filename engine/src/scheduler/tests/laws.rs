@@ -3,7 +3,7 @@
 use super::*;
 use crate::event::Outcome;
 use crate::law::{LiveCluster, LiveServer, ServerProblem, Severity};
-use crate::reason::{Awaited, Reason};
+use crate::problem::{Awaited, Reason};
 
 /// Starts a run that enforces the laws.
 fn started(elements: &[Element]) -> TestDriver {

@@ -32,10 +32,11 @@ use petgraph::stable_graph::{NodeIndex, StableDiGraph};
 
 use super::{Input, Operation, Scheduler};
 use crate::check::Check;
-use crate::event::{Event, Failure};
+use crate::event::Event;
 use crate::plan::{
     Branch, Lanes, Plan, Question, Scope, ScopeId, ScopeKind, Step, StepId, Undo, UndoStep, Vertex, Work,
 };
+use crate::problem::Failure;
 
 /// An element of a test plan.
 #[derive(Clone, Debug)]

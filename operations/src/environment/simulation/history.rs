@@ -6,8 +6,9 @@ use std::io::{self, Write};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use engine::event::{Event, Failure};
+use engine::event::Event;
 use engine::plan::StepId;
+use engine::problem::Failure;
 use engine::scheduler::{Mode, Scheduler};
 use runtime::driver;
 use runtime::journal::{RunDir, lock_alone};

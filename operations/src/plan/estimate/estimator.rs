@@ -10,7 +10,7 @@ use engine::check::Check;
 use engine::event::{Event, HookEnd, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::{Gate, Plan, ScopeId, ScopeKind, Step, StepId, Undo};
-use engine::reason::{Awaited, Reason};
+use engine::problem::{Awaited, Reason};
 use engine::scheduler::{Input, Operation, Scheduler};
 use runtime::driver::Windows;
 use stdlib::drain_forecast::{Pace, Seen, Timeline};

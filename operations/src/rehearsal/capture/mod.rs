@@ -8,7 +8,7 @@ mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::event::{Class, Failure};
+use engine::problem::{Class, Failure};
 use k8s_openapi::api::core::v1::{Node, Pod};
 use sim::Shape;
 use stdlib::drain_forecast::Volumes;

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::Version;
-use engine::event::Failure;
 use engine::inventory::{Inventory, Node};
+use engine::problem::Failure;
 use sim::quantity::thousandths;
 use sim::{Components, EtcdHosts, EtcdPlace, Member, PackageManager, Pool, Provider, Shape};
 

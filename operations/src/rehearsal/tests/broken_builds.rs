@@ -6,7 +6,8 @@ use std::thread;
 
 use async_trait::async_trait;
 use dsl::value::Value;
-use engine::event::{Event, Failure};
+use engine::event::Event;
+use engine::problem::Failure;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use k8s_openapi::api::core::v1::{ConfigMap, Node, Pod};

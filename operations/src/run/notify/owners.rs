@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use engine::event::Failure;
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 use futures::future::join_all;
 use runtime::action::Announcer;
 use runtime::journal::RunDir;

@@ -5,8 +5,9 @@
 
 use std::collections::{HashMap, HashSet};
 
-use engine::event::{Event, Failure, Outcome};
+use engine::event::{Event, Outcome};
 use engine::plan::{Plan, ScopeId, ScopeKind, Step, StepId};
+use engine::problem::Failure;
 use serde_json::{Value as Json, json};
 
 use super::settings::TraceParent;

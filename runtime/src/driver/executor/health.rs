@@ -4,11 +4,9 @@ use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use engine::culprit::Culprit;
-use engine::event::Failure;
 use engine::law::{Severity, kept_out};
 use engine::plan::StepId;
-use engine::reason::Reason;
+use engine::problem::{Culprit, Failure, Reason};
 use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
 
 use super::Executor;

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::reason::{Awaited, Reason};
+use engine::problem::{Awaited, Reason};
 
 use crate::action::Check;
-use engine::event::Failure;
 use engine::plan::{StepId, Undo, UndoStep};
+use engine::problem::Failure;
 use engine::scheduler::{Call, Input, UnfinishedWork};
 
 use super::{Calls, Executor, Job, guarded};

@@ -76,7 +76,7 @@ impl Install {
 mod tests {
     use std::sync::Arc;
 
-    use engine::event::Class;
+    use engine::problem::Class;
 
     use super::*;
     use crate::testing::fixture::{Fixture, perform};

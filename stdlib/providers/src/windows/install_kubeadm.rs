@@ -50,7 +50,7 @@ impl Action for InstallKubeadm {
 mod tests {
     use std::sync::Arc;
 
-    use engine::event::Class;
+    use engine::problem::Class;
 
     use super::*;
     use crate::testing::fixture::{self, Fixture, perform};

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::duration;
-use engine::reason::Reason;
+use engine::problem::Reason;
 use indexmap::IndexMap;
 
 use super::Timeline;

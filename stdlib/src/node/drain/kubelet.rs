@@ -1,6 +1,6 @@
 //! Finds out whether the kubelet of a node can stop pods. If it cannot, a drain would only wait for its timeout.
 
-use engine::culprit::ABSENCE;
+use engine::problem::culprit::ABSENCE;
 
 use super::overdue;
 use super::pods::DrainedPod;

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use engine::reason::Awaited;
+use engine::problem::Awaited;
 use futures::StreamExt;
 use indexmap::IndexMap;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};

@@ -1,8 +1,8 @@
 //! What the user allows a drain to delete, and for which pods it waits instead.
 
 use dsl::program::Kind;
-use engine::finding::named;
 use engine::plan::{Plan, Step};
+use engine::problem::named;
 use indexmap::IndexMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 

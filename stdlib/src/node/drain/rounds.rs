@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use engine::reason::Awaited;
+use engine::problem::Awaited;
 
 use super::pods::DrainedPod;
 use super::work::{DrainState, PodToEvict};

@@ -4,8 +4,7 @@
 use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
-use crate::event::Failure;
-use crate::reason::Note;
+use crate::problem::{Failure, Note};
 
 /// The start of a line with a warning in the output of a failed check.
 pub const WARNING_LINE: &str = "warning: ";

@@ -6,8 +6,7 @@ use std::time::Duration;
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::event::Failure;
-use crate::reason::Reason;
+use crate::problem::{Failure, Reason};
 
 /// How long a step waits for a problem that waiting cannot cure, because such a problem can also show for a moment while a node
 /// starts. A wait can take half a minute to look for the cause, and the run must pause within two minutes.

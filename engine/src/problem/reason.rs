@@ -5,9 +5,7 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::culprit::Culprit;
-use crate::event::{Class, Failure};
-use crate::finding::Offer;
+use crate::problem::{Class, Culprit, Failure, Offer};
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
