@@ -3,6 +3,7 @@
 
 mod circles;
 mod scripts;
+mod sentences;
 mod verbs;
 
 use std::collections::BTreeSet;

@@ -9,10 +9,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::applications::Noted;
 use crate::harm::Measured;
-use crate::keys::{known_hook, omits};
+use crate::keys::known_hook;
 use crate::node_test::Tested;
+use crate::omitted::omits;
 use crate::plan::{Gate, NewSettings, ScopeId, StepId};
 use crate::problem::{Accepted, Failure, Reason};
+use crate::sent::Sent;
 use crate::stop::{StopAction, StopCause};
 
 /// Something that happened or is about to happen. An event is on disk before its effect starts.
@@ -243,6 +245,9 @@ pub enum Event {
         by: String,
         /// The reason.
         why: String,
+        /// The node that has left the cluster, if kup itself skips the step because of this.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        gone: Option<String>,
     },
     /// A user excluded a node from the rest of the run. Its steps are skipped, and checks ignore it.
     /// `{"type":"node_left_out","node":"w3","by":"ann@laptop","why":"its disk is broken"}`
@@ -324,6 +329,11 @@ pub enum Event {
     /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
     /// "untested":["the network of pods: the node has no nsenter"]}`
     NodeTested(Box<Tested>),
+    /// kup has sent a command that may change a host, or a write to the API. `port` is `ssh`, `local` or `api`. `result` is `ok`,
+    /// `failed`, `unknown` without an answer, or `started` if the command continues in a `unit`. `RUN` stands for the ID of the run.
+    /// `{"type":"command_sent","port":"ssh","node":"w1","command":"apt-mark hold kubelet","root":true,"result":"ok","code":0}`
+    /// `{"type":"command_sent","port":"api","node":"w1","command":"PATCH /api/v1/nodes/w1","result":"ok","code":200}`
+    CommandSent(Box<Sent>),
     /// Something that the run measures has changed, `ago` milliseconds before the event. `of` is `API`, an address,
     /// `workloads` or one workload. `state` is `ok`, `failed`, `not_measured`, or `low` while a workload has its lowest number of
     /// ready pods so far: `ready` instead of `before`. It is `short` while the workload lacks pods, but has had fewer.

@@ -33,10 +33,11 @@ impl Exceptions {
     pub fn add(&mut self, plan: &Plan, event: &Event) {
         if let Event::NodeLeftOut { node, .. } = event {
             self.0.entry(node.clone()).or_insert(Exception::LeftOut);
-        } else if let Event::StepWaived { step, by, why } = event
+        } else if let Event::StepWaived { step, by, why, gone } = event
             && by == KUP
-            // A step in the lane of the lost node can run on another node.
-            && let Some(node) = plan.nodes_of(*step).find(|node| why.split(' ').next() == Some(*node))
+            // In the journal of an older version, the reason begins with the node.
+            && let Some(node) = gone.as_deref().or(why.split(' ').next())
+            && plan.nodes_of(*step).any(|own| own == node)
             && self.of(node) != Some(Exception::Lost)
             && !plan.ensures(&format!("deleted({node})"))
         {

@@ -21,7 +21,7 @@ pub struct Measured {
     #[serde(flatten)]
     pub state: Reading,
     /// How long before the event the change happened, in milliseconds. A request needs time to fail.
-    #[serde(default, skip_serializing_if = "crate::keys::omits")]
+    #[serde(default, skip_serializing_if = "crate::omitted::omits")]
     pub ago: u64,
 }
 

@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use serde::de::Error;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
+use crate::omitted::IS_JOURNAL;
 use crate::plan::{Plan, ScopeId, StepId};
 
 thread_local! {
@@ -50,17 +51,14 @@ impl Keys {
         struct Reset(Option<Keys>);
         impl Drop for Reset {
             fn drop(&mut self) {
+                IS_JOURNAL.set(self.0.is_some());
                 JOURNAL.set(self.0.take());
             }
         }
         let _reset = Reset(JOURNAL.replace(Some(self.clone())));
+        IS_JOURNAL.set(true);
         run()
     }
-}
-
-/// Returns whether a field of an event is left out. A journal leaves out fields that have their default value.
-pub(crate) fn omits<T: Default + PartialEq>(field: &T) -> bool {
-    JOURNAL.with_borrow(Option::is_some) && *field == T::default()
 }
 
 /// Reads the index of a hook, and checks that the plan has this hook.

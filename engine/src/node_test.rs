@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::claim::Name;
 use crate::event::Event;
-use crate::keys::omits;
+use crate::omitted::omits;
 use crate::plan::{Plan, StepId};
 
 /// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is

@@ -53,7 +53,7 @@ impl Error {
 
     /// Creates an error for a cluster that kup cannot read.
     pub fn of_failure(failure: Failure) -> Error {
-        Error::environment(failure.message).hint(failure.hint)
+        Error::environment(failure.message).hint(&*failure.hint)
     }
 
     /// Creates an error from that of a library.

@@ -7,18 +7,20 @@
 //! ```text
 //! library/      the verbs, modules and playbooks that kup ships
 //! files/        reads and writes the files of the user
-//! options/      the options of a request, and the commands that kup proposes with them
+//! options/      the options of a request
 //! package/      packages and kup.lock
 //! playbook/     reads and checks a playbook
 //! record/       stored runs
 //! environment/  connects to real or simulated machines
 //! plan/         makes a plan, with its estimate and its verdict
+//! advice/       the commands that kup proposes
 //! rehearsal/    runs a plan on simulated clusters
 //! run/          executes a plan
 //! upgrade/      chooses the version and the playbook for a cluster
 //! fleet/        many clusters in waves
 //! ```
 
+pub mod advice;
 mod context;
 pub mod diff;
 pub mod digest;

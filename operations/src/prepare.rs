@@ -66,6 +66,8 @@ impl Connection {
         if let Some(simulation) = request.environment.simulation() {
             simulation.warn_of_unused_answers(&self.context, &planned.plan);
         }
+        planned.address_holder =
+            stdlib::node::own_steps::address_holder(&planned.plan, &planned.session).await;
         rehearse(request, &request.environment, &mut planned);
         Ok(planned)
     }

@@ -254,6 +254,7 @@ pub struct Actions {
     pub(crate) new_applications: Option<NewApplications>,
     pub(crate) new_node_tests: Option<NewNodeTests>,
     pub(crate) measures_harm: bool,
+    pub(crate) records_commands: bool,
 }
 
 impl Actions {
@@ -306,6 +307,11 @@ impl Actions {
     /// Lets the watch also measure the harm of the run.
     pub fn measuring_harm(self) -> Actions {
         Actions { measures_harm: true, ..self }
+    }
+
+    /// Lets the run record each command that may change something.
+    pub fn recording_commands(self) -> Actions {
+        Actions { records_commands: true, ..self }
     }
 
     /// Returns the action of a verb.

@@ -23,6 +23,7 @@ pub mod pod;
 pub mod port;
 pub mod readonly;
 pub mod real;
+mod recording;
 pub mod script;
 pub mod secret;
 pub mod session;

@@ -50,6 +50,8 @@ pub trait Shells: Send + Sync {
     /// Lets the nodes refuse the commands of earlier processes of a run. The number of each process is higher than that of
     /// the one before. Simulated nodes ignore it, because only one process can reach them.
     fn refuse_earlier(&self, _run: &str, _number: u64) {}
+    /// Reports the exit code of a command that has run in a unit of systemd, for the record of the commands.
+    fn unit_has_ended(&self, _ssh: &str, _unit: &str, _code: i32) {}
 }
 
 /// Runs commands on one host. Each call is one round trip.

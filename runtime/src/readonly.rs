@@ -32,7 +32,8 @@ fn read_only_client(client: kube::Client) -> kube::Client {
     kube::Client::new(guard, namespace)
 }
 
-fn only_reads(method: &Method, uri: &http::Uri) -> bool {
+/// Returns whether a request cannot change anything.
+pub(crate) fn only_reads(method: &Method, uri: &http::Uri) -> bool {
     let path = uri.path();
     let last = path.rsplit('/').next().unwrap_or_default();
     let dry = || uri.query().is_some_and(|q| q.split('&').any(|p| p == "dryRun=All"));

@@ -233,15 +233,16 @@ impl Secrets {
 
     /// Returns a failure in which all known secrets are masked.
     pub(crate) fn mask_failure(&self, mut failure: Failure) -> Failure {
-        for finding in &mut failure.findings {
+        let mask = |text: &str| self.mask(text.to_string());
+        for finding in failure.findings.iter_mut().chain(&mut failure.warnings) {
             finding.text = self.mask(std::mem::take(&mut finding.text));
-            finding.hint = self.mask(std::mem::take(&mut finding.hint));
+            finding.hint = finding.hint.map(mask);
         }
         Failure {
             message: self.mask(failure.message),
             causes: failure.causes.map(|causes| self.mask_all(causes.into()).into()),
             output: self.mask_cut(self.mask(failure.output)),
-            hint: self.mask(failure.hint),
+            hint: failure.hint.map(mask),
             ..failure
         }
     }

@@ -20,6 +20,16 @@ impl ShellScript {
         ShellScript { shell: "bash", name, text }
     }
 
+    /// Returns its name.
+    pub fn name(&self) -> &'static str {
+        self.name
+    }
+
+    /// Returns its file, with the comments.
+    pub fn text(&self) -> &'static str {
+        self.text
+    }
+
     /// Returns the words of the command that runs the script with these arguments.
     pub fn argv(&self, args: &[&str]) -> Vec<String> {
         let mut argv = vec![self.shell.to_string(), "-c".to_string(), code(self.text), self.name.to_string()];

@@ -48,6 +48,11 @@ pub(crate) fn doc(cli: &Cli, words: &[String], source: bool, folder: Option<&Pat
         return Ok(Exit::Done);
     }
 
+    if let Some(script) = stdlib::scripts::ALL.iter().find(|script| script.name() == topic) {
+        console.result(script.text().trim_end());
+        return Ok(Exit::Done);
+    }
+
     let other = pages::find_by_other_name(&topic);
     // Programs still get the verbs with this name.
     if let Some(page) = other

@@ -11,6 +11,7 @@ use super::downloads;
 use crate::cli::Cli;
 use crate::cli::args::PlanForm;
 use crate::report::plan::nothing;
+use crate::report::plan::summary::Depth;
 use crate::report::plan_line;
 use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::style::{DIM, RESET, Style};
@@ -53,8 +54,10 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
             findings.print(&entered);
             console.result(&plan_line(&planned, &request.sources, &findings.verdict));
         } else {
-            console.result(&planned.cluster_line());
-            findings.print_with_plan(&entered, form.steps);
+            if console.style != Style::Human {
+                console.result(&planned.cluster_line());
+            }
+            findings.print_with_plan(&entered, if form.steps { Depth::Steps } else { Depth::Details });
         }
 
         if findings.verdict.is_blocked() {
@@ -62,6 +65,9 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         }
         if !planned.plan.has_work() {
             console.say(&console.layout().line(nothing(&planned)));
+        } else if findings.must_pause() && !form.markdown {
+            console.say(&console.layout().line("a run of this plan must pause, so fix the cause first"));
+            findings.print_way_out(&entered);
         } else if has_summary {
             let more = format!("{DIM}`--verbose` shows the details, and `--steps` each step{RESET}");
             console.say(&console.layout().line(&more));

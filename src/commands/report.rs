@@ -1,7 +1,7 @@
 //! `kup report [RUN]`: prints an HTML page about a run.
 
+use operations::advice::{next_command, remaining};
 use operations::record::run_record::RunRecord;
-use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result};
 
 use crate::cli::Cli;

@@ -57,6 +57,9 @@ pub(crate) fn resume(cli: &Cli, args: &ResumeArgs) -> Result<Exit> {
     for node in without {
         must_be_excludable(&saved, node)?;
     }
+    if !without.is_empty() {
+        console.say(&one_line(&format!("left out for the rest of the run: {}", without.join(", "))));
+    }
     must_keep_work(&saved, without)?;
     saved.must_have_same_files()?;
     report_changed_playbook(cli, &saved);

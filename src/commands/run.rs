@@ -22,6 +22,7 @@ use operations::{Error, Exit, Result, one_line};
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::plan::nothing;
+use crate::report::plan::summary::Depth;
 use crate::run::findings::{Entered, Findings, shows_summary};
 use crate::run::next_steps::{print_exceptions, print_next_commands, print_with_nodes, report_changed_files};
 use crate::run::offers::Offers;
@@ -223,8 +224,7 @@ fn show(console: Console, findings: &Findings<'_>, entered: &Entered, room: usiz
     if has_summary {
         findings.print_summary(entered, if asks { room } else { usize::MAX });
     } else if asks && console.style != Style::Json {
-        let has_each_step = false;
-        findings.print_with_plan(entered, has_each_step);
+        findings.print_with_plan(entered, Depth::Details);
     } else {
         findings.print(entered);
     }
@@ -265,9 +265,9 @@ fn confirm(console: Console, findings: &Findings<'_>, entered: &Entered) -> Resu
 
     // The user has only seen the summary, and can ask for more.
     let details = || {
-        let has_each_step = false;
         console.result("");
-        findings.print_with_plan(entered, has_each_step);
+        findings.print_with_plan(entered, Depth::Details);
+        console.result("");
     };
     if !questions::ask_or_show(console, &question, "details", details) {
         console.say("nothing was changed");

@@ -3,10 +3,10 @@
 
 use std::path::Path;
 
+use operations::advice::next_command;
 use operations::environment::simulation;
-use operations::options::hint::Kind;
+use operations::record::key;
 use operations::record::run_record::RunRecord;
-use operations::record::{key, next_command};
 use operations::run::archive;
 use operations::wording::count;
 use operations::{Exit, Result, one_line, printable};
@@ -123,7 +123,7 @@ fn unpack(cli: &Cli, file: &Path) -> Result<Exit> {
     cli.console.say(&format!("imported run {}", printable(saved.id())));
     cli.console.next(&saved.command("status"));
     let proposals = next_command::proposals(&cli.context, &saved, false);
-    if proposals.iter().any(|command| command.kind == Some(Kind::Resume)) {
+    if proposals.iter().any(|command| command.resumes()) {
         cli.console.next(&saved.command("takeover"));
     }
     Ok(Exit::Done)

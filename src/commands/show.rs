@@ -20,7 +20,7 @@ pub(crate) fn show(cli: &Cli, run: Option<&str>) -> Result<Exit> {
         console.say(&saved.cluster_line());
     }
 
-    print_events(console, &mut *reporter(console.style, &saved, true), &saved, 0);
+    print_events(console, &mut *reporter(console.style, console.verbose, &saved, true), &saved, 0);
 
     if console.style != Style::Json {
         print_exceptions(console, &saved);

@@ -5,13 +5,12 @@ use engine::plan::StepId;
 use engine::problem::Accepted;
 use engine::scheduler::StepState;
 use indexmap::IndexMap;
-use operations::plan::accept;
+use operations::advice::{next_command, remaining};
 use operations::plan::estimate::{Durations, about};
 use operations::plan::names::step_name;
 use operations::record::later_runs::LaterRuns;
 use operations::record::place::Place;
 use operations::record::run_record::RunRecord;
-use operations::record::{next_command, remaining};
 use operations::run::cluster_notes;
 use operations::wording::{count, first_of, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
@@ -22,7 +21,7 @@ use crate::report::{
     Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
     warn_of_exceptions, warning_lines,
 };
-use crate::run::next_steps::last_screen;
+use crate::run::next_steps::{how_to_accept, last_screen};
 use crate::style::{BOLD, DIM, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -106,11 +105,11 @@ fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_
 
     // Only `kup resume` can accept a finding.
     let is_overtaken = later.is_some_and(|later| later.overtaken_by(later.own_direction()).is_some());
-    if !run.alive && saved.state().can_go_forward() && !is_overtaken {
-        let open = accept::open_in_run(saved.summary().failures().iter().map(|(_, failed)| &failed.failure));
-        for (what, command) in accept::commands(&open, &saved.command("resume")) {
-            console.result(&format!("to accept {}: {}", printable(&what), printable(&command)));
-        }
+    if !run.alive
+        && !is_overtaken
+        && let Some(line) = how_to_accept(saved)
+    {
+        console.result(&line);
     }
 }
 

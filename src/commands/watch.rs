@@ -4,10 +4,10 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use operations::advice::{next_command, remaining};
 use operations::plan::estimate::Durations;
 use operations::random_code::random_code;
 use operations::record::run_record::RunRecord;
-use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result};
 use tokio::net::TcpListener;
 
@@ -31,7 +31,7 @@ pub(crate) fn watch(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     saved.must_be_here("watch")?;
     console.say(&saved.cluster_line());
 
-    let mut reporter = reporter(console.style, &saved, true);
+    let mut reporter = reporter(console.style, console.verbose, &saved, true);
     let mut printed = 0;
     loop {
         let start = Instant::now();

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use engine::plan::Plan;
+use operations::advice::{next_command, remaining};
 use operations::record::run_record::RunRecord;
-use operations::record::{next_command, remaining};
 use operations::{Error, Exit, Result, one_line};
 
 use crate::cli::Cli;

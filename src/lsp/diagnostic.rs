@@ -2,7 +2,7 @@
 
 use dsl::diagnostic::{Diagnostic, Severity};
 use ls_types::{DiagnosticRelatedInformation, DiagnosticSeverity, DiagnosticTag, Location, NumberOrString};
-use operations::options::hint::Hint;
+use operations::plan::laws;
 
 use super::document::Document;
 
@@ -40,7 +40,7 @@ pub(crate) fn diagnostic(d: &Diagnostic, document: &Document, related: bool) -> 
 /// Returns the label and the hints.
 fn details(d: &Diagnostic) -> impl Iterator<Item = String> {
     let label = Some(&d.label).filter(|label| !label.is_empty()).cloned();
-    let hint = |hint: &String| match Hint::parse(hint).about_law {
+    let hint = |hint: &String| match laws::labelled(hint) {
         Some(_) => hint.clone(),
         None => format!("hint: {hint}"),
     };

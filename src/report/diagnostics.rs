@@ -6,7 +6,7 @@ use dsl::diagnostic::{Diagnostic, Severity};
 use dsl::source::Sources;
 use dsl::span::Span;
 use operations::escape::is_unsafe;
-use operations::options::hint::Hint;
+use operations::plan::laws;
 use operations::printable;
 
 use crate::style::{CYAN, RESET};
@@ -51,7 +51,7 @@ fn draw_one(sources: &Sources, d: &Diagnostic) -> String {
     }
 
     for hint in &d.hints {
-        group = group.element(match Hint::parse(hint).about_law {
+        group = group.element(match laws::labelled(hint) {
             Some((name, text)) => Level::NOTE.with_name(name).message(printable(text)),
             None => Level::HELP.message(printable(hint)),
         });

@@ -108,6 +108,12 @@ struct PlanLine {
     better_order: Option<BetterOrder>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     attachments: Vec<AttachmentLine>,
+    /// What kup does beyond the Kubernetes documentation.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    extras: Vec<String>,
+    /// The commands of its rehearsal, for each kind of node.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    commands: Vec<super::plan::commands::Commands>,
     steps: Vec<StepLine>,
 }
 
@@ -156,6 +162,9 @@ struct Blocker {
     text: String,
     message: String,
     hint: String,
+    /// What the hint proposes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    remedies: Vec<engine::problem::Remedy>,
     /// The individual findings of the check.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     findings: Vec<FindingLine>,
@@ -274,6 +283,8 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
         drains: planned.drains.drains.clone(),
         better_order: planned.drains.order.clone(),
         attachments: plan.attachments.iter().map(attachment_line).collect(),
+        extras: planned.own_steps(),
+        commands: super::plan::commands::all(planned),
         steps: plan.ids().map(|id| step_line(plan, id)).collect(),
     };
     typed_line("plan", &fields)
@@ -298,7 +309,8 @@ fn blocker(step: &Step, failure: &Failure) -> Blocker {
         step: step.key.clone(),
         text: step.text.clone(),
         message: failure.message.clone(),
-        hint: failure.hint.clone(),
+        hint: failure.hint.to_string(),
+        remedies: failure.hint.remedies().to_vec(),
         findings: failure.findings.iter().map(FindingLine::from).collect(),
     }
 }

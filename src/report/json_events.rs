@@ -157,7 +157,10 @@ fn read<T: DeserializeOwned>(value: Json) -> T {
 
 fn failure(failure: &Failure) -> Json {
     let Failure { class, message, output, hint, findings, .. } = failure;
-    let mut object = json!({"class": class, "message": message, "output": output, "hint": hint});
+    let mut object = json!({"class": class, "message": message, "output": output, "hint": **hint});
+    if !hint.remedies().is_empty() {
+        object["remedies"] = json!(hint.remedies());
+    }
     if let [_, causes @ ..] = &failure.reason().parts()[..]
         && !causes.is_empty()
     {

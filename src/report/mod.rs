@@ -63,10 +63,15 @@ pub(crate) fn short_reporter(saved: &RunRecord) -> Box<dyn Report + Send> {
 }
 
 /// Returns the reporter for the output format. `is_replay` is true if the events are read from the journal.
-pub(crate) fn reporter(style: Style, saved: &RunRecord, is_replay: bool) -> Box<dyn Report + Send> {
+pub(crate) fn reporter(
+    style: Style,
+    is_verbose: bool,
+    saved: &RunRecord,
+    is_replay: bool,
+) -> Box<dyn Report + Send> {
     match style {
-        Style::Human => Box::new(text::Text::terminal(is_replay)),
-        Style::Plain => Box::new(text::Text::log(saved.exceptions())),
+        Style::Human => Box::new(text::Text::terminal(is_replay).with_commands(is_verbose)),
+        Style::Plain => Box::new(text::Text::log(saved.exceptions()).with_commands(is_verbose)),
         Style::Json => {
             Box::new(json_events::JsonEvents { cluster: Some(saved.cluster()), except: saved.exceptions() })
         }

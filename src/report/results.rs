@@ -198,6 +198,7 @@ impl Results {
             | Event::UndoStarted { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
+            | Event::CommandSent(_)
             | Event::ApprovalAsked { .. }
             | Event::ApprovalRefused { .. }
             | Event::HookStarted { .. }
@@ -336,14 +337,16 @@ impl Results {
 
     /// Describes what some steps have done: the new version of the kubelet or of another component, or else the steps themselves.
     fn changes(&self, plan: &Plan, steps: &[StepId]) -> String {
-        // A new kubelet says all. The outcome has an arrow if the version has changed.
+        // A new kubelet says all.
         for id in steps {
             let ensures = &plan.step(*id).ensures;
-            let outcome = self.outcome(*id);
-            if (Name::Kubelet.is_in(ensures) || Name::KubeletInstalled.is_in(ensures))
-                && outcome.contains('→')
-            {
-                return outcome;
+            let is_new = self
+                .summary
+                .steps
+                .get(id)
+                .is_some_and(|step| step.has_both_states && step.outcome.warnings().is_empty());
+            if (Name::Kubelet.is_in(ensures) || Name::KubeletInstalled.is_in(ensures)) && is_new {
+                return self.outcome(*id);
             }
         }
 

@@ -27,6 +27,8 @@ pub(super) struct Text {
     is_log: bool,
     /// Whether a person reads the events later, and needs their times.
     is_replay: bool,
+    /// Whether each command gets a line.
+    has_commands: bool,
     /// The day of the last row with a time.
     day: String,
     summary: RunSummary,
@@ -68,6 +70,11 @@ impl Text {
     /// Creates the reporter for pipes and CI. `except` has the exceptions of the run so far.
     pub(super) fn log(except: Exceptions) -> Text {
         Text { is_log: true, except, ..Text::default() }
+    }
+
+    /// Says whether each command gets a line.
+    pub(super) fn with_commands(self, has_commands: bool) -> Text {
+        Text { has_commands, ..self }
     }
 
     /// Returns the lines for an event. In a log, they begin with `stamp`.
@@ -169,9 +176,14 @@ impl Text {
             }
 
             // The decisions of people.
-            Event::StepWaived { step, by, why } => {
+            Event::StepWaived { step, by, why, .. } => {
+                let is_person = by != engine::scheduler::POSTPONER;
                 let said = one_line(&format!("{by}: {why}"));
-                let row = format!("to be skipped, says {said}");
+                let row = if is_person {
+                    format!("skipped by {said}")
+                } else {
+                    format!("skipped: {}", one_line(why))
+                };
                 out.of_step(*step, (YELLOW, "-"), &row, "skipped", &format!("by {said}"))
             }
             Event::RetryAsked { step, by, why } => {
@@ -210,6 +222,12 @@ impl Text {
             Event::NodeCordoned { node, why } => {
                 let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
                 out.of_run(YELLOW, &text, "cordoned", &text)
+            }
+            Event::CommandSent(_) if !self.has_commands => String::new(),
+            Event::CommandSent(sent) => {
+                let text = one_line(&format!("{}  [{}]", sent.command, sent.outcome()));
+                let prompt = if sent.root { "#" } else { "$" };
+                out.entry(sent.place(), (DIM, prompt), &painted(DIM, &text), "sent", &text)
             }
             Event::NodeTested(tested) => {
                 let mut lines = Vec::new();
@@ -448,7 +466,7 @@ fn reason(failure: &Failure) -> String {
         Some(line) => joined(line, " ", continuation(&failure.output).unwrap_or_default()),
         None => lines[lines.len().saturating_sub(2)..].join("\n"),
     };
-    let parts = [failure.message.as_str(), said.as_str(), failure.hint.as_str()];
+    let parts = [failure.message.as_str(), said.as_str(), &*failure.hint];
     parts.iter().filter(|p| !p.is_empty()).map(|p| one_line(p)).collect::<Vec<_>>().join("; ")
 }
 

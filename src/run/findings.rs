@@ -5,19 +5,18 @@ use dsl::value::Value;
 use engine::inventory::Inventory;
 use engine::law::Law;
 use engine::plan::{Note, Plan, StepId};
-use engine::problem::{Accepted, Failure};
+use engine::problem::{Accepted, Failure, accepting};
 use indexmap::IndexMap;
+use operations::advice::before_run::{WayOut, accepted_names, way_out, with_values};
 use operations::library::shipped;
 use operations::options::RunOptions;
-use operations::options::hint::Hint;
 use operations::plan::names::step_name;
 use operations::plan::params::today;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::verdict::{self, Verdict, only_checks};
-use operations::plan::{accept, commands, drain_problems, gone, laws, logins, snapshots, windows};
+use operations::plan::{commands, drain_problems, gone, laws, logins, snapshots, windows};
 use operations::playbook::position::{Place, place};
-use operations::record::next_command::with_suggested_values;
 use operations::wording::count;
 use operations::{one_line, printable};
 use runtime::driver;
@@ -25,8 +24,8 @@ use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::cli::Cli;
 use crate::report::plan::PlanView;
+use crate::report::plan::summary::Depth;
 use crate::report::plan::verdict::verdict_line;
-use crate::run::next_steps::print_how_to_accept;
 use crate::style::{CYAN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -68,6 +67,7 @@ impl<'a> Findings<'a> {
     ) -> Findings<'a> {
         let unsendable = driver::unsendable(&planned.plan, &planned.session.secrets).await;
         let verdict = Verdict::of_plan(planned, &unsendable).with_windows(&request.program, planned);
+        let verdict = verdict.map_advice(|advice| cli.context.global.complete_advice(advice));
         Findings { cli, args, request, planned, unsendable, verdict }
     }
 
@@ -81,13 +81,15 @@ impl<'a> Findings<'a> {
             planned,
             verdict,
             layout: cli.console.layout(),
+            is_plain: cli.console.style != Style::Human,
         }
     }
 
     /// Prints the findings for a user who does not see the plan.
     pub(crate) fn print(&self, command: &Entered) {
         for warning in verdict::warnings_of_forecast(self.planned) {
-            self.cli.console.warn(&warning.line());
+            let fix = self.cli.context.global.complete_advice(&warning.fix);
+            self.cli.console.warn(&warning.with_fix(fix).line());
         }
         self.print_details(command);
         self.print_verdict(command);
@@ -95,52 +97,95 @@ impl<'a> Findings<'a> {
 
     /// Prints the summary of the plan in about `room` rows. The findings that block the run follow it, and are never shortened.
     pub(crate) fn print_summary(&self, command: &Entered, room: usize) {
-        let Findings { cli, args, request, planned, verdict, .. } = self;
-        let console = cli.console;
-        let room = if verdict.is_blocked() { 0 } else { room };
-        console.result(&self.view().screen(&self.summary_notes(), room));
+        let console = self.cli.console;
+        let is_blocked = self.verdict.is_blocked();
+        console.result(&self.view().screen(&self.notes(Depth::Summary), if is_blocked { 0 } else { room }));
         // A run begins with its own empty row.
-        if verdict.is_blocked() || !command.yes {
+        if is_blocked || !command.yes {
             console.result("");
         }
-
-        if verdict.is_blocked() {
-            print_broken_laws(console, request, planned);
-            print_budget_changes(console, planned);
-            print_blockers(cli, planned, command, args);
+        if is_blocked {
+            self.print_obstacles(command);
         }
     }
 
-    /// Returns the notes that concern the user of a playbook, the most important one first.
-    fn summary_notes(&self) -> Vec<String> {
+    /// Returns the notes for a terminal, the most important one first.
+    fn notes(&self, depth: Depth) -> Vec<String> {
         let Findings { request, planned, .. } = self;
         let mut all = windows::notes(planned, request.environment.is_real());
-        all.extend(notes(request, planned, true));
+        all.extend(notes(request, planned, depth));
         all.extend(planned.drains.order.as_ref().map(drain_problems::order_line));
         all.extend(laws::notes(&planned.plan, &request.sources));
         all
     }
 
-    /// Prints the plan, with the findings below its verdict. With `is_whole`, it has each step.
-    pub(crate) fn print_with_plan(&self, command: &Entered, is_whole: bool) {
+    /// Prints the details of the plan, and then what blocks it.
+    pub(crate) fn print_with_plan(&self, command: &Entered, depth: Depth) {
         let console = self.cli.console;
-        console.result(&wrapped(console, self.view().verdict_and_warnings(is_whole)));
+        if console.style == Style::Human {
+            console.result(&self.view().text(depth, &self.notes(depth), usize::MAX));
+            return self.print_obstacles(command);
+        }
+
+        // Scripts get the other notes on stderr, each with its own first word.
+        let notes = laws::notes(&self.planned.plan, &self.request.sources);
+        console.result(&self.view().text(depth, &notes, usize::MAX));
         self.print_details(command);
-        console.result(&wrapped(console, self.view().review(is_whole)));
-        // The end of a long text stays visible.
         self.print_verdict(command);
     }
 
+    /// Prints what blocks the run, and the commands that help.
+    fn print_obstacles(&self, command: &Entered) {
+        let Findings { cli, request, planned, .. } = self;
+        print_broken_laws(cli.console, request, planned);
+        print_budget_changes(cli, planned);
+        print_blockers(cli.console, planned);
+        if !planned.blockers.is_empty() {
+            self.print_way_out(command);
+        }
+    }
+
+    /// Returns whether the run must pause, even without a fault.
+    pub(crate) fn must_pause(&self) -> bool {
+        way_out(self.planned, self.args) != Some(WayOut::default())
+    }
+
+    /// Proposes the same command with the values and the acceptances that let its run finish, if there are such.
+    pub(crate) fn print_way_out(&self, command: &Entered) {
+        let console = self.cli.console;
+        let Some(WayOut { set, accept }) = way_out(self.planned, self.args) else { return };
+
+        // The proposal changes the plan. So after a review, it is a `kup plan`, which starts no run.
+        let (subcommand, key) =
+            if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
+        if command.is_reviewed {
+            console.note(
+                "if you accept a finding or change a value, you get another plan, which needs a new review",
+            );
+        }
+
+        let line = with_values(self.args.clone(), &set).command(subcommand, &self.cli.context.global) + key;
+        if accept.is_empty() {
+            return console.next(&line);
+        }
+        // New values can delete data, so their plan needs a new yes.
+        let yes = if command.yes && !command.is_reviewed && set.is_empty() { " --yes" } else { "" };
+        let line = format!("{line}{yes}{}", accepting(&accept));
+        console.alarm(&format!(
+            "{CYAN}to accept {}{RESET}: {}",
+            one_line(&accepted_names(&accept)),
+            printable(&line)
+        ));
+    }
+
     fn print_details(&self, command: &Entered) {
-        let Findings { cli, args, request, planned, unsendable, verdict } = self;
+        let Findings { cli, request, planned, unsendable, verdict, .. } = self;
         let console = cli.console;
-        for note in notes(request, planned, false) {
+        for note in notes(request, planned, Depth::Details) {
             console.note(&note);
         }
         print_risks(console, planned, unsendable);
-        print_broken_laws(console, request, planned);
-        print_budget_changes(console, planned);
-        print_blockers(cli, planned, command, args);
+        self.print_obstacles(command);
         if !verdict.is_blocked() {
             print_failures(console, planned, "fails now", &planned.fails_now);
             print_windows(console, request, planned, verdict);
@@ -168,8 +213,11 @@ fn print_broken_laws(console: Console, request: &RunRequest, planned: &Planned) 
 }
 
 /// Prints one command for all budgets that block drains, if there are several.
-fn print_budget_changes(console: Console, planned: &Planned) {
-    let commands = Vec::from_iter(planned.drains.budget_commands());
+fn print_budget_changes(cli: &Cli, planned: &Planned) {
+    let console = cli.console;
+    let commands = planned.drains.commands().into_iter();
+    let commands: Vec<String> =
+        commands.map(|command| cli.context.global.complete_kubectl(command)).collect();
     if commands.len() > 1 {
         // A note would wrap the command.
         console.say(&format!(
@@ -179,9 +227,8 @@ fn print_budget_changes(console: Console, planned: &Planned) {
     }
 }
 
-/// Prints the failed checks that block a run, and the commands that help.
-fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOptions) {
-    let console = cli.console;
+/// Prints the failed checks that block a run, each with its advice.
+fn print_blockers(console: Console, planned: &Planned) {
     let mut last = "";
     for (id, failure) in &planned.blockers {
         for finding in &failure.findings {
@@ -200,52 +247,18 @@ fn print_blockers(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOpt
         details(console, failure, last);
         last = &failure.hint;
     }
-
-    print_ways_out(cli, planned, command, args);
-}
-
-/// Proposes the commands that accept the findings of a blocked plan, or that set the values from their hints.
-fn print_ways_out(cli: &Cli, planned: &Planned, command: &Entered, args: &RunOptions) {
-    let console = cli.console;
-    let failures = planned.blockers.iter().map(|(_, failure)| failure);
-
-    // Each proposal changes the plan. So after a review, it is a `kup plan`, which starts no run.
-    let (subcommand, key_options) =
-        if command.is_reviewed { ("plan", "") } else { (command.name, command.key.as_str()) };
-    let command_with = |args: &RunOptions| args.command(subcommand, &cli.context.global) + key_options;
-    if command.is_reviewed && !planned.blockers.is_empty() {
-        console.note(
-            "if you accept a finding or change a value, you get another plan, which needs a new review",
-        );
-    }
-
-    // Propose the same command with `--accept` for the findings.
-    let keeps_yes = command.yes && !command.is_reviewed;
-    let same_command = command_with(args) + if keeps_yes { " --yes" } else { "" };
-    print_how_to_accept(console, &accept::open(failures.clone()), &same_command);
-
-    // Propose the same command with the parameter values that the hints suggest. They can delete data, so it has no `--yes`.
-    let mut hints: Vec<&str> = failures.map(|failure| failure.hint.as_str()).collect();
-    if !hints.is_empty() {
-        // With these, the next plan does not stop at the next problem.
-        hints.extend(planned.drains.fixes());
-    }
-    let values = hints.into_iter().flat_map(|hint| Hint::parse(hint).values);
-    if let Some(args) = with_suggested_values(args.clone(), &planned.plan, values) {
-        console.next(&command_with(&args));
-    }
 }
 
 /// Names the accepted findings that no check reports, and the sets and texts that do not mean what one may expect. The summary
-/// has no notes about kup's own rehearsal, nor about the empty sets of shipped playbooks.
-fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<String> {
+/// has no notes about kup's own rehearsal.
+fn notes(request: &RunRequest, planned: &Planned, depth: Depth) -> Vec<String> {
     let plan = &planned.plan;
     let mut all = Vec::new();
     for Accepted { finding, .. } in plan.accepted.iter().filter(|accepted| !accepted.found) {
         all.push(format!("`{}` is accepted, but no check reports it now", one_line(finding)));
     }
     all.extend(newer_patch(plan, &planned.session.inventory));
-    if !is_for_summary {
+    if depth >= Depth::Details {
         all.extend(planned.rehearsed.notes.iter().map(|text| one_line(text)));
     }
 
@@ -253,7 +266,7 @@ fn notes(request: &RunRequest, planned: &Planned, is_for_summary: bool) -> Vec<S
     let set = |span| one_line(request.sources.slice(span));
     for span in &plan.unmatched {
         let is_shipped = shipped::text(request.sources.path(span.file)).is_some();
-        if !(is_for_summary && is_shipped) {
+        if !is_shipped {
             all.push(format!("no node matches `{}`", set(*span)));
         }
     }

@@ -1,14 +1,16 @@
 //! Prints what a user can do next with a run, and which of its files have changed.
 
+use operations::advice::next_command::{
+    accepting, explanation, for_person, for_run, node_rollbacks, proposals, verb_for_person,
+};
+use operations::advice::remaining;
 use operations::options::RunOptions;
-use operations::options::hint::{Kind, Proposal};
 use operations::options::stored::load_run_options;
-use operations::plan::accept::{commands, open_in_run};
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
-use operations::record::next_command::{explanation, for_person, for_run, node_rollbacks, proposals};
+use operations::record::earlier_run;
+use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
-use operations::record::{earlier_run, remaining};
 use operations::wording::count;
 use operations::{one_line, printable};
 
@@ -21,11 +23,10 @@ use crate::terminal::Console;
 /// How many lines or commands of one kind the last screen has.
 const MOST_ALIKE: usize = 3;
 
-/// Prints the commands that accept findings.
-pub(crate) fn print_how_to_accept(console: Console, names: &[String], command: &str) {
-    for (what, command) in commands(names, command) {
-        console.alarm(&format!("{CYAN}to accept {}{RESET}: {}", printable(&what), printable(&command)));
-    }
+/// Returns the plain line with the command that accepts the findings of a run, if that lets it continue.
+pub(crate) fn how_to_accept(saved: &RunRecord) -> Option<String> {
+    let command = accepting(saved)?;
+    Some(format!("{CYAN}to {}{RESET}: {}", one_line(&command.purpose), command.line(saved)))
 }
 
 /// Prints the next commands for a run that no process works on.
@@ -46,8 +47,8 @@ pub(crate) fn propose(cli: &Cli, saved: &RunRecord, verb: &str, purpose: &str) {
     if cli.console.style != Style::Human {
         return cli.console.next(&saved.command(verb));
     }
-    let command = Proposal::of_line(None, format!("kup {verb} {}", saved.id())).to(purpose);
-    cli.console.say(&cli.console.layout().proposals(&for_person(&cli.context, saved, &[command])));
+    let command = verb_for_person(&cli.context, saved, verb);
+    cli.console.say(&cli.console.layout().proposals(&[(purpose.to_string(), command)]));
 }
 
 /// Returns the next commands with their purposes, for a terminal. They begin with an empty row.
@@ -56,23 +57,19 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
 
     // The commands that roll back one node each must not push the result off the screen. Of many, the first stands for all.
     let mut of_nodes = node_rollbacks(saved);
-    of_nodes.retain(|command| all.contains(command));
+    of_nodes.retain(|command| all.iter().any(|other| other.remedy() == command.remedy()));
     if let [first, others @ ..] = &of_nodes[..]
         && of_nodes.len() > MOST_ALIKE
     {
-        all.retain(|command| !others.contains(command));
-        for command in all.iter_mut().filter(|command| command.line == first.line) {
+        all.retain(|command| others.iter().all(|other| other.remedy() != command.remedy()));
+        for command in all.iter_mut().filter(|command| command.remedy() == first.remedy()) {
             command.purpose.push_str(", or of another");
         }
     }
 
     // If the run can be resumed, also propose to resume it with its findings accepted.
-    if saved.state().can_go_forward() && all.iter().any(|command| command.kind == Some(Kind::Resume)) {
-        let open = open_in_run(saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure));
-        // The last command accepts all findings.
-        if let Some((what, line)) = commands(&open, &format!("kup resume {}", saved.id())).pop() {
-            all.push(Proposal::of_line(Some(Kind::Resume), line).to(format!("accept {what}")));
-        }
+    if all.iter().any(Proposal::resumes) {
+        all.extend(accepting(saved));
     }
 
     let rows = for_person(&cli.context, saved, &all);
@@ -108,10 +105,7 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
         sentences.push(format!("The whole run had {}.", spent.text()));
     }
     if saved.is_over() {
-        let report = Proposal::of_line(None, format!("kup report {}", saved.id()));
-        for (_, command) in for_person(&cli.context, saved, &[report]) {
-            sentences.push(format!("`{command}` has the details."));
-        }
+        sentences.push(format!("`{}` has the details.", verb_for_person(&cli.context, saved, "report")));
     }
     if !sentences.is_empty() {
         lines.push(layout.wrap("", &sentences.join(" ")));

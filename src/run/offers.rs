@@ -34,7 +34,7 @@ impl Offers {
     /// Returns the offers without which a plan cannot run, and those that settle its warnings.
     pub(crate) fn open(&self, planned: &Planned, given: &Given) -> (Vec<OpenOffer>, Vec<OpenOffer>) {
         let mut all = if self.may_ask { offers::open(planned, given) } else { Vec::new() };
-        let is_declined = |open: &OpenOffer| self.declined.contains(&open.offer.param);
+        let is_declined = |open: &OpenOffer| self.declined.contains(&open.param);
         // The run is refused, so further answers would not help.
         if all.iter().any(|open| open.is_needed && is_declined(open)) {
             all.clear();
@@ -51,7 +51,7 @@ impl Offers {
                 continue;
             }
 
-            self.declined.push(open.offer.param);
+            self.declined.push(open.param);
             if open.is_needed {
                 break;
             }
@@ -66,7 +66,7 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
 
     // The entries are the applications that the decision is about, and the reason of the offer is their heading.
     if !open.entries.is_empty() {
-        console.alarm(&layout.wrap("", &one_line(&open.offer.reason)));
+        console.alarm(&layout.wrap("", &one_line(&open.reasons[0])));
     } else if open.is_needed {
         // The user has not seen the plan yet, so quote what blocks it. Optional offers come after the plan.
         for reason in open.reasons.iter().take(MOST_REASONS) {
@@ -82,7 +82,7 @@ fn is_accepted(console: Console, open: &OpenOffer) -> bool {
     if !open.entries.is_empty() {
         console.alarm(&entry_rows(layout, shown, &open.entries[shown.len()..]));
     }
-    let question = &open.offer.question;
+    let question = &open.question;
     let is_yes = if shown.len() < open.entries.len() {
         let list = || console.alarm(&entry_rows(layout, &open.entries, &[]));
         questions::ask_or_show(console, question, "list all", list)

@@ -8,7 +8,6 @@ use engine::event::{Event, Outcome};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::stop::StopCause;
-use operations::plan::accept;
 use operations::plan::estimate::Durations;
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::record::run_record::RunRecord;
@@ -20,7 +19,7 @@ use crate::report::plan::verdict::verdict_line;
 use crate::report::{
     Report, Snapshot, ending, harm_lines, reporter, short_reporter, state_text, warning_lines,
 };
-use crate::run::next_steps::{print_exceptions, print_how_to_accept, print_unfinished_run, print_with_nodes};
+use crate::run::next_steps::{how_to_accept, print_exceptions, print_unfinished_run, print_with_nodes};
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
 use crate::terminal::Console;
 
@@ -59,8 +58,11 @@ impl RunOutput {
 
         let is_short = is_watched && !console.verbose;
         let is_replay = false;
-        let reporter =
-            if is_short { short_reporter(saved) } else { reporter(console.style, saved, is_replay) };
+        let reporter = if is_short {
+            short_reporter(saved)
+        } else {
+            reporter(console.style, console.verbose, saved, is_replay)
+        };
 
         // A log shows a wait only if it lasts. No event may come by then, so a thread prints it. The thread ends when `running` is
         // dropped with this output.
@@ -148,9 +150,11 @@ impl RunOutput {
         }
         print_with_nodes(cli, saved);
 
-        if !is_watched && outcome == Outcome::Paused && saved.state().can_go_forward() {
-            let failures = saved.summary().failures().into_iter().map(|(_, failed)| &failed.failure);
-            print_how_to_accept(console, &accept::open_in_run(failures), &saved.command("resume"));
+        if !is_watched
+            && outcome == Outcome::Paused
+            && let Some(line) = how_to_accept(saved)
+        {
+            console.alarm(&line);
         }
         print_unfinished_run(cli, saved);
         if !is_watched || console.verbose {

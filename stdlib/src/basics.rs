@@ -9,7 +9,7 @@ pub use std::time::Duration;
 pub use async_trait::async_trait;
 pub use dsl::value::{Minor, Value, Version};
 pub use engine::inventory::{Inventory, Node, PackageManager};
-pub use engine::problem::{Class, Culprit, Failure, Finding, Note, Offer, Reason};
+pub use engine::problem::{Advice, Class, Culprit, Failure, Finding, Note, Reason, Remedy};
 pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub use runtime::download::Download;
 pub use runtime::port::{Command, Output};
@@ -107,7 +107,8 @@ pub(crate) fn ending_with(reason: &Reason, end: &str) -> Reason {
 pub(crate) fn failure_of(reason: &Reason, new: fn(String) -> Failure) -> Failure {
     let mut parts = reason.parts().into_iter();
     let first = new(parts.next().unwrap_or_default().to_string());
-    Failure { culprit: reason.culprit.clone(), ..parts.fold(first, Failure::because) }
+    let hint = reason.advice.as_deref().cloned().unwrap_or_default();
+    Failure { culprit: reason.culprit.clone(), hint, ..parts.fold(first, Failure::because) }
 }
 
 /// Returns the first names of a list, and how many more there are: `a, b and 3 more`.

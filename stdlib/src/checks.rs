@@ -1,6 +1,5 @@
 //! The actions of read-only verbs that return a result immediately. Their check does all the work.
 
-use engine::problem::WARNING_LINE;
 use futures::future::BoxFuture;
 
 use crate::basics::*;
@@ -138,41 +137,32 @@ impl Findings {
 
     /// Returns a summary with all warnings and notes, or a final failure if a finding prevents the
     /// change. `hint` explains how to resolve the findings.
-    pub fn conclude(self, summary: String, hint: &str) -> Result<Note> {
-        let hinted = |finding: Finding| match finding.hint.is_empty() {
-            true => finding.with_hint(hint),
-            false => finding,
-        };
+    pub fn conclude(self, summary: String, hint: impl Into<Advice>) -> Result<Note> {
+        let hint = hint.into();
+        let hinted =
+            |finding: Finding| if finding.hint.is_empty() { finding.with_hint(&hint) } else { finding };
         let notes = self.notes.iter().map(|note| format!("note: {note}"));
-        let warnings: Vec<Finding> = self.warnings.into_iter().map(hinted).collect();
         let against = self.named.into_iter().chain(self.against.into_iter().map(nameless));
         let against: Vec<Finding> = against.map(hinted).collect();
-        let offers: Vec<Offer> = warnings.iter().filter_map(Finding::offered).collect();
-        let warnings = advised(warnings, &against);
+
+        // Warnings with the same advice follow each other, so that it is printed once.
+        let mut warnings: Vec<Finding> = self.warnings.into_iter().map(hinted).collect();
+        let hints: Vec<Advice> = warnings.iter().map(|warning| warning.hint.clone()).collect();
+        warnings.sort_by_key(|warning| hints.iter().position(|hint| *hint == warning.hint));
         if against.is_empty() {
             let text = std::iter::once(summary).chain(notes).collect::<Vec<_>>().join("; ");
-            return Ok(Note::from(text).with_warnings(warnings).with_offers(offers));
+            return Ok(Note::from(text).with_findings(warnings));
         }
-        let warnings = warnings.iter().map(|warning| format!("{WARNING_LINE}{warning}"));
-        let more = warnings.chain(notes).collect::<Vec<_>>().join("\n");
-        let failure = Failure::of(against);
-        Err(if more.is_empty() { failure } else { failure.with_output(more) })
-    }
-}
 
-/// Returns the sentences of warnings. Those with the same hint follow each other, and the last one has it, unless a finding against the
-/// change has it already.
-fn advised(mut warnings: Vec<Finding>, against: &[Finding]) -> Vec<String> {
-    let hints: Vec<String> = warnings.iter().map(|warning| warning.hint.clone()).collect();
-    warnings.sort_by_key(|warning| hints.iter().position(|hint| *hint == warning.hint));
-    let is_last = |at: usize, hint: &str| warnings.get(at + 1).is_none_or(|next| next.hint != hint);
-    let is_new = |hint: &str| !hint.is_empty() && against.iter().all(|finding| finding.hint != hint);
-    let sentences = warnings.iter().enumerate().map(|(at, warning)| {
-        let message = warning.message();
-        let hint = &warning.hint;
-        if is_last(at, hint) && is_new(hint) { format!("{message}. To do: {hint}") } else { message }
-    });
-    sentences.collect()
+        for warning in &mut warnings {
+            if against.iter().any(|finding| finding.hint == warning.hint) {
+                warning.hint = Advice::default();
+            }
+        }
+        let lines = Finding::sentences(&warnings).into_iter().map(|warning| format!("warning: {warning}"));
+        let output = lines.chain(notes).collect::<Vec<_>>().join("\n");
+        Err(Failure { warnings: warnings.into(), output, ..Failure::of(against) })
+    }
 }
 
 /// Makes a finding that can only be accepted with the whole check.
@@ -189,7 +179,8 @@ fn unacceptable(text: String) -> Finding {
 fn named(verb: &str, mut failure: Failure) -> Failure {
     if failure.findings.is_empty() {
         let text = failure.message.clone();
-        failure.findings.push(if failure.certain { unacceptable(text) } else { nameless(text) });
+        let finding = if failure.certain { unacceptable(text) } else { nameless(text) };
+        failure.findings.push(finding.with_hint(&failure.hint));
     }
     for finding in failure.findings.iter_mut().filter(|finding| finding.kind.is_empty()) {
         finding.kind = finding::whole(verb);

@@ -29,6 +29,11 @@ impl<T> DatedTable<T> {
     pub(crate) const fn new(name: &'static str, built_in: &'static str) -> DatedTable<T> {
         DatedTable { name, built_in, newer: Mutex::new(None), parsed: Mutex::new(None) }
     }
+
+    /// Returns false if the table of a user replaces this one.
+    pub(crate) fn is_built_in(&self) -> bool {
+        lock(&self.newer).is_none()
+    }
 }
 
 impl<T: DeserializeOwned> Deref for DatedTable<T> {

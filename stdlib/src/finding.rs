@@ -1,7 +1,7 @@
 //! The kinds of findings that checks report. The user can accept a finding by name: `disk-space@w3`. If a
 //! check has no names for its findings, the user accepts them all by the name of the check: `check-gpus`.
 
-use engine::problem::{Failure, Finding};
+use engine::problem::{Advice, Failure, Finding};
 
 /// A kind of finding.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,6 +180,17 @@ pub fn kinds<'v>(verbs: impl Iterator<Item = &'v str>) -> Vec<Kind> {
     named.chain(checks.map(|verb| Kind { name: whole(verb), place: Place::Cluster, never: "" })).collect()
 }
 
+/// Returns whether a finding names budgets that never release a pod. Its place is one budget, or their namespace.
+pub fn blocks_drains(finding: &Finding) -> bool {
+    DISRUPTION_BUDGET.is(finding) || SHARED_BUDGET.is(finding)
+}
+
+/// Returns whether a finding of the check of the budgets is about this one, which is named `NAMESPACE/NAME`.
+pub fn is_about_budget(finding: &Finding, budget: &str) -> bool {
+    let place = if SHARED_BUDGET.is(finding) { budget.split('/').next().unwrap_or_default() } else { budget };
+    (blocks_drains(finding) || NO_OTHER_NODE.is(finding)) && finding.places.iter().any(|own| own == place)
+}
+
 /// Returns the name with which the user accepts all findings of a check.
 pub(crate) fn whole(verb: &str) -> String {
     verb.replace(' ', "-")
@@ -187,7 +198,7 @@ pub(crate) fn whole(verb: &str) -> String {
 
 impl FindingKind {
     /// Returns whether a finding is of this kind.
-    pub(crate) fn is(self, finding: &Finding) -> bool {
+    pub fn is(self, finding: &Finding) -> bool {
         finding.kind == self.name
     }
 
@@ -205,8 +216,7 @@ impl FindingKind {
             text: text.into(),
             leads: false,
             never: self.never.to_string(),
-            hint: String::new(),
-            offer: None,
+            hint: Advice::default(),
         }
     }
 
@@ -216,7 +226,7 @@ impl FindingKind {
     }
 
     /// Returns the failure of a check whose only finding is about the whole cluster.
-    pub(crate) fn failure(self, text: impl Into<String>, hint: impl Into<String>) -> Failure {
+    pub(crate) fn failure(self, text: impl Into<String>, hint: impl Into<Advice>) -> Failure {
         Failure::of(vec![self.here(text).with_hint(hint)])
     }
 }

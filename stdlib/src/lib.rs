@@ -51,6 +51,7 @@ pub mod finding;
 pub mod handle;
 pub mod host;
 pub mod hosts;
+pub mod scripts;
 pub mod verb;
 
 #[cfg(test)]

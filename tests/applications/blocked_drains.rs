@@ -21,13 +21,12 @@ async fn forecast(trial: &Trial) -> DrainForecast {
 
 #[test]
 fn surge_comes_before_a_weaker_budget_and_one_command_has_all_settings() {
-    let workloads = [r#"name = "activator""#, r#"name = "cache", emptydir = true"#];
+    let workloads = [r#"name = "activator""#, r#"name = "cache", replicas = 2, emptydir = true"#];
     let kup = Kup::new()
         .with("c.toml", with_budget(shape(3, &workloads), r#"name = "activator", min_available = "80%""#));
 
-    let plan =
-        kup.run(&format!("plan {JOB}")).exits(4).prints("`--set surge=true` starts a second pod first");
-    assert!(!plan.stdout.contains("minAvailable"), "{}", plan.stdout);
+    let plan = kup.run(&format!("plan {JOB}")).exits(4).says("`--set surge=true` starts a second pod first");
+    assert!(!plan.stderr.contains("minAvailable"), "{}", plan.stderr);
     assert!(plan.stderr.contains("`--set emptydir=delete` deletes their data"), "{}", plan.stderr);
     let next = plan.stderr.lines().find_map(|line| line.strip_prefix("next: kup plan ")).unwrap();
     assert!(next.contains("surge=true") && next.contains("emptydir=delete"), "{next}");
@@ -42,8 +41,7 @@ fn surge_is_not_proposed_if_the_second_pod_has_no_node() {
     let pinned = shape(1, &[r#"name = "activator""#]);
     let kup = Kup::new().with("c.toml", with_budget(pinned, r#"name = "activator", min_available = "80%""#));
 
-    let plan = kup.run(&format!("plan {JOB}")).exits(4).prints(r#"{"minAvailable":0}"#);
-    let plan = plan.says("raise the replicas of shop/activator to 5");
+    let plan = kup.run(&format!("plan {JOB}")).exits(4).says(r#"{"minAvailable":0}"#);
     assert!(!format!("{}{}", plan.stdout, plan.stderr).contains("starts a second pod"), "{}", plan.stdout);
 }
 

@@ -8,8 +8,9 @@ use super::code;
 const NAMED_VERBS: &[(&str, &[&str])] = &[
     // This check reports a wrong address with its step, so planning does not report it before.
     ("operations/src/plan/applications.rs", &["check addresses"]),
-    // The snapshots of k3s and RKE2 have the same claims, but `std/etcd-restore` cannot restore them.
-    ("operations/src/plan/way_back.rs", &["etcd "]),
+    // The snapshots of k3s and RKE2 have the same claims, but `std/etcd-restore` cannot restore them. Nor can
+    // `std/rollback-control-plane` take their servers back.
+    ("operations/src/plan/way_back.rs", &["etcd ", "kubeadm upgrade"]),
     // The plan names the release that this verb has chosen.
     ("src/report/plan/node_kinds.rs", &["install runtime"]),
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.

@@ -4,10 +4,9 @@
 use crate::support::{Kup, Ran};
 
 /// Faults that prevent an upgrade, with the name of their finding.
-const FINDINGS: [(&str, &str); 8] = [
+const FINDINGS: [(&str, &str); 7] = [
     ("F12@cp2", "stray-manifest@cp2"),
     ("F14@w3", "disk-space@w3"),
-    ("F32@w1", "webhook@"),
     ("F33@cp2", "removed-api@"),
     ("F39@w1", "clock@w1"),
     ("F43@w1", "certificate-request@csr-w1"),
@@ -41,6 +40,13 @@ fn an_upgrade_is_refused_with_a_command_that_accepts_the_findings() {
         let other = format!("{line} --fault F26@w2 --accept node-not-ready@w1 --why a");
         kup.run(&other).exits(4).says("`node-not-ready@w1` is accepted, but no check reports it now");
     }
+}
+
+#[test]
+fn kup_does_not_propose_to_accept_a_webhook_that_refuses_all_new_pods() {
+    let line = "plan std/kubeadm-minor --sim 3+3@v1.33.4 --set target=v1.34.2 --fault F32@w1";
+    let refused = Kup::new().run(line).exits(4).says("[webhook@policy-w1.shop.io]");
+    assert!(!refused.stderr.contains("to accept"), "{}", refused.stderr);
 }
 
 #[test]

@@ -114,14 +114,8 @@ fn a_loss_of_data_is_at_the_top() {
         .with("c.toml", database("emptydir = true\n[[workload]]\nname = \"debug\"\nkind = \"Pod\""));
     let page = request(&kup, &format!("{UP} --set emptydir=delete --set unmanaged=delete"));
     let (top, _) = page.split_once("## Impact").unwrap();
-    has(
-        top,
-        &[
-            "**high**. Loss of data in ",
-            "\n- db/postgres: loss of data: the drain of ",
-            "\n- default/debug: loss of data: ",
-        ],
-    );
+    has(top, &["**medium**. Accepted loss of data in db/postgres, default/debug."]);
+    has(&page, &["loss of data in db/postgres: volume data"]);
 }
 
 #[test]
@@ -215,7 +209,7 @@ fn a_request_says_what_a_playbook_lacks() {
 fn no_proposal_runs_another_plan_than_the_reviewed_one() {
     let kup = Kup::new().with("c.toml", database(BUDGET));
     let run = command(&request(&kup, UP), "upgrade v1.3") + " --yes";
-    let ran = kup.with("c.toml", database(&BUDGET.replace("= 1", "= 0"))).enter(&run).exits(4);
+    let ran = kup.with("c.toml", database("emptydir = true")).enter(&run).exits(4);
     let ran = ran.says("needs a new review").says(": kup upgrade v1.36.8 ").says(" --dry-run");
     let mut proposals =
         ran.stderr.lines().filter(|line| line.contains(": kup ") && !line.starts_with("same as"));

@@ -41,13 +41,13 @@ fn a_full_disk_ends_the_run_and_keeps_all_records() {
         .says("cannot write `")
         .says("kup resume");
     // All records on the disk are readable, and kup has printed no event that is not on the disk.
-    let shown = kup.run(&format!("show {}", run_id(&kup))).exits(0).stdout;
+    let shown = kup.run(&format!("show {} --verbose", run_id(&kup))).exits(0).stdout;
     // One write has the records of one moment. If only the first ones fit, kup prints none of them.
     let more = shown.strip_prefix(&ran.stdout).unwrap_or_else(|| panic!("{shown}\n{}", ran.stdout));
     let mut times: Vec<&str> = more.lines().filter_map(|line| line.split(' ').next()).collect();
     times.dedup();
     assert!(times.len() <= 1, "{more}");
-    assert!(ran.stdout.contains(" done kubeadm upgrade apply"), "{}", ran.stdout);
+    assert!(ran.stdout.contains(" done etcd snapshot"), "{}", ran.stdout);
 }
 
 #[test]

@@ -11,7 +11,7 @@ fn a_plan_says_which_drain_a_budget_blocks_and_what_helps() {
     let why = "budget default/stubborn-w3 allows 0 pods to be unavailable";
     kup.run(&format!("{PLAN} --fault F26@w3"))
         .exits(4)
-        .prints(&format!("drain of w3: it cannot finish, so the run will pause: {why}: default/stubborn-w3-0\n    to do: `{fix}`"));
+        .says(&format!("{why} [disruption-budget@default/stubborn-w3]\nhint: `{fix}`"));
     // The drain stays blocked if a person accepts the budget.
     let accept = "--accept disruption-budget@default/stubborn-w3 --why test";
     kup.run(&format!("{PLAN} --fault F26@w3 {accept}")).exits(0).says("warnings: drain of w3, ");
@@ -44,7 +44,7 @@ fn a_plan_says_which_outage_a_proposed_change_causes() {
     let kup = Kup::new().with("p.toml", shape);
     let plan = kup.run("plan std/kubeadm-minor --set target=v1.34.2 --sim p.toml");
     plan.prints("After that change, default/web has 0 of 4 pods until the node is back\n")
-        .prints("After that change, default/pay has 0 of 2 pods until the node is back\n");
+        .says("After that change, default/pay has 0 of 2 pods until the node is back\n");
 }
 
 #[test]
@@ -176,7 +176,7 @@ fn the_proposed_budget_keeps_the_majority_of_a_queue_whose_nodes_go_together() {
     };
     let job = "std/kubeadm-minor --set target=v1.37.3 --set batch=2 --sim c.toml";
     let plan = Kup::new().with("c.toml", shape(0)).run(&format!("plan {job}")).exits(4);
-    let plan = plan.prints(r#"{"maxUnavailable":1}"#).prints("default/queue has 2 of 3 pods");
+    let plan = plan.says(r#"{"maxUnavailable":1}"#).says("default/queue has 2 of 3 pods");
     assert!(!plan.stdout.contains("drain_timeout"), "{}", plan.stdout);
     Kup::new().with("c.toml", shape(1)).run(&format!("run {job} --yes")).exits(0);
 }

@@ -105,7 +105,7 @@ fn a_backup_does_not_need_the_other_members() {
     kup.run(&format!("{job} F18@cp2")).exits(0);
     // A learner can be behind the others.
     let refused = kup.run(&format!("{job} F18@cp1")).exits(3).prints("cp1 is still a learner");
-    refused.says("next: kup run std/etcd-backup --set from=cp2");
+    refused.says("std/etcd-backup takes it as `--set from=NODE`");
     kup.run(&format!("{job} F18@cp1 --set from=cp2")).exits(0);
 }
 

@@ -100,7 +100,11 @@ fn a_datastore_that_kup_cannot_save_must_be_allowed() {
 #[test]
 fn an_upgrade_from_a_patch_that_can_restore_removed_etcd_members_must_be_accepted() {
     let line = "run std/rke2 --sim 3+0@v1.33.4+rke2r1 --yes --set target=v1.34.2+rke2r1";
-    Kup::new().run(line).exits(4).says("v1.33.7+rke2r3").says("--accept etcd-release");
+    Kup::new()
+        .run(line)
+        .exits(4)
+        .says("[etcd-release]")
+        .says("next: kup run std/rke2 --set target=v1.33.7+rke2r3");
     let accepted =
         [&line.split(' ').collect::<Vec<_>>()[..], &["--accept", "etcd-release", "--why", "never replaced"]];
     Kup::new().run_args(&accepted.concat()).exits(0);

@@ -88,8 +88,8 @@ fn a_failed_node_group_can_be_left_out_but_not_one_of_its_nodes() {
 fn a_proposed_command_has_no_placeholder_for_a_node_group() {
     let line = "plan std/eks --sim 0+2@v1.33.4-eks --fault F33@w1 --set cluster=sim --set target=v1.34";
     let ran = Kup::new().run(line).exits(4).says("`leave=[GROUP]` leaves a node group out");
-    let proposed: Vec<&str> = ran.stderr.lines().filter(|line| line.starts_with("next: ")).collect();
-    assert!(proposed.iter().any(|line| line.contains("--set insights=allow")), "{proposed:?}");
+    let proposed: Vec<&str> = ran.stderr.lines().filter(|line| line.contains(": kup ")).collect();
+    assert!(proposed.iter().any(|line| line.contains("--accept check-eks")), "{proposed:?}");
     assert!(!proposed.iter().any(|line| line.contains("GROUP")), "{proposed:?}");
 }
 

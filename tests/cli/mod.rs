@@ -2,6 +2,7 @@
 
 mod accept;
 mod addon;
+mod advice;
 mod ahead;
 mod ansible_inventories;
 mod approval_codes;
@@ -87,6 +88,7 @@ mod samples;
 mod saved_files;
 mod scripts;
 mod secrets;
+mod sent_commands;
 mod settings;
 mod signals;
 mod signing_key;

@@ -24,7 +24,10 @@ fn kup(kind: &str, applications: usize) -> Kup {
 
 #[test]
 fn each_yes_sets_its_value_and_shows_the_option_for_the_next_time() {
+    // `surge` is only offered if it doubles no other application.
     let kup = kup("Deployment", 2);
+    let shape = std::fs::read_to_string(kup.path("c.toml")).unwrap();
+    let kup = kup.with("c.toml", shape.replace("\"app02\"\n", "\"app02\"\nreplicas = 2\n"));
     let Some(terminal) = Terminal::open(&kup, (80, 24), UPGRADE) else { return };
     terminal.shows("Start a second pod first?");
     terminal.types("y");

@@ -40,13 +40,14 @@ fn the_plan_for_the_example_cluster_has_no_warning_and_fits_with_its_question() 
 
     let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
     let screen = one_screen(&terminal);
-    assert!(terminal.rows().len() <= 15, "{screen}");
+    assert!(terminal.rows().len() <= 16, "{screen}");
     for piece in [
         "3 control plane nodes and 5 workers, v1.36.8 → v1.37.",
         "  backup         etcd snapshot into ./snapshots\n",
         "  control plane  cp1, cp2, cp3: one at a time ",
         "  workers        5 nodes: w1 first, then one at a time ",
-        " passed\nImpact    no application stops; 5 run with fewer pods for a while\nDuration  about ",
+        " passed\nImpact    no application stops; 5 run with fewer pods for a while\nExtras    kup moves ",
+        "\nDuration  about ",
         "Way back  `kup rollback` works until `kubeadm upgrade apply` starts on cp1\n",
     ] {
         assert!(screen.contains(piece), "`{piece}` is missing:\n{screen}");
@@ -74,7 +75,7 @@ fn a_narrow_terminal_breaks_no_word_and_still_shows_the_cluster() {
     let Some(terminal) = Terminal::open(&kup, (60, 24), line) else { return };
     let screen = terminal.shows(QUESTION);
     assert!(screen.contains("1 worker, v1.36.8") && screen.contains("[d]etails or [y/N]"), "{screen}");
-    assert!(screen.contains(" …\nImpact "), "a long warning must be shortened:\n{screen}");
+    assert!(screen.contains("or tell their owners\nImpact "), "the worst warning must be whole:\n{screen}");
     assert_eq!(terminal.broken_rows(), Vec::<String>::new());
 }
 
@@ -92,9 +93,7 @@ fn the_summary_works_without_utf8_and_the_answer_d_shows_the_details() {
     terminal.types("d");
     terminal.shows("now? [y/N]");
     let all = terminal.scrolled();
-    for piece in
-        ["verdict: ready with warnings", "fewest ready pods", "std/rollback-worker", "restart kubelet"]
-    {
+    for piece in ["fewest ready pods", "std/rollback-worker", "restart kubelet"] {
         assert!(all.contains(piece), "`{piece}` is missing:\n{all}");
     }
     assert!(terminal.broken_rows().iter().all(|row| row.contains("`kup ")), "{:#?}", terminal.broken_rows());

@@ -23,22 +23,19 @@ fn tools() -> Vec<String> {
 }
 
 #[test]
-fn a_certain_pause_comes_first_and_the_emptydirs_are_one_warning() {
+fn a_certain_pause_comes_first_and_chosen_losses_are_no_warning() {
     let workloads = [tools(), vec!["name = \"db\", kind = \"StatefulSet\"".to_string()]].concat();
     let kup = cluster(&workloads, "[[budget]]\nname = \"db\"\nmin_available = \"80%\"\n");
 
     let plan = kup.run(&format!("plan {JOB} --set emptydir=delete")).stdout;
     let points: Vec<&str> = plan.lines().filter(|line| line.starts_with("  - ")).collect();
-    assert_eq!(points.len(), 2, "{plan}");
-    assert!(
-        points[0].contains("the run will pause") && points[1].contains("12 applications: loss of data"),
-        "{plan}"
-    );
+    assert!(points.len() == 1 && points[0].contains("the run will pause"), "{plan}");
+    assert!(plan.contains("12 applications lose emptyDir data"), "{plan}");
 
     let plan = kup.run(&format!("plan {JOB} --set emptydir=delete --json")).json().remove(0);
-    assert_eq!([&plan["warnings"][0]["topic"], &plan["warnings"][1]["topic"]], ["pause", "data_loss"]);
-    assert_eq!(plan["warnings"][1]["entries"].as_array().unwrap().len(), 12);
-    assert_eq!(plan["warnings"][1]["entries"][0]["text"], "volume data; no persistent volume");
+    assert_eq!(plan["warnings"][0]["topic"], "pause");
+    let losses = plan["dangers"].as_array().unwrap().iter().filter(|danger| danger["kind"] == "data_loss");
+    assert_eq!(losses.count(), 12);
 }
 
 #[test]

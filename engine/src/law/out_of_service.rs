@@ -98,6 +98,7 @@ impl OutOfService {
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
+            | Event::CommandSent(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Plan, ScopeKind, Step, StepId, Undo, digest};
 use crate::applications::Settings;
-use crate::keys::omits;
+use crate::omitted::omits;
 use crate::params::Origin;
 
 /// The decision of a user to change settings, as the journal has it.

@@ -29,7 +29,7 @@ impl Plan {
     }
 
     /// Returns whether the user or the playbook has given a value to a setting.
-    pub(super) fn is_set(&self, setting: &str) -> bool {
+    pub fn is_set(&self, setting: &str) -> bool {
         self.origins.get(setting).is_some_and(|origin| *origin != Origin::Default.to_string())
     }
 }

@@ -183,6 +183,11 @@ impl Work {
         if let Work::Done(note) = self { note.warnings() } else { &[] }
     }
 
+    /// Returns the same warnings as data.
+    pub fn findings(&self) -> &[crate::problem::Finding] {
+        if let Work::Done(note) = self { note.findings() } else { &[] }
+    }
+
     /// Returns whether the step will run.
     pub fn is_wanted(&self) -> bool {
         matches!(self, Work::Runs | Work::Change { .. })

@@ -2,8 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Culprit, Finding};
-use crate::keys::omits;
+use super::advice::as_hint;
+use super::{Advice, Culprit, Finding};
+use crate::omitted::omits;
 
 /// The failure of a step.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -19,14 +20,20 @@ pub struct Failure {
     #[serde(default, skip_serializing_if = "omits")]
     pub output: String,
     /// A suggestion for the user.
-    #[serde(default, skip_serializing_if = "omits")]
-    pub hint: String,
+    #[serde(flatten, with = "as_hint")]
+    pub hint: Advice,
     /// For a probe before the run: whether the step is certain to fail, because no verb can fix the cause.
     #[serde(skip)]
     pub certain: bool,
     /// For a check: each problem that it found.
     #[serde(default, skip_serializing_if = "omits")]
     pub findings: Vec<Finding>,
+    /// For a check: its warnings, which remain if a user accepts the findings. `output` has their sentences.
+    #[serde(skip)]
+    pub warnings: Box<[Finding]>,
+    /// Whether the timeout of the step has ended it. See [`Failure::is_timeout`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub timed_out: bool,
     /// Whether a shared resource is locked or down: a node's package database, a mirror, a registry or the
     /// API. The step is then retried as long as its timeout allows, even if its policy allows fewer attempts.
     #[serde(default, skip_serializing_if = "omits")]
@@ -62,9 +69,11 @@ impl Failure {
             message: message.into(),
             causes: Some(Box::default()),
             output: String::new(),
-            hint: String::new(),
+            hint: Advice::default(),
             certain: false,
             findings: Vec::new(),
+            warnings: Box::default(),
+            timed_out: false,
             busy: false,
             unreachable: false,
             pauses: false,
@@ -98,7 +107,7 @@ impl Failure {
     }
 
     /// Adds a suggestion for the user.
-    pub fn with_hint(self, hint: impl Into<String>) -> Failure {
+    pub fn with_hint(self, hint: impl Into<Advice>) -> Failure {
         Failure { hint: hint.into(), ..self }
     }
 

@@ -1,16 +1,13 @@
 //! The findings of a check. Each has a name, so that a user can accept one finding while the rest of the
 //! check still applies.
 
-use indexmap::IndexSet;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Failure, Note};
-
-/// The start of a line with a warning in the output of a failed check.
-pub const WARNING_LINE: &str = "warning: ";
+use super::advice::as_hint;
+use super::{Advice, Failure, Note};
 
 /// A problem that a check has found.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Finding {
     /// The kind of the problem, for example `disk-space`.
     pub kind: String,
@@ -25,32 +22,8 @@ pub struct Finding {
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub never: String,
     /// A suggestion for the user.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub hint: String,
-    /// The value of a parameter that settles the finding.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub offer: Option<Box<Offer>>,
-}
-
-/// The value of a parameter that settles a finding. At a terminal, kup asks whether to set it.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Offer {
-    /// The name of the parameter.
-    pub param: String,
-    /// Its value, as `--set` takes it.
-    pub value: String,
-    /// One short question. A yes sets the value.
-    pub question: String,
-    /// What was found. [`Finding::offered`] fills it in.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub reason: String,
-}
-
-impl Offer {
-    /// Creates an offer.
-    pub fn new(param: impl Into<String>, value: impl Into<String>, question: impl Into<String>) -> Offer {
-        Offer { param: param.into(), value: value.into(), question: question.into(), reason: String::new() }
-    }
+    #[serde(flatten, with = "as_hint")]
+    pub hint: Advice,
 }
 
 /// A finding that a person has accepted for one run.
@@ -68,25 +41,33 @@ pub struct Accepted {
 }
 
 impl Finding {
+    /// Creates a warning that has only a sentence.
+    pub fn plain(text: impl Into<String>) -> Finding {
+        Finding { text: text.into(), ..Finding::default() }
+    }
+
     /// Returns the name of the finding, for example `disk-space@w1,w3`.
     pub fn name(&self) -> String {
         named(&self.kind, &self.places.join(","))
     }
 
     /// Adds what a person can do about it.
-    pub fn with_hint(self, hint: impl Into<String>) -> Finding {
+    pub fn with_hint(self, hint: impl Into<Advice>) -> Finding {
         Finding { hint: hint.into(), ..self }
     }
 
-    /// Adds the value that settles it. The hint must name this value too, because kup asks only at a terminal.
-    pub fn with_offer(self, offer: Offer) -> Finding {
-        Finding { offer: Some(Box::new(offer)), ..self }
-    }
-
-    /// Returns its offer, with the finding as the reason.
-    pub fn offered(&self) -> Option<Offer> {
-        let offer = self.offer.as_deref()?.clone();
-        Some(Offer { reason: self.message(), ..offer })
+    /// Returns the sentences of some warnings. Of neighbours with the same advice, only the last one has it.
+    pub fn sentences(warnings: &[Finding]) -> Vec<String> {
+        let mut sentences = Vec::new();
+        for (at, warning) in warnings.iter().enumerate() {
+            let is_last = warnings.get(at + 1).is_none_or(|next| next.hint != warning.hint);
+            if is_last && !warning.hint.is_empty() {
+                sentences.push(format!("{}. To do: {}", warning.message(), warning.hint));
+            } else {
+                sentences.push(warning.message());
+            }
+        }
+        sentences
     }
 
     /// Returns the sentence with the places.
@@ -104,9 +85,7 @@ impl Failure {
     /// Creates the failure of a check from its findings. A retry does not help.
     pub fn of(findings: Vec<Finding>) -> Failure {
         let messages: Vec<String> = findings.iter().map(Finding::message).collect();
-        let hints: IndexSet<&str> =
-            findings.iter().map(|finding| finding.hint.as_str()).filter(|hint| !hint.is_empty()).collect();
-        let hint = Vec::from_iter(hints).join("; ");
+        let hint = Advice::join(findings.iter().map(|finding| &finding.hint));
         Failure { findings, ..Failure::last(messages.join("; ")).with_hint(hint) }
     }
 
@@ -139,10 +118,8 @@ impl Failure {
             return Err(self);
         }
         if rest.is_empty() {
-            // Nobody has accepted the warnings of the check, so they stay.
-            let warnings = self.output.lines().filter_map(|line| line.strip_prefix(WARNING_LINE));
-            notes.extend(warnings.map(str::to_string));
-            return Ok(Note::from("accepted").with_warnings(notes));
+            // The warnings of the check are not accepted, so they stay.
+            return Ok(Note::from("accepted").with_warnings(notes).with_findings(self.warnings.into()));
         }
 
         // The failure now describes only the open findings.
@@ -167,8 +144,7 @@ mod tests {
             places,
             text: text.into(),
             never: String::new(),
-            hint,
-            offer: None,
+            hint: hint.into(),
         }
     }
 
@@ -217,7 +193,7 @@ mod tests {
         let accepted =
             Accepted { finding: "clock@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
         let rest = failure.without(|name| Some(&accepted).filter(|one| one.finding == name)).unwrap_err();
-        assert_eq!((rest.message.as_str(), rest.hint.as_str()), ("w1: w1; w2: w2", "look at swap"));
+        assert_eq!((rest.message.as_str(), &*rest.hint), ("w1: w1; w2: w2", "look at swap"));
     }
 
     #[test]

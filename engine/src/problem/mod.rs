@@ -5,14 +5,19 @@
 //! Reason    a step waits                   with its causes, its Culprit and its Advice
 //! Note      a step has succeeded           with its warnings, which are Findings
 //! Finding   a check has found a problem    with its name and its Advice
+//! Advice    what helps                     with its Remedies
 //! ```
 
+mod advice;
 pub mod culprit;
 mod failure;
 mod finding;
 mod reason;
+mod remedy;
 
+pub use self::advice::{Advice, as_fix};
 pub use self::culprit::Culprit;
 pub use self::failure::{Class, Failure};
-pub use self::finding::{Accepted, Finding, Offer, WARNING_LINE, named};
+pub use self::finding::{Accepted, Finding, named};
 pub use self::reason::{Awaited, Note, Reason};
+pub use self::remedy::{Remedy, Values, accepting};

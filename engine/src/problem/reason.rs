@@ -5,7 +5,7 @@
 use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
-use crate::problem::{Class, Culprit, Failure, Offer};
+use super::{Advice, Class, Culprit, Failure, Finding};
 use crate::text::like_text;
 
 /// The words before each cause in a sentence.
@@ -28,6 +28,8 @@ pub struct Reason {
     pub awaited: Option<Awaited>,
     /// The node or workload at the end of the causes, if it is known.
     pub culprit: Option<Box<Culprit>>,
+    /// The advice, if only a user can end the wait. The failure after the wait gets it.
+    pub advice: Option<Box<Advice>>,
 }
 
 /// The things that a step can wait for, and on which kup acts.
@@ -49,14 +51,24 @@ impl Reason {
     pub fn because(mut self, cause: impl Into<Reason>) -> Reason {
         let cause = cause.into();
         if self.is_empty() {
-            return Reason { culprit: cause.culprit.or(self.culprit), ..cause };
+            return Reason {
+                culprit: cause.culprit.or(self.culprit),
+                advice: cause.advice.or(self.advice),
+                ..cause
+            };
         }
         for part in cause.parts() {
             self.sentence = format!("{}{BECAUSE}{part}", self.sentence);
             self.causes.push(part.to_string());
         }
         self.culprit = cause.culprit.or(self.culprit);
+        self.advice = cause.advice.or(self.advice);
         self
+    }
+
+    /// Says how a user can end the wait.
+    pub fn advising(self, advice: Advice) -> Reason {
+        Reason { advice: Some(Box::new(advice)), ..self }
     }
 
     /// Names the culprit, unless a cause has named one.
@@ -87,7 +99,12 @@ impl Reason {
     /// Changes each part. The function also gets the index of the part.
     pub fn map(&self, change: impl Fn(usize, &str) -> String) -> Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
-        Reason { awaited: self.awaited, culprit: self.culprit.clone(), ..parts.collect() }
+        Reason {
+            awaited: self.awaited,
+            culprit: self.culprit.clone(),
+            advice: self.advice.clone(),
+            ..parts.collect()
+        }
     }
 }
 
@@ -123,6 +140,11 @@ impl Failure {
         is_away && self.class != Class::Final
     }
 
+    /// Returns whether the timeout of the step has ended it. The journal of an older version has only the message.
+    pub fn is_timeout(&self) -> bool {
+        self.timed_out || self.message.starts_with(old::TIMED_OUT)
+    }
+
     /// Returns whether the step waits for the end of an outage. Its attempts then do not count.
     pub fn is_outage(&self) -> bool {
         self.is_busy() || self.is_absence()
@@ -153,13 +175,16 @@ impl Failure {
                 Some(earlier.into_iter().chain(reason.parts().into_iter().map(str::to_string)).collect());
         }
         self.culprit = reason.culprit.clone().or(self.culprit);
+        if let Some(advice) = &reason.advice {
+            self.hint = Advice::join([&**advice, &self.hint]);
+        }
         self
     }
 
     /// Returns the message as a chain of causes.
     pub fn reason(&self) -> Reason {
         let causes = self.causes.clone().map_or_else(|| old::failure_causes(&self.message), Vec::from);
-        Reason { sentence: self.message.clone(), causes, awaited: None, culprit: self.culprit.clone() }
+        Reason { sentence: self.message.clone(), causes, culprit: self.culprit.clone(), ..Reason::default() }
     }
 }
 
@@ -169,8 +194,9 @@ impl Failure {
 #[serde(from = "old::StoredNote", into = "old::StoredNote")]
 pub struct Note {
     sentence: String,
+    /// The sentence of each finding.
     warnings: Vec<String>,
-    offers: Vec<Offer>,
+    findings: Vec<Finding>,
 }
 
 impl Note {
@@ -186,27 +212,27 @@ impl Note {
         } else if warnings.is_empty() && bytes > 4000 {
             sentence = format!("{bytes} bytes");
         }
-        Note { sentence, warnings, offers: Vec::new() }
+        Note { sentence, findings: plain(&warnings), warnings }
     }
 
-    /// Adds the values that settle its warnings.
-    pub fn with_offers(mut self, offers: impl IntoIterator<Item = Offer>) -> Note {
-        self.offers.extend(offers);
-        self
+    /// Adds warnings that have only a sentence.
+    pub fn with_warnings(self, warnings: impl IntoIterator<Item = String>) -> Note {
+        self.with_findings(warnings.into_iter().map(Finding::plain).collect())
     }
 
-    /// Returns the values that settle its warnings.
-    pub fn offers(&self) -> &[Offer] {
-        &self.offers
-    }
-
-    /// Adds warnings.
-    pub fn with_warnings(mut self, warnings: impl IntoIterator<Item = String>) -> Note {
-        for warning in warnings {
+    /// Adds the warnings of a check.
+    pub fn with_findings(mut self, findings: Vec<Finding>) -> Note {
+        for warning in Finding::sentences(&findings) {
             self.sentence = format!("{}{WARNING}{warning}", self.sentence);
             self.warnings.push(warning);
         }
+        self.findings.extend(findings);
         self
+    }
+
+    /// Returns the warnings as data.
+    pub fn findings(&self) -> &[Finding] {
+        &self.findings
     }
 
     /// Returns the message without the warnings.
@@ -215,17 +241,24 @@ impl Note {
         self.sentence.strip_suffix(&end).unwrap_or(&self.sentence)
     }
 
-    /// Returns the warnings.
+    /// Returns the sentences of the warnings, with their advice.
     pub fn warnings(&self) -> &[String] {
         &self.warnings
     }
 
     /// Changes the message and each warning.
     pub fn map(&self, change: impl Fn(&str) -> String) -> Note {
-        let warnings = self.warnings.iter().map(|warning| change(warning));
-        let offers = self.offers.iter().map(|offer| Offer { reason: change(&offer.reason), ..offer.clone() });
-        Note::from(change(self.text())).with_warnings(warnings).with_offers(offers)
+        let changed = |finding: &Finding| Finding {
+            text: change(&finding.text),
+            hint: finding.hint.map(&change),
+            ..finding.clone()
+        };
+        Note::from(change(self.text())).with_findings(self.findings.iter().map(changed).collect())
     }
+}
+
+fn plain(warnings: &[String]) -> Vec<Finding> {
+    warnings.iter().map(Finding::plain).collect()
 }
 
 impl From<String> for Reason {
@@ -246,8 +279,12 @@ like_text!(Note, sentence);
 /// Finds the parts in the sentences of kup 0.1.0 and 0.2.0, whose journals and plans have nothing else.
 mod old {
     use super::{
-        Awaited, BECAUSE, Culprit, Deserialize, Note, Offer, Reason, Serialize, WAITING_FOR, WARNING,
+        Advice, Awaited, BECAUSE, Culprit, Deserialize, Finding, Note, Reason, Serialize, WAITING_FOR,
+        WARNING, plain,
     };
+    use crate::problem::advice::as_hint;
+
+    pub(super) const TIMED_OUT: &str = "timed out after ";
 
     /// A journal has only the sentence, unless it needs the parts to be read correctly.
     #[derive(Clone, Serialize, Deserialize)]
@@ -259,12 +296,16 @@ mod old {
         awaited: Option<Awaited>,
         #[serde(skip_serializing_if = "Option::is_none")]
         culprit: Option<Box<Culprit>>,
+        #[serde(flatten, with = "as_hint")]
+        advice: Advice,
     }
 
     impl From<Reason> for StoredReason {
         fn from(reason: Reason) -> StoredReason {
             let culprit = reason.culprit.clone();
-            let plain = StoredReason { reason: reason.to_string(), causes: None, awaited: None, culprit };
+            let advice = reason.advice.as_deref().cloned().unwrap_or_default();
+            let plain =
+                StoredReason { reason: reason.to_string(), causes: None, awaited: None, culprit, advice };
             match Reason::from(plain.clone()) == reason {
                 true => plain,
                 false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
@@ -273,12 +314,13 @@ mod old {
     }
 
     impl From<StoredReason> for Reason {
-        fn from(StoredReason { reason, causes, awaited, culprit }: StoredReason) -> Reason {
+        fn from(StoredReason { reason, causes, awaited, culprit, advice }: StoredReason) -> Reason {
+            let advice = (advice != Advice::default()).then(|| Box::new(advice));
             if let Some(causes) = causes {
-                return Reason { sentence: reason, causes, awaited, culprit };
+                return Reason { sentence: reason, causes, awaited, culprit, advice };
             }
             let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            Reason { awaited, culprit, ..reason.split(BECAUSE).collect() }
+            Reason { awaited, culprit, advice, ..reason.split(BECAUSE).collect() }
         }
     }
 
@@ -291,30 +333,29 @@ mod old {
             sentence: String,
             warnings: Vec<String>,
             #[serde(default, skip_serializing_if = "Vec::is_empty")]
-            offers: Vec<Offer>,
+            findings: Vec<Finding>,
         },
     }
 
     impl From<StoredNote> for Note {
         fn from(stored: StoredNote) -> Note {
-            match stored {
-                StoredNote::Sentence(sentence) => {
-                    Note { warnings: warnings(&sentence), sentence, offers: Vec::new() }
-                }
-                StoredNote::Parts { sentence, warnings, offers } => Note { sentence, warnings, offers },
-            }
+            let (sentence, warnings, findings) = match stored {
+                StoredNote::Sentence(sentence) => (sentence.clone(), warnings(&sentence), Vec::new()),
+                StoredNote::Parts { sentence, warnings, findings } => (sentence, warnings, findings),
+            };
+            let findings = if findings.is_empty() { plain(&warnings) } else { findings };
+            Note { sentence, warnings, findings }
         }
     }
 
     impl From<Note> for StoredNote {
-        fn from(note: Note) -> StoredNote {
-            match warnings(&note.sentence) == note.warnings && note.offers.is_empty() {
-                true => StoredNote::Sentence(note.sentence),
-                false => StoredNote::Parts {
-                    sentence: note.sentence,
-                    warnings: note.warnings,
-                    offers: note.offers,
-                },
+        fn from(Note { sentence, warnings: own, mut findings }: Note) -> StoredNote {
+            if findings == plain(&own) {
+                findings.clear();
+            }
+            match warnings(&sentence) == own && findings.is_empty() {
+                true => StoredNote::Sentence(sentence),
+                false => StoredNote::Parts { sentence, warnings: own, findings },
             }
         }
     }
@@ -324,7 +365,7 @@ mod old {
     }
 
     pub(super) fn failure_causes(message: &str) -> Vec<String> {
-        let is_timeout = ["timed out after ", "no end after "].iter().any(|start| message.starts_with(start));
+        let is_timeout = [TIMED_OUT, "no end after "].iter().any(|start| message.starts_with(start));
         let rest = message.split_once(WAITING_FOR).filter(|_| is_timeout).or(message.split_once(BECAUSE));
         rest.map_or(Vec::new(), |(_, rest)| rest.split(BECAUSE).map(str::to_string).collect())
     }

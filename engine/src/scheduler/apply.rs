@@ -174,7 +174,7 @@ impl State {
                 self.undo_ended(now, *step, StepState::UndoFailed);
             }
 
-            Event::StepWaived { step, by, why } => self.skip_asked(plan, *step, by, why),
+            Event::StepWaived { step, by, why, .. } => self.skip_asked(plan, *step, by, why),
             Event::NodeLeftOut { node, by, why } => self.exclude_node(plan, node, by, why),
             Event::RetryAsked { step, .. } => self.retry_asked(plan, *step),
             Event::FindingAccepted(accepted) => self.accepted.push(accepted.clone()),
@@ -211,6 +211,7 @@ impl State {
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
+            | Event::CommandSent(_)
             | Event::Measured(_) => {}
         }
         Vec::new()

@@ -36,7 +36,7 @@ use self::decide::{ActiveRun, LaneSteps, WindowState};
 pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT};
 pub use self::input::Input;
 pub use self::operation::{Health, Operation, UnfinishedWork};
-pub use self::state::{Mode, OpenHook, Phase, ScopeRecord, State, StepRecord, StepState};
+pub use self::state::{Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
 
 /// The scheduler of one plan. The driver must make all events durable before it performs the operations.
 #[derive(Clone, Debug, Default)]

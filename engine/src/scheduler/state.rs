@@ -20,7 +20,7 @@ use crate::retry::Tries;
 use crate::stop::Stops;
 
 /// The name in the journal for a skip of the downloads of a worker that does not answer.
-pub(super) const POSTPONER: &str = "`on failure`";
+pub const POSTPONER: &str = "`on failure`";
 
 /// The state of a run.
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -16,10 +16,10 @@ use super::file::{Cluster, Fleet, Wave};
 use super::goals::Drift;
 use super::jobs;
 use super::record::Record;
-use crate::options::hint::Kind;
+use crate::advice::next_command;
+use crate::record::key;
 use crate::record::run_record::RunRecord;
 use crate::record::state::waits_for_a_person;
-use crate::record::{key, next_command};
 use crate::{Context, Error, Exit, Result, one_line, shell_word};
 
 /// How far a cluster is.
@@ -204,9 +204,9 @@ impl ClusterLine {
         };
         if needs_new_run {
             // Outside of the fleet, a run would not count.
-            next.retain(|command| command.kind != Some(Kind::Run));
+            next.retain(|command| !command.starts_run());
         }
-        let next = next.iter().map(|command| saved.options.complete(&command.line)).collect();
+        let next = next.iter().map(|command| command.line(saved)).collect();
         let is_held = alive || state == ClusterState::Failed || waits_for_a_person(saved);
         let is_parked = !is_held && !saved.state().goes_back() && awaits_window(saved);
         let except = saved.exceptions();

@@ -8,13 +8,12 @@ use std::fmt::Debug;
 use std::path::PathBuf;
 
 use engine::event::Event;
-use engine::problem::Failure;
+use engine::problem::{Advice, Failure};
 use runtime::journal::RunDir;
 use runtime::real::Connect;
 use serde::{Deserialize, Serialize};
 
 use crate::files::paths::{absolute, short};
-use crate::options::hint::{Hint, Kind, Part, Proposal};
 use crate::options::run::RunOptions;
 use crate::options::sim::{has_simulation, on_same_cluster};
 use crate::options::stored::{StoredOptions, load_run_options};
@@ -132,33 +131,64 @@ impl GlobalOptions {
         one_line(&text)
     }
 
-    /// Adds the necessary options to the commands in a hint: `` `kup run std/certs-renew` ``.
+    /// Adds the necessary options to the commands that a hint quotes: `` `kup run std/certs-renew` ``.
     pub fn complete_hint(&self, hint: &str) -> String {
-        let complete = |part: &Part<'_>| match part {
-            Part::Text(text) => text.to_string(),
-            Part::Command(command) => format!("`{}`", self.complete_in_hint(command)),
-        };
-        Hint::parse(hint).parts.iter().map(complete).collect()
+        const KUP: &str = "`kup ";
+        let mut pieces = hint.split(KUP);
+        let mut text = pieces.next().unwrap_or_default().to_string();
+        for piece in pieces {
+            text += &match piece.split_once('`') {
+                Some((words, rest)) => {
+                    format!("`{}`{rest}", self.complete_with_cluster(&format!("kup {words}")))
+                }
+                None => format!("{KUP}{piece}"),
+            };
+        }
+        text
     }
 
-    /// Completes a command of a hint. A new run also gets the options that choose its cluster.
-    pub(crate) fn complete_in_hint(&self, Proposal { kind, line, .. }: &Proposal) -> String {
-        if !matches!(kind, Some(Kind::Upgrade | Kind::Plan | Kind::Run)) {
+    /// Completes a command. A new run also gets the options that choose its cluster.
+    pub(crate) fn complete_with_cluster(&self, line: &str) -> String {
+        let mut words = line.split_whitespace().skip(1);
+        let verb = words.next().unwrap_or_default();
+        if !matches!(verb, "upgrade" | "plan" | "run") {
             return self.complete(line);
         }
         // Without a playbook, this is only the name of a command or an option: `kup plan`, `kup run --key`.
-        let playbook = line.split_whitespace().nth(2).filter(|word| !word.starts_with('-'));
-        if *kind != Some(Kind::Upgrade) && playbook.is_none() {
-            return line.clone();
+        if verb != "upgrade" && words.next().is_none_or(|word| word.starts_with('-')) {
+            return line.to_string();
         }
         let has_cluster = ["--sim", "--ssh", "--hosts"].iter().any(|option| has_option(line, option));
         let cluster = if has_cluster { "" } else { self.cluster.as_str() };
         self.complete(&format!("{line}{cluster}"))
     }
 
+    /// Lets a command of kubectl reach the same cluster as kup.
+    pub fn complete_kubectl(&self, command: &str) -> String {
+        let mut options = String::new();
+        for (name, value) in self.access_options() {
+            if matches!(name, "--kubeconfig" | "--context") {
+                options += &format!(" {name} {}", shell_word(&value));
+            }
+        }
+        match command.strip_prefix("kubectl") {
+            Some(rest) => format!("kubectl{options}{rest}"),
+            None => command.to_string(),
+        }
+    }
+
+    /// Completes the commands in the sentence of some advice.
+    pub fn complete_advice(&self, advice: &Advice) -> Advice {
+        let mut text = self.complete_hint(advice);
+        for command in advice.commands() {
+            text = text.replace(command, &self.complete_kubectl(command));
+        }
+        advice.reworded(text)
+    }
+
     /// Completes the hint of a failure.
     pub(crate) fn complete_failure(&self, failure: &mut Failure) {
-        failure.hint = self.complete_hint(&failure.hint);
+        failure.hint = self.complete_advice(&failure.hint);
     }
 
     /// Completes the hint of an event, if it has one.

@@ -1,7 +1,6 @@
 //! The options of a request. A run stores them, and the commands that kup proposes repeat them.
 
 mod global;
-pub mod hint;
 pub mod run;
 pub mod sim;
 pub mod stored;

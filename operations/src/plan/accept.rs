@@ -1,20 +1,15 @@
-//! Reads the findings that a person accepts with `--accept FINDING --why TEXT`, and proposes these commands.
+//! Reads the findings that a person accepts with `--accept FINDING --why TEXT`.
 
 use std::sync::Arc;
 
 use engine::inventory::Inventory;
-use engine::problem::{Accepted, Failure, Finding, named};
-use indexmap::IndexSet;
+use engine::problem::{Accepted, Failure, named};
 use stdlib::finding::{Kind, Place, UNJUDGED_STEPS};
 
 use crate::identity::whoami;
 use crate::plan::names::step_name;
 use crate::plan::planning::Planned;
-use crate::{Error, Result, shell_word};
-
-/// How many findings of a blocked run are listed with a separate command. One more command accepts all of
-/// them.
-const MAX_LISTED: usize = 5;
+use crate::{Error, Result};
 
 /// The end of an accepted finding whose node need not exist, for commands that many clusters share.
 pub(crate) const IF_IT_EXISTS: &str = "?";
@@ -145,33 +140,6 @@ pub(crate) fn require_for_unjudged(planned: &mut Planned, is_shipped: bool) {
             planned.blockers.push((id, Failure::of(vec![finding])));
         }
     }
-}
-
-/// Returns the names of the findings that can be accepted, without duplicates.
-pub fn open<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> {
-    let findings = failures.into_iter().flat_map(|failure| &failure.findings);
-    let names: IndexSet<String> =
-        findings.filter(|finding| finding.never.is_empty()).map(Finding::name).collect();
-    names.into_iter().collect()
-}
-
-/// Returns the same for a run. A check that could not reach its node has found nothing, and the next step would fail there too.
-pub fn open_in_run<'f>(failures: impl IntoIterator<Item = &'f Failure>) -> Vec<String> {
-    open(failures.into_iter().filter(|failure| !failure.unreachable))
-}
-
-/// Returns the commands that accept findings: one for each finding, and one for all of them.
-pub fn commands(names: &[String], command: &str) -> Vec<(String, String)> {
-    let accepting = |names: &[String]| {
-        let options: String = names.iter().map(|name| format!(" --accept {}", shell_word(name))).collect();
-        format!("{command}{options} --why \"...\"")
-    };
-    let one = |name: &String| (name.clone(), accepting(std::slice::from_ref(name)));
-    let mut all: Vec<(String, String)> = names.iter().take(MAX_LISTED).map(one).collect();
-    if names.len() > 1 {
-        all.push((format!("all {}", names.len()), accepting(names)));
-    }
-    all
 }
 
 #[cfg(test)]

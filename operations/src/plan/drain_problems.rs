@@ -1,12 +1,19 @@
 //! Describes the forecast of the drains: which nodes are slow or blocked, why, and what to change.
 
 use engine::plan;
+use engine::plan::StepId;
+use engine::problem::{Advice, Failure, Finding, Remedy};
 use indexmap::{IndexMap, IndexSet};
 use stdlib::drain_forecast::{
-    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage, is_refusal,
+    BetterOrder, Danger, DangerKind, DrainForecast, DrainVerdict, Impact, PlanForecast, Shortage,
+    for_the_run, is_refusal,
 };
 
+use stdlib::finding::is_about_budget;
+
+use crate::options::GlobalOptions;
 use crate::plan::losses;
+use crate::plan::planning::Planned;
 use crate::plan::reasons::{Entry, Reason, Topic};
 use crate::wording::{count, first_of};
 
@@ -18,15 +25,33 @@ const MANY_PAUSES: usize = 3;
 struct Group<'f> {
     nodes: IndexSet<&'f str>,
     pods: IndexSet<&'f str>,
+    budgets: IndexSet<&'f str>,
+    fix: Advice,
     /// The applications that are short of pods after the proposed change, each at its worst moment.
     then: IndexMap<&'f str, &'f Shortage>,
 }
 
+impl Group<'_> {
+    /// Returns what helps, and what it costs.
+    fn advice(&self) -> Advice {
+        let fix = for_the_run(&self.fix);
+        match cost(self) {
+            Some(cost) => fix.reworded(format!("{fix}. After that change, {cost}")),
+            None => fix,
+        }
+    }
+
+    fn is_found_by(&self, finding: &Finding) -> bool {
+        self.budgets.iter().any(|budget| is_about_budget(finding, budget))
+    }
+}
+
 /// Returns the warnings of the forecast, each with what to do.
-pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
-    let mut all = blocked(forecast);
+pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
+    let forecast = &planned.drains;
+    let mut all = blocked(forecast, &planned.blockers);
     all.extend(pauses(&forecast.dangers));
-    all.extend(losses::warnings(&forecast.losses));
+    all.extend(losses::warnings(&forecast.losses, &planned.plan));
     all.extend(down(&forecast.drains));
     all.extend(stopped(&forecast.applications));
 
@@ -35,26 +60,56 @@ pub(super) fn warnings(forecast: &PlanForecast) -> Vec<Reason> {
     all
 }
 
-/// Returns a warning for each cause that keeps drains from finishing.
-fn blocked(forecast: &PlanForecast) -> Vec<Reason> {
+/// Returns the advice for each cause at which the run must pause.
+pub(crate) fn certain_pauses(forecast: &PlanForecast) -> Vec<Advice> {
+    let blocked = forecast.drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked);
+    let mut all: Vec<Advice> =
+        blocked.flat_map(|drain| &drain.causes).map(|cause| cause.fix.clone()).collect();
+    let pauses = forecast.dangers.iter().filter(|danger| danger.kind == DangerKind::Pause && danger.certain);
+    all.extend(pauses.map(|danger| danger.fix.clone()));
+    all
+}
+
+/// Gives each budget that a check refuses the advice of the forecast, which has tried it in the whole run.
+pub(super) fn advise_on_budgets(planned: &mut Planned, options: &GlobalOptions) {
+    let groups = groups(&planned.drains.drains, DrainVerdict::Blocked);
+    for (_, failure) in &mut planned.blockers {
+        let mut is_changed = false;
+        for finding in &mut failure.findings {
+            let advice: Vec<Advice> =
+                groups.values().filter(|group| group.is_found_by(finding)).map(Group::advice).collect();
+            if !advice.is_empty() {
+                finding.hint = Advice::join(&advice);
+                is_changed = true;
+            }
+        }
+        if is_changed {
+            failure.hint = options.complete_advice(&Failure::of(failure.findings.clone()).hint);
+        }
+    }
+}
+
+/// Returns whether the forecast has its own warning for the finding of a check.
+pub(super) fn is_in_forecast(forecast: &PlanForecast, finding: &Finding) -> bool {
+    forecast.causes().flat_map(|cause| &cause.budgets).any(|budget| is_about_budget(finding, budget))
+}
+
+/// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
+fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reason> {
     let has_refusal = forecast.losses.refusal().is_some();
     let mut all = Vec::new();
-    for ((text, fix), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
-        // The drains report this themselves.
-        if has_refusal && is_refusal(fix) {
+    for ((text, _), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
+        let mut refused = blockers.iter().flat_map(|(_, failure)| &failure.findings);
+        if (has_refusal && is_refusal(&group.fix)) || refused.any(|finding| group.is_found_by(finding)) {
             continue;
         }
 
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
-        let cost = cost(&group).map(|cost| format!(". After that change, {cost}")).unwrap_or_default();
-        let fix = if fix.starts_with("kubectl ") {
-            format!("`{fix}`, and undo this after the run{cost}")
-        } else {
-            format!("{fix}{cost}")
-        };
-
         let text = format!("it cannot finish, so the run will pause: {text}: {}", first_of(&pods));
-        all.push(Reason::new(Topic::Pause, format!("drain of {}", node_names(&group)), text).with_fix(fix));
+        all.push(
+            Reason::new(Topic::Pause, format!("drain of {}", node_names(&group)), text)
+                .with_fix(group.advice()),
+        );
     }
     all
 }
@@ -122,15 +177,13 @@ fn down(drains: &[DrainForecast]) -> impl Iterator<Item = Reason> {
     for short in drains.iter().flat_map(|drain| &drain.short).filter(|short| !short.cordoned.is_empty()) {
         apps_of.entry(&short.cordoned).or_default().insert(short.application.clone());
     }
-    apps_of.into_iter().map(|(node, apps)| Reason {
-        topic: Topic::Outage,
-        entries: Vec::new(),
-        about: format!("drain of {node}"),
-        text: format!(
-            "{node} was cordoned before the run and stays cordoned, so some pods do not start again: {}",
-            first_of(&Vec::from_iter(apps))
-        ),
-        fix: format!("`kubectl uncordon {node}`"),
+    apps_of.into_iter().map(|(node, apps)| {
+        let apps = first_of(&Vec::from_iter(apps));
+        let text = format!(
+            "{node} was cordoned before the run and stays cordoned, so some pods do not start again: {apps}"
+        );
+        let fix = Advice::new("", Remedy::shell(&["kubectl", "uncordon", node]), "");
+        Reason::new(Topic::Outage, format!("drain of {node}"), text).with_fix(fix)
     })
 }
 
@@ -152,7 +205,9 @@ fn groups(drains: &[DrainForecast], verdict: DrainVerdict) -> IndexMap<(&str, &s
     let mut groups: IndexMap<_, Group<'_>> = IndexMap::new();
     for drain in drains.iter().filter(|drain| drain.verdict == verdict) {
         for cause in &drain.causes {
-            let group = groups.entry((cause.text.as_str(), cause.fix.as_str())).or_default();
+            let group = groups.entry((cause.text.as_str(), &*cause.fix)).or_default();
+            group.fix.clone_from(&cause.fix);
+            group.budgets.extend(cause.budgets.iter().map(String::as_str));
             group.nodes.insert(&drain.node);
             group.pods.extend(cause.pods.iter().map(String::as_str));
             for short in &cause.then {
@@ -196,7 +251,8 @@ mod tests {
     }
 
     fn cause(text: &str, pod: &str, fix: &str) -> Cause {
-        Cause { text: text.into(), pods: vec![pod.into()], fix: fix.into(), then: Vec::new() }
+        let fix = Advice::with_remedies(fix, vec![engine::problem::Remedy::Shell { command: fix.into() }]);
+        Cause { text: text.into(), pods: vec![pod.into()], fix, budgets: Vec::new(), then: Vec::new() }
     }
 
     #[test]
@@ -229,7 +285,7 @@ mod tests {
             let fix = format!(
                 "`kubectl patch pdb web`, and undo this after the run. After that change, shop/web has {cost}"
             );
-            assert_eq!(warnings(&forecast)[0].fix, fix);
+            assert_eq!(*super::blocked(&forecast, &[])[0].fix, fix);
         }
     }
 
@@ -242,14 +298,12 @@ mod tests {
             drain("w3", DrainVerdict::Ok, Vec::new()),
             drain("w4", DrainVerdict::Blocked, held("shop/web-2")),
         ];
-        let unknown = vec!["cannot list the persistent volumes".into()];
-        let forecast = PlanForecast { drains, unknown, ..PlanForecast::default() };
+        let forecast = PlanForecast { drains, ..PlanForecast::default() };
         assert_eq!(slow_lines(&forecast), ["w1: budget shop/db needs 2 of its 3 pods"]);
         let expected = [
             "drain of w2, w4: it cannot finish, so the run will pause: budget shop/web allows 0 pods: shop/web-1, shop/web-2. \
              To do: `kubectl patch pdb web`, and undo this after the run",
-            "drain forecast: cannot list the persistent volumes",
         ];
-        assert_eq!(warnings(&forecast).iter().map(Reason::line).collect::<Vec<String>>(), expected);
+        assert_eq!(blocked(&forecast, &[]).iter().map(Reason::line).collect::<Vec<String>>(), expected);
     }
 }

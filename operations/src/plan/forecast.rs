@@ -11,6 +11,7 @@ use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForeca
 
 use crate::Context;
 use crate::options::RunOptions;
+use crate::plan::drain_problems::advise_on_budgets;
 use crate::plan::estimate::{Durations, Estimate};
 use crate::plan::losses::join_refusals;
 use crate::plan::planning::Planned;
@@ -34,6 +35,7 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
 
     join_refusals(&mut planned.blockers, &planned.drains.losses);
     join_refusals(&mut planned.risks, &planned.drains.losses);
+    advise_on_budgets(planned, &cx.global);
 
     // Mark the accepted findings that the forecast has used.
     let losses = planned.drains.losses.all().flat_map(|loss| loss.accepted_as.iter().cloned());

@@ -47,7 +47,7 @@ pub fn allowed(plan: &Plan) -> IndexSet<(&str, &str)> {
 }
 
 /// Returns whether a playbook is a part of kup.
-pub(crate) fn is_shipped(sources: &Sources) -> bool {
+pub fn is_shipped(sources: &Sources) -> bool {
     let is_own = |path: &str| shipped::text(path).is_none() || shipped::extension(path).is_some();
     !sources.is_empty() && !sources.files().any(|file| is_own(sources.path(file)))
 }
@@ -82,6 +82,11 @@ pub fn notes(plan: &Plan, sources: &Sources) -> Vec<String> {
 pub fn shortened(items: impl ExactSizeIterator<Item = String>, most: usize) -> String {
     let more = (items.len() > most).then(|| format!("{} more", items.len() - most));
     items.take(most).chain(more).collect::<Vec<String>>().join(", ")
+}
+
+/// Returns the label and the text of a hint of a diagnostic, if it describes a broken law: `schedule: w1: drain`.
+pub fn labelled(hint: &str) -> Option<(&str, &str)> {
+    hint.split_once(": ").filter(|(label, _)| matches!(*label, "law" | "schedule" | "example"))
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Describes what the drains of a plan destroy: one warning for all emptyDirs, and one for the work that does not come back.
 
-use engine::plan::StepId;
+use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 use stdlib::drain_forecast::{Decision, Loss, LossKind, Losses, is_refusal};
 
@@ -9,9 +9,9 @@ use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such pods, and `job_selector` chooses them by their labels";
 
-/// Returns the warnings about the losses that the drains do not refuse, and that no person has accepted.
-pub(super) fn warnings(losses: &Losses) -> Vec<Reason> {
-    let allowed = losses.with(Decision::Allowed).into_iter();
+/// Returns the warnings about the losses that the drains do not refuse, and about which the user has not decided.
+pub(super) fn warnings(losses: &Losses, plan: &Plan) -> Vec<Reason> {
+    let allowed = losses.with(Decision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));
     let (data, work): (Vec<&Loss>, Vec<&Loss>) = allowed.partition(|loss| loss.kind == LossKind::EmptyDirs);
     let (machines, work): (Vec<&Loss>, Vec<&Loss>) =
         work.into_iter().partition(|loss| loss.kind == LossKind::Machine);

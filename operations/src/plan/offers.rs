@@ -1,8 +1,7 @@
-//! The decisions that a person can make before a run. Each is the value of a parameter that a check or the forecast offers.
+//! The decisions that a person can make before a run. Each is a remedy that sets a parameter, and that has a question.
 
 use engine::params::GivenValue;
-use engine::plan::Work;
-use engine::problem::{Failure, Finding, Offer};
+use engine::problem::{Advice, Failure, Remedy};
 use stdlib::drain_forecast::{Decision, LossKind, is_refusal};
 
 use crate::options::RunOptions;
@@ -10,12 +9,17 @@ use crate::plan::params::Given;
 use crate::plan::planning::Planned;
 use crate::plan::reasons::Entry;
 use crate::plan::{laws, losses};
-use crate::shell_word;
+use crate::wording::count;
 
 /// A value for a parameter about which the user has not decided.
+#[derive(Debug)]
 pub struct OpenOffer {
-    /// The parameter, its value and the question.
-    pub offer: Offer,
+    /// The name of the parameter.
+    pub param: String,
+    /// Its value.
+    pub value: String,
+    /// One short question. A yes sets the value.
+    pub question: String,
     /// The findings that the value settles.
     pub reasons: Vec<String>,
     /// The applications that the decision is about. Those that stand out come first.
@@ -25,16 +29,36 @@ pub struct OpenOffer {
 }
 
 impl OpenOffer {
+    /// Returns the offer for a problem, if its advice is one remedy with a question.
+    fn of(advice: &Advice, reason: String) -> Option<OpenOffer> {
+        let [Remedy::Set { param, value, question }] = advice.remedies() else { return None };
+        let (param, value, question) = (param.clone(), value.clone(), question.clone());
+        let offer = OpenOffer {
+            param,
+            value,
+            question,
+            reasons: vec![reason],
+            entries: Vec::new(),
+            is_needed: false,
+        };
+        (!offer.question.is_empty()).then_some(offer)
+    }
+
     /// Returns the option that gives the value.
     pub fn option(&self) -> String {
-        format!("--set {}", shell_word(&format!("{}={}", self.offer.param, self.offer.value)))
+        Remedy::set(&self.param, &self.value).line("")
     }
 
     /// Sets the value, as its option does. The plan is then the same as with this option.
     pub fn accept(&self, args: &mut RunOptions, given: &mut Given) {
-        let Offer { param, value, .. } = &self.offer;
-        args.set_value(param, value);
-        given.insert(param.clone(), GivenValue::set(value));
+        args.set_value(&self.param, &self.value);
+        given.insert(self.param.clone(), GivenValue::set(&self.value));
+    }
+
+    /// Returns whether the playbook has the parameter, and the user has not chosen its value.
+    fn is_open(&self, planned: &Planned, given: &Given) -> bool {
+        let now = planned.plan.params.get(&self.param);
+        !given.contains_key(&self.param) && now.is_some_and(|now| now.to_string() != self.value)
     }
 }
 
@@ -50,76 +74,75 @@ pub fn open(planned: &Planned, given: &Given) -> Vec<OpenOffer> {
     for (_, failure) in &planned.blockers {
         let Some(offers) = that_settle(planned, failure) else { return Vec::new() };
         for offer in offers {
-            if !is_open(planned, given, &offer) {
+            if !offer.is_open(planned, given) {
                 return Vec::new();
             }
-            let is_needed = true;
-            add(&mut all, planned, offer, is_needed);
+            add(&mut all, OpenOffer { is_needed: true, ..offer });
         }
     }
 
     // The offers against warnings are optional.
     if planned.plan.has_work() {
-        for offer in of_warnings(planned) {
-            if is_open(planned, given, &offer) {
-                let is_needed = false;
-                add(&mut all, planned, offer, is_needed);
-            }
+        for offer in of_warnings(planned).into_iter().filter(|offer| offer.is_open(planned, given)) {
+            add(&mut all, offer);
         }
     }
     all
 }
 
 /// Returns the offers that settle a failure, or `None` if a part of it has no offer.
-fn that_settle(planned: &Planned, failure: &Failure) -> Option<Vec<Offer>> {
+fn that_settle(planned: &Planned, failure: &Failure) -> Option<Vec<OpenOffer>> {
     if is_refusal(&failure.hint) {
-        let losses = &planned.drains.losses;
-        let has_other_loss =
-            losses.with(Decision::Refused).iter().any(|loss| loss.kind != LossKind::EmptyDirs);
-        return if has_other_loss { None } else { Some(vec![losses.offer()?]) };
+        let refused = planned.drains.losses.with(Decision::Refused);
+        let has_other_loss = refused.iter().any(|loss| loss.kind != LossKind::EmptyDirs);
+        return if has_other_loss { None } else { Some(vec![of_emptydirs(planned)?]) };
     }
     if failure.findings.is_empty() {
         return None;
     }
-    failure.findings.iter().map(Finding::offered).collect()
+    failure.findings.iter().map(|finding| OpenOffer::of(&finding.hint, finding.message())).collect()
+}
+
+/// Returns the offer to delete the emptyDirs, if a drain refuses some.
+fn of_emptydirs(planned: &Planned) -> Option<OpenOffer> {
+    let mut refused = planned.drains.losses.with(Decision::Refused);
+    refused.retain(|loss| loss.kind == LossKind::EmptyDirs);
+    if refused.is_empty() {
+        return None;
+    }
+
+    let reason = format!(
+        "A drain deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
+        count(refused.len(), "application")
+    );
+    let offer = OpenOffer::of(&stdlib::drain_forecast::allow_emptydir(), reason)?;
+    Some(OpenOffer { entries: losses::entries(&refused), ..offer })
 }
 
 /// Returns the offers of all that does not block the run.
-fn of_warnings(planned: &Planned) -> Vec<Offer> {
-    let mut offers = Vec::from_iter(planned.drains.losses.offer());
-    offers.extend(planned.drains.offers());
-    for (_, failure) in planned.fails_now.iter().chain(&planned.risks) {
-        offers.extend(failure.findings.iter().filter_map(Finding::offered));
+fn of_warnings(planned: &Planned) -> Vec<OpenOffer> {
+    let mut offers = Vec::from_iter(of_emptydirs(planned));
+    for cause in planned.drains.causes().filter(|cause| !is_refusal(&cause.fix)) {
+        offers.extend(OpenOffer::of(&cause.fix, cause.text.clone()));
     }
-    for step in &planned.plan.steps {
-        if let Work::Done(note) = &step.work {
-            offers.extend_from_slice(note.offers());
+
+    let failed = planned.fails_now.iter().chain(&planned.risks).flat_map(|(_, failure)| &failure.findings);
+    for finding in failed.chain(planned.plan.steps.iter().flat_map(|step| step.work.findings())) {
+        if !is_refusal(&finding.hint) {
+            offers.extend(OpenOffer::of(&finding.hint, finding.message()));
         }
     }
     offers
 }
 
-/// Returns whether the playbook has the parameter, and nobody has chosen its value.
-fn is_open(planned: &Planned, given: &Given, offer: &Offer) -> bool {
-    let now = planned.plan.params.get(&offer.param);
-    !given.contains_key(&offer.param) && now.is_some_and(|now| now.to_string() != offer.value)
-}
-
 /// Adds an offer. A parameter gets only one question.
-fn add(all: &mut Vec<OpenOffer>, planned: &Planned, offer: Offer, is_needed: bool) {
-    if let Some(known) = all.iter_mut().find(|known| known.offer.param == offer.param) {
-        let is_same = known.offer.value == offer.value && known.is_needed == is_needed;
-        if is_same && !known.reasons.contains(&offer.reason) {
-            known.reasons.push(offer.reason);
+fn add(all: &mut Vec<OpenOffer>, offer: OpenOffer) {
+    let Some(known) = all.iter_mut().find(|known| known.param == offer.param) else { return all.push(offer) };
+    if known.value == offer.value && known.is_needed == offer.is_needed {
+        for reason in offer.reasons {
+            if !known.reasons.contains(&reason) {
+                known.reasons.push(reason);
+            }
         }
-        return;
     }
-
-    let mut entries = Vec::new();
-    if planned.drains.losses.offer().as_ref() == Some(&offer) {
-        let mut refused = planned.drains.losses.with(Decision::Refused);
-        refused.retain(|loss| loss.kind == LossKind::EmptyDirs);
-        entries = losses::entries(&refused);
-    }
-    all.push(OpenOffer { reasons: vec![offer.reason.clone()], offer, entries, is_needed });
 }

@@ -14,6 +14,7 @@ use engine::law::{self, Violation};
 use engine::params::{self, GivenValue, ParamError};
 use engine::plan::{self, Plan, ProbeResult, Step, StepId, Work};
 use engine::problem::{Accepted, Failure};
+use engine::sent::Sent;
 use indexmap::IndexMap;
 use runtime::driver;
 use runtime::port::Ports;
@@ -22,6 +23,7 @@ use runtime::session::Session;
 use stdlib::drain_forecast::{Pace, PlanForecast};
 use stdlib::hosts::Host;
 use stdlib::inventory::{InventoryError, UnreachableNode};
+use stdlib::node::own_steps::{self, Surroundings};
 use stdlib::sudo::NodeWithoutRoot;
 
 use crate::environment::secrets;
@@ -72,6 +74,8 @@ pub struct Planned {
     pub(crate) durations: Durations,
     /// The times of its run, according to the forecast. `None` if it changes nothing.
     pub times: Option<Timetable>,
+    /// The program whose virtual address the run moves; empty until a command prepares the rehearsal.
+    pub address_holder: Option<String>,
     /// Whether kup has rehearsed it.
     pub is_rehearsed: bool,
     /// The notes and warnings of its rehearsal; empty until a command asks for it.
@@ -87,6 +91,14 @@ impl Planned {
     /// Returns the line that names the cluster.
     pub fn cluster_line(&self) -> String {
         format!("cluster: {}", self.cluster.with_size(&self.session.inventory))
+    }
+
+    /// Describes what the run does on this cluster beyond the Kubernetes documentation. This needs the forecast.
+    pub fn own_steps(&self) -> Vec<String> {
+        let PlanForecast { has_balancers, has_autoscaler, .. } = self.drains;
+        let around =
+            Surroundings { address_holder: self.address_holder.clone(), has_balancers, has_autoscaler };
+        own_steps::describe(&self.plan, &self.session.inventory, &around)
     }
 
     /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
@@ -214,6 +226,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         drains: PlanForecast::default(),
         durations: Durations::default(),
         times: None,
+        address_holder: None,
         is_rehearsed: false,
         rehearsed: Rehearsed::default(),
         session,
@@ -305,4 +318,8 @@ pub struct Rehearsed {
     pub warnings: Vec<String>,
     /// The steps that the rehearsal could not judge, each with the reason. There is one for each line of the playbook.
     pub unjudged: Vec<(StepId, String)>,
+    /// The commands that it has sent, in their order.
+    pub commands: Vec<Sent>,
+    /// Whether it has run each step to its end, so that no command is missing.
+    pub has_all_commands: bool,
 }

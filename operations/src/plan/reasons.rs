@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 
+use engine::problem::Advice;
 use indexmap::{IndexMap, IndexSet};
 use serde::{Deserialize, Serialize};
 
@@ -49,7 +50,11 @@ pub struct Reason {
     /// What was found.
     pub text: String,
     /// The advice. Empty if the text contains it, or if kup has none.
-    pub fix: String,
+    #[serde(flatten, with = "engine::problem::as_fix")]
+    pub fix: Advice,
+    /// The output of the check that has found it.
+    #[serde(skip)]
+    pub output: String,
     /// The applications that share it. Those that stand out come first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub entries: Vec<Entry>,
@@ -73,7 +78,7 @@ impl Reason {
     }
 
     /// Adds what to do.
-    pub fn with_fix(self, fix: impl Into<String>) -> Reason {
+    pub fn with_fix(self, fix: impl Into<Advice>) -> Reason {
         Reason { fix: fix.into(), ..self }
     }
 
@@ -121,7 +126,7 @@ pub fn ranked(reasons: Vec<Reason>) -> Vec<Reason> {
         IndexMap::with_capacity(reasons.len());
     for reason in reasons {
         let about = reason.about.clone();
-        let key = (reason.text.clone(), reason.fix.clone());
+        let key = (reason.text.clone(), reason.fix.to_string());
         alike.entry(key).or_insert((reason, IndexSet::new())).1.insert(about);
     }
 

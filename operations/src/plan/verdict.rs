@@ -1,7 +1,8 @@
 //! The verdict of the checks before a run: ready, ready with warnings, does not fit, or not ready.
 
 use dsl::program::{OnFailure, Program};
-use engine::plan::{Plan, Step, StepId};
+use engine::plan::{Plan, Step};
+use engine::problem::{Advice, Failure};
 use stdlib::drain_forecast::{Decision, is_refusal};
 use stdlib::inventory::UnreachableNode;
 
@@ -36,9 +37,11 @@ impl Verdict {
         // What the probes of the steps have found.
         for (id, failure) in fails_now {
             let text = format!("fails now, and runs again during the run: {}", failure.message);
-            verdict.warnings.push(Reason::new(Topic::FailsNow, step_name(plan, *id), text));
+            verdict
+                .warnings
+                .push(with_details(Reason::new(Topic::FailsNow, step_name(plan, *id), text), failure));
         }
-        verdict.warnings.extend(warnings_of_checks(plan));
+        verdict.warnings.extend(warnings_of_checks(planned));
         for (id, failure) in blockers {
             let mut blocker = reason(step_name(plan, *id), &failure.message).with_fix(&failure.hint);
             if is_refusal(&blocker.fix) {
@@ -48,7 +51,7 @@ impl Verdict {
             verdict.blockers.push(blocker);
         }
         for (id, failure) in risks {
-            verdict.warnings.push(reason(step_name(plan, *id), &failure.message));
+            verdict.warnings.push(with_details(reason(step_name(plan, *id), &failure.message), failure));
         }
 
         for violation in violations {
@@ -91,8 +94,24 @@ impl Verdict {
     pub fn of_run(plan: &Plan, run: &RunSummary) -> Verdict {
         let failures = run.failures().into_iter();
         let blockers = failures.map(|(id, failed)| reason(step_name(plan, id), &failed.failure.message));
-        let outcomes = run.steps.iter().map(|(id, step)| (*id, step.outcome.warnings()));
-        Verdict { blockers: blockers.collect(), warnings: warnings(plan, outcomes), ..Verdict::default() }
+        let mut warnings = Vec::new();
+        for (id, step) in &run.steps {
+            warnings.extend(
+                step.outcome
+                    .warnings()
+                    .iter()
+                    .map(|text| Reason::new(Topic::Check, step_name(plan, *id), text)),
+            );
+        }
+        Verdict { blockers: blockers.collect(), warnings, ..Verdict::default() }
+    }
+
+    /// Changes the sentence of each advice.
+    pub fn map_advice(mut self, change: impl Fn(&Advice) -> Advice) -> Verdict {
+        for reason in self.blockers.iter_mut().chain(&mut self.warnings) {
+            reason.fix = change(&reason.fix);
+        }
+        self
     }
 
     /// Returns whether the plan cannot run.
@@ -137,13 +156,24 @@ pub fn lost_node(lost: &UnreachableNode) -> String {
 }
 
 /// Returns the warnings of the checks that have passed.
-fn warnings_of_checks(plan: &Plan) -> Vec<Reason> {
-    warnings(plan, plan.ids().map(|id| (id, plan.step(id).work.warnings())))
+fn warnings_of_checks(planned: &Planned) -> Vec<Reason> {
+    let plan = &planned.plan;
+    let mut all = Vec::new();
+    for id in plan.ids() {
+        for finding in plan.step(id).work.findings() {
+            if !drain_problems::is_in_forecast(&planned.drains, finding) {
+                all.push(
+                    Reason::new(Topic::Check, step_name(plan, id), finding.message()).with_fix(&finding.hint),
+                );
+            }
+        }
+    }
+    all
 }
 
 /// Returns what will or can go wrong during the run, the worst first.
 pub fn warnings_of_forecast(planned: &Planned) -> Vec<Reason> {
-    let mut all = drain_problems::warnings(&planned.drains);
+    let mut all = drain_problems::warnings(planned);
     let tight = planned.times.as_ref().and_then(|times| times.in_windows.as_ref()?.tight.as_ref());
     if let Some(window) = tight {
         let text = "if steps or pods are slow, it closes before the changes are done";
@@ -166,26 +196,23 @@ fn small_batch(planned: &Planned) -> Option<Reason> {
         Some(lanes.batches.iter().max()? + plan.spare_places(each)).filter(|size| *size < lanes.lanes.len())
     };
     let largest = drains.filter_map(|step| places(plan.each_of(plan.lane_of(step.scope)?)?)).min()?;
-    (largest <= allowed as usize).then(|| Reason {
-        topic: Topic::PossiblePause,
-        entries: Vec::new(),
-        about: "failures".to_string(),
-        text: format!(
-            "the playbook allows {}, but the run pauses as soon as it has {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
-            count(allowed as usize, "failed worker")
-        ),
-        fix: format!("use a `batch` of {} or more, if the applications can spare so many nodes", allowed + 1),
-    })
+    if largest > allowed as usize {
+        return None;
+    }
+
+    let text = format!(
+        "the playbook allows {}, but the run pauses as soon as it has {largest}: a failed worker stays out of service, and `batch` allows only {largest}",
+        count(allowed as usize, "failed worker")
+    );
+    let fix =
+        format!("use a `batch` of {} or more, if the applications can spare so many nodes", allowed + 1);
+    Some(Reason::new(Topic::PossiblePause, "failures", text).with_fix(fix))
 }
 
 fn reason(about: String, text: &str) -> Reason {
     Reason::new(Topic::Other, about, text)
 }
 
-/// Returns the warnings of passed checks.
-fn warnings<'m>(plan: &Plan, passed: impl Iterator<Item = (StepId, &'m [String])>) -> Vec<Reason> {
-    let of = |(id, warnings): (StepId, &'m [String])| {
-        warnings.iter().map(move |warning| Reason::new(Topic::Check, step_name(plan, id), warning))
-    };
-    passed.flat_map(of).collect()
+fn with_details(reason: Reason, failure: &Failure) -> Reason {
+    Reason { output: failure.output.clone(), ..reason }.with_fix(&failure.hint)
 }

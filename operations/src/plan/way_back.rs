@@ -251,7 +251,9 @@ impl LaterRuns<'_> {
     fn hops(&self) -> Vec<(&Version, &Version)> {
         let LaterRuns { plan, inventory, .. } = self;
         let is_hop = |step: &&Step| {
-            step.changes() && matches!(&step.undo, Undo::OneWay(why) if why.contains(CLUSTER_BACK))
+            step.changes()
+                && matches!(step.undo, Undo::OneWay(_))
+                && step.action.starts_with("kubeadm upgrade")
         };
         let targets = plan.steps.iter().filter(is_hop).filter_map(|step| match step.args.get("to") {
             Some(Value::Version(version)) => Some(version),

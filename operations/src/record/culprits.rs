@@ -5,17 +5,18 @@ use dsl::value::Value;
 use engine::event::Outcome;
 use engine::law::{is_server, must_go_back};
 use engine::plan::StepId;
-use engine::problem::{Culprit, Failure, culprit::Kind};
+use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
 
-use crate::options::hint::{self, Hint, Part, Proposal};
+use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::record::summary::Attempt;
-use crate::shell_word;
 
 /// The maximum number of lines about what to repair.
 const MOST_LINES: usize = 3;
+
+const REPLACE: &str = "std/node-replace";
 
 /// A step that has failed or cannot start, with one of its culprits.
 #[derive(Debug)]
@@ -100,7 +101,7 @@ fn of_old_failure(saved: &RunRecord, step: StepId, failure: &Failure) -> Vec<Cul
 }
 
 /// Returns the workers that hold up a run, if it can continue without them.
-pub(super) fn workers_to_leave_out(saved: &RunRecord) -> Vec<String> {
+pub(crate) fn workers_to_leave_out(saved: &RunRecord) -> Vec<String> {
     let plan = saved.plan();
     let inventory = &saved.stored.inventory;
     let is_active_worker = |name: &str| {
@@ -151,7 +152,7 @@ pub(super) fn workers_to_leave_out(saved: &RunRecord) -> Vec<String> {
 }
 
 /// Returns the nodes whose rollback can help. A node that has only waited for another one is not among them.
-pub(super) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
+pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
     let scheduler = saved.scheduler();
     let mut nodes: Vec<String> =
         scheduler.failed_nodes_that_can_go_back().into_iter().map(String::from).collect();
@@ -176,38 +177,48 @@ pub(super) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
 
 /// Returns the command that takes back a left-out worker, if a check has found that its kubelet keeps the API servers from
 /// going back.
-pub(super) fn worker_downgrade(saved: &RunRecord) -> Option<Proposal> {
+pub(crate) fn worker_downgrade(saved: &RunRecord) -> Option<Proposal> {
     for (_, failed) in saved.unsolved_failures() {
-        for part in Hint::parse(&failed.failure.hint).parts {
-            if let Part::Command(command) = part
-                && let Some(node) = downgraded_worker(&command)
-            {
-                let line = saved.options.complete_in_hint(&command);
-                return Some(Proposal::of_line(command.kind, line).to(format!("take {node} back first")));
+        for remedy in failed.failure.hint.remedies() {
+            if let Some(node) = downgraded_worker(remedy) {
+                return Some(Proposal::new(remedy.clone(), format!("take {node} back first")));
             }
         }
     }
     None
 }
 
-/// Returns the worker that a command takes back to an older version, if it names one.
-pub(super) fn downgraded_worker(command: &Proposal) -> Option<&str> {
-    let options = command.line.strip_prefix("kup run std/rollback-worker ")?;
-    options.split(' ').find_map(|word| word.strip_prefix("which="))
+/// Returns the worker that a remedy takes back to an older version, if it names one.
+pub(super) fn downgraded_worker(remedy: &Remedy) -> Option<&str> {
+    value_for(remedy, "std/rollback-worker", "which")
+}
+
+/// Returns the node that a remedy replaces, if it does.
+pub(super) fn replaced_node(remedy: &Remedy) -> Option<&str> {
+    value_for(remedy, REPLACE, "old")
+}
+
+fn value_for<'r>(remedy: &'r Remedy, wanted: &str, param: &str) -> Option<&'r str> {
+    match remedy {
+        Remedy::Run { playbook, set, .. } if playbook == wanted => set.get(param).map(String::as_str),
+        _ => None,
+    }
 }
 
 /// Returns the command that replaces a lost control plane node, if the others can do this.
-pub(super) fn replacement(saved: &RunRecord) -> Option<Proposal> {
+pub(crate) fn replacement(saved: &RunRecord) -> Option<Proposal> {
     let node = replaceable_server(saved)?;
-    let mut line =
-        format!("kup run std/node-replace --set {} --set gone=true", shell_word(&format!("old={node}")));
-    if let Some(folder) = saved.plan().params.get("patches").filter(|folder| **folder != Value::None) {
-        line += &format!(" --set {}", shell_word(&format!("patches={folder}")));
-    }
+    let patches =
+        saved.plan().params.get("patches").filter(|folder| **folder != Value::None).map(Value::to_string);
+    let mut set = vec![("old", node), ("gone", "true")];
+    set.extend(patches.as_deref().map(|folder| ("patches", folder)));
+    Some(Proposal::new(Remedy::run(REPLACE, &set), format!("replace {node}, if it is lost")))
+}
 
-    let proposal =
-        Proposal::of_line(Some(hint::Kind::Run), line).to(format!("replace {node}, if it is lost"));
-    Some(Proposal { line: saved.options.complete_in_hint(&proposal), ..proposal })
+/// Returns whether the advice of a step's failure has the commands that end it. Its culprit then needs no repair.
+pub(crate) fn has_commands(saved: &RunRecord, step: StepId) -> bool {
+    let failures = saved.unsolved_failures();
+    failures.iter().any(|(id, failed)| *id == step && failed.failure.hint.commands().next().is_some())
 }
 
 /// Returns the first lost control plane node, if kubeadm has set it up and the cluster still works without the lost ones.
@@ -239,6 +250,7 @@ pub fn lines(saved: &RunRecord) -> Vec<(&'static str, String)> {
             Kind::Node if is_own || summary.lost_servers.contains(name) => continue,
             Kind::Node if culprit.is_down => format!("node {name}, which does not answer"),
             Kind::Node => format!("node {name}"),
+            Kind::Workload if has_commands(saved, *step) => continue,
             Kind::Workload => name.clone(),
             Kind::Cluster => continue,
         };

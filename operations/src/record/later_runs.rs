@@ -8,17 +8,18 @@ use engine::claim::Name;
 use engine::component::versioned;
 use engine::event::{Event, Outcome};
 use engine::plan::StepId;
+use engine::problem::{Remedy, Values};
 use engine::scheduler::StepState;
 use jiff::Timestamp;
 use runtime::journal::RunDir;
 use serde::{Deserialize, Serialize};
 
-use crate::options::hint::{Kind, Proposal};
 use crate::options::sim::first_run;
-use crate::record::culprits::downgraded_worker;
+use crate::record::culprits::{downgraded_worker, replaced_node};
+use crate::record::proposal::Proposal;
 use crate::record::run_record::{RunRecord, millis};
 use crate::wording::{first_of, utc_time};
-use crate::{Context, Error, Exit, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Result, one_line};
 
 /// The most workers that a note names. All annotations of an object together have 256 KiB.
 const MAX_WORKERS: usize = 100;
@@ -209,7 +210,7 @@ impl<'r> LaterRuns<'r> {
                 "its undo would change what the later run has left; `kup doc roll-back` has the playbooks that choose a version",
             ));
         }
-        let complete = |command: Proposal| self.saved.options.complete(&command.line);
+        let complete = |command: Proposal| command.line(self.saved);
         if let Some(command) = self.without_their_workers() {
             error = error.hint(format!("continue with the other nodes: `{}`", complete(command)));
         }
@@ -218,19 +219,18 @@ impl<'r> LaterRuns<'r> {
     }
 
     /// Removes the proposals that kup would refuse, and adds those that work.
-    pub(super) fn correct(&self, commands: &mut Vec<Proposal>) {
-        commands.retain(|command| {
-            let node = command.line.split_once(" --node ").map(|(_, node)| node);
-            command.kind != Some(Kind::Rollback) || self.overtaken_by(Direction::Back(node)).is_none()
+    pub(crate) fn correct(&self, commands: &mut Vec<Proposal>) {
+        commands.retain(|command| match command.remedy() {
+            Some(Remedy::Rollback { node }) => self.overtaken_by(Direction::Back(node.as_deref())).is_none(),
+            _ => true,
         });
         // A later run has taken this worker back already.
         for worker in self.all.iter().flat_map(|later| &later.workers) {
-            commands.retain(|command| downgraded_worker(command) != Some(worker.as_str()));
+            commands.retain(|command| command.remedy().and_then(downgraded_worker) != Some(worker.as_str()));
         }
         // The node of this name is a new machine now.
         for node in self.all.iter().flat_map(|later| &later.deleted_servers) {
-            let replacement = format!("std/node-replace --set {} ", shell_word(&format!("old={node}")));
-            commands.retain(|command| !command.line.contains(&replacement));
+            commands.retain(|command| command.remedy().and_then(replaced_node) != Some(node.as_str()));
         }
 
         let state = self.saved.state();
@@ -242,8 +242,13 @@ impl<'r> LaterRuns<'r> {
         }
 
         let Some(later) = self.overtaken_by(self.own_direction()) else { return };
-        let continues = [Kind::Resume, Kind::Approve, Kind::Retry, Kind::Skip].map(Some);
-        commands.retain(|command| !continues.contains(&command.kind));
+        commands.retain(|command| {
+            let remedy = command.remedy();
+            !matches!(
+                remedy,
+                Some(Remedy::Resume { .. } | Remedy::Approve | Remedy::Retry { .. } | Remedy::Skip { .. })
+            )
+        });
         if state.can_go_forward() {
             commands.extend(self.without_their_workers());
             commands.push(self.abort(later));
@@ -264,18 +269,15 @@ impl<'r> LaterRuns<'r> {
         if !are_nodes || !helps || saved.scheduler().changes_only(&workers) {
             return None;
         }
-        Some(
-            Proposal::new(
-                Kind::Resume,
-                &format!("{} --without {}", saved.id(), shell_word(&without.join(","))),
-            )
-            .to("continue with the other nodes"),
-        )
+        let resume = Remedy::Resume { set: Values::new(), without, accept: Vec::new() };
+        Some(Proposal::new(resume, "continue with the other nodes"))
     }
 
     fn abort(&self, later: &ChangingRun) -> Proposal {
-        let why = shell_word(&format!("overtaken by run {}", one_line(&later.run)));
-        Proposal::of_line(None, format!("kup abort {} --why {why}", self.saved.id())).to("end this run")
+        Proposal::new(
+            Remedy::Abort { why: format!("overtaken by run {}", one_line(&later.run)) },
+            "end this run",
+        )
     }
 
     /// Returns a line for each later run.

@@ -10,12 +10,11 @@ use engine::exceptions::KUP;
 use engine::harm::Harm;
 use engine::law;
 use engine::plan::{Gate, Plan, StepId, Work};
-use engine::problem::{Accepted, Awaited, Failure, Note};
+use engine::problem::{Accepted, Awaited, Failure, Note, Remedy};
 use engine::scheduler::State;
 use indexmap::{IndexMap, IndexSet};
 
 use crate::one_line;
-use crate::options::hint::{Hint, Kind};
 use crate::wording::said_by;
 
 /// The summary of a run. All times are in milliseconds since its start.
@@ -95,6 +94,8 @@ pub struct StepSummary {
     /// When the step started for the first time, or when a rollback started to undo it.
     first_start: Option<u64>,
     change: String,
+    /// Whether its check has named the state before and after the change.
+    pub has_both_states: bool,
     /// The number of attempts to undo the step.
     undo_attempts: usize,
 }
@@ -195,7 +196,9 @@ impl Decision {
             Event::NodeRollbackStarted { node, by, why, .. } => decision("rolled back", node, by, why),
             Event::Stopping { by, why, .. } => decision("stopped", "", by, why),
             Event::RunPaused { reason } => decision("paused", "", "", reason),
-            Event::StepWaived { step, by, why } => decision("to be skipped", &plan.step(*step).key, by, why),
+            Event::StepWaived { step, by, why, .. } => {
+                decision("to be skipped", &plan.step(*step).key, by, why)
+            }
             Event::RetryAsked { step, by, why } => {
                 decision("to be tried again", &plan.step(*step).key, by, why)
             }
@@ -250,7 +253,7 @@ impl RunSummary {
             }
             Event::ServersLost { nodes } => self.lost_servers.clone_from(nodes),
             Event::RunResumed { .. } => self.lost_servers.clear(),
-            Event::StepWaived { step, by, why } => self.skip(plan, *step, by, why),
+            Event::StepWaived { step, by, why, .. } => self.skip(plan, *step, by, why),
             Event::RetryAsked { step, .. } => {
                 self.to_skip.remove(step);
                 self.waived.shift_remove(step);
@@ -280,7 +283,9 @@ impl RunSummary {
                 step.failed = false;
             }
             Event::WorkFound { step, now, then, .. } => {
-                self.steps.entry(*step).or_default().change = change(now, then);
+                let step = self.steps.entry(*step).or_default();
+                step.change = change(now, then);
+                step.has_both_states = !now.is_empty() && !then.is_empty();
             }
             Event::StepWaiting { step, reason, .. } => self.steps.entry(*step).or_default().wait(at, reason),
             Event::AttemptFailed { step, attempt, failure, .. } => {
@@ -353,6 +358,7 @@ impl RunSummary {
             | Event::SettingsChanged(_)
             | Event::RunAborted { .. }
             | Event::Measured(_)
+            | Event::CommandSent(_)
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }
             | Event::ApprovalRefused { .. }
@@ -485,16 +491,16 @@ impl RunSummary {
 }
 
 impl FailedAttempt {
-    /// Returns whether the hint names a kup command, such as `retry`. The command can have options.
-    pub(crate) fn proposes(&self, kind: Kind) -> bool {
-        Hint::parse(&self.failure.hint).proposes(kind)
+    /// Returns whether the advice has this remedy.
+    pub(crate) fn proposes(&self, remedy: &Remedy) -> bool {
+        self.failure.hint.remedies().contains(remedy)
     }
 
     /// Returns the hint. It is empty if it proposes to retry or skip the step, but the run cannot go forward any more. After a
     /// rollback has started, a user can still decide about a failed undo.
     pub fn hint(&self, run: &State) -> &str {
         let is_open = run.can_go_forward() || (run.rollback_started && self.attempt == Attempt::LastUndo);
-        match !is_open && (self.proposes(Kind::Retry) || self.proposes(Kind::Skip)) {
+        match !is_open && (self.proposes(&Remedy::RETRY) || self.proposes(&Remedy::SKIP)) {
             true => "",
             false => &self.failure.hint,
         }

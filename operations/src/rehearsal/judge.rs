@@ -4,7 +4,6 @@
 //! could not judge.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
@@ -52,12 +51,11 @@ pub(crate) fn judge(planned: &mut Planned, program: &Program, given: Option<&Sha
     tracing::debug!("the rehearsal of the plan took {:?}", start.elapsed());
 
     match judged.unwrap_or_else(|_| Err("the simulator crashed; its message is above".to_string())) {
-        Ok((violations, Rehearsed { notes, warnings, unjudged })) => {
+        Ok((violations, mut rehearsed)) => {
             planned.is_rehearsed = true;
             planned.violations.extend(violations);
-            planned.rehearsed.notes = notes;
-            planned.rehearsed.warnings.extend(warnings);
-            planned.rehearsed.unjudged = unjudged;
+            rehearsed.warnings.splice(..0, std::mem::take(&mut planned.rehearsed.warnings));
+            planned.rehearsed = rehearsed;
         }
         Err(why) => {
             planned.rehearsed.notes.push(format!("kup has not rehearsed this plan: {why}"));
@@ -120,7 +118,7 @@ fn rehearse(
     given: Option<&Shape>,
 ) -> Result<(Vec<Violation>, Rehearsed), String> {
     let real = &*planned.plan;
-    let model = Model::of(real, &planned.session, given)?;
+    let model = Model::of(real, &planned.session, given)?.with_holder(planned.address_holder.as_deref());
     let steps = || real.steps.iter().filter(|step| model.has(step));
     if steps().count() > MAX_STEPS {
         return Err(format!(
@@ -146,7 +144,8 @@ fn rehearse(
         unjudged: IndexMap::new(),
     };
 
-    let plan = judge.rehearse_all_ways()?;
+    let Pass { plan, commands, is_finished, .. } = judge.rehearse_all_ways()?;
+    let has_all_commands = is_finished && judge.failures.is_empty();
 
     // The model has only some of the nodes, so it can lack a line of the user.
     for (line, id) in own_lines {
@@ -154,12 +153,13 @@ fn rehearse(
             judge.unjudged.insert(line, (id, "the rehearsal has no room for its node".to_string()));
         }
     }
-    Ok(judge.into_results())
+    let (violations, rehearsed) = judge.into_results();
+    Ok((violations, Rehearsed { commands, has_all_commands, ..rehearsed }))
 }
 
 impl Judge<'_> {
-    /// Rehearses the way that the model takes by itself, and then the other ones. Returns the plan for the model.
-    fn rehearse_all_ways(&mut self) -> Result<Arc<Plan>, String> {
+    /// Rehearses the way that the model takes by itself, and then the other ones. Returns the first run.
+    fn rehearse_all_ways(&mut self) -> Result<Pass, String> {
         let first = self.rehearse_way(None)?;
         // Without commands or scripts of the user, the first way is enough.
         if !self.has_own_lines {
@@ -170,7 +170,7 @@ impl Judge<'_> {
                 );
                 self.notes.push(note);
             }
-            return Ok(first.plan);
+            return Ok(first);
         }
 
         // Try the other sides of the `when` blocks, until a law is broken. After too many passes, only note them as not judged.
@@ -193,7 +193,7 @@ impl Judge<'_> {
         }
 
         self.note_branches(&first.plan, &choices.missed);
-        Ok(first.plan)
+        Ok(first)
     }
 
     /// Rehearses a run, and then its rollback. Returns the run.

@@ -18,7 +18,7 @@ use runtime::driver;
 use runtime::secret::{SecretSource, Secrets};
 use runtime::session::Session;
 use sim::world::lock;
-use sim::{Cluster, Shape, Workload};
+use sim::{Cluster, Shape, VirtualAddress, Workload};
 
 use super::witness::VERSION_LAWS;
 use crate::environment::simulation::Simulation;
@@ -156,6 +156,15 @@ impl<'p> Model<'p> {
             .with(answers, joins, Vec::new())
             .map_err(|e| e.to_string())?;
         Ok(Model { plan, real, inventory, shape })
+    }
+
+    /// Gives the control plane of the model the program that holds a virtual address in the real one.
+    pub(super) fn with_holder(mut self, holder: Option<&str>) -> Model<'p> {
+        self.shape.virtual_address = holder.map(|name| match name {
+            "kube-vip" => VirtualAddress::KubeVip,
+            _ => VirtualAddress::Keepalived,
+        });
+        self
     }
 
     /// Returns whether the model has the node of a step.

@@ -10,6 +10,7 @@ use engine::inventory::Inventory;
 use engine::law::{Law, Violation};
 use engine::plan::{Gate, Plan, ScopeKind, StepId, Undo};
 use engine::problem::Failure;
+use engine::sent::Sent;
 use sim::Cluster;
 use sim::node::{Gap, GapCause, needs_repair};
 use sim::world::lock;
@@ -61,6 +62,8 @@ pub(super) struct Pass {
     pub(super) unknown_programs: BTreeSet<String>,
     /// What a finished run has not cleaned up.
     pub(super) leftovers: Vec<String>,
+    /// The commands that the run has sent.
+    pub(super) commands: Vec<Sent>,
 }
 
 /// What the events of a run show.
@@ -73,6 +76,7 @@ struct Trace {
     held: BTreeMap<StepId, Option<String>>,
     decided: Choice,
     stop: Option<Stop>,
+    commands: Vec<Sent>,
 }
 
 impl Pass {
@@ -87,7 +91,7 @@ impl Pass {
             let (cluster, session, mut plan) = model.start(program).await?;
             let mut approvals: Vec<Gate> = plan.approvals.keys().copied().collect();
             let assumed = assumptions.ignored_steps(&plan);
-            let actions = assumptions.apply(&mut plan, &cluster);
+            let actions = assumptions.apply(&mut plan, &cluster).recording_commands();
             if let Some(choice) = way.choice {
                 choose(&mut plan, choice);
             }
@@ -137,6 +141,7 @@ impl Pass {
                 cut_short: witness.claims.cut_short,
                 stop: trace.stop,
                 decided: trace.decided,
+                commands: trace.commands,
                 hidden_shutdowns,
                 plan,
                 violations,
@@ -164,6 +169,7 @@ impl Trace {
                 self.held.remove(step);
                 self.ended.insert(*step);
             }
+            Event::CommandSent(sent) => self.commands.push(Sent::clone(sent)),
             Event::UndoDone { step } => _ = self.changed.remove(step),
             Event::WhenDecided { scope, done, .. } => _ = self.decided.insert(*scope, *done),
             Event::StepFailed { step, failure, .. } => {

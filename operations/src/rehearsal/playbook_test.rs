@@ -151,7 +151,7 @@ fn is_approved(asked: &str, approved: &[String]) -> bool {
 
 /// Formats a failure with its step on one line.
 fn describe(plan: &Plan, id: StepId, failure: &Failure) -> String {
-    let parts = [failure.message.as_str(), failure.output.trim(), failure.hint.as_str()];
+    let parts = [failure.message.as_str(), failure.output.trim(), &*failure.hint];
     let parts: Vec<&str> = parts.into_iter().filter(|p| !p.is_empty()).collect();
     format!("{}: {}", step_name(plan, id), parts.join("; "))
 }

@@ -1,5 +1,6 @@
 //! Long tests of the rehearsals: every kind of fault, many seeds, and broken builds of kup.
 
+mod advice;
 mod broken_builds;
 mod every_fault;
 mod judge;

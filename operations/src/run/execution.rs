@@ -13,12 +13,12 @@ use runtime::lock::Lock;
 use runtime::session::Session;
 use tokio::sync::mpsc;
 
+use crate::advice::release;
 use crate::environment::Environment;
 use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
-use crate::record::release;
 use crate::record::run_record::{RunRecord, system_time};
 use crate::rehearsal::Witness;
 use crate::run::cluster_notes;
@@ -135,7 +135,7 @@ impl Execution<'_> {
         if lines.is_empty() {
             return;
         }
-        let command = release::command(&self.saved).map(|command| self.saved.options.complete(&command.line));
+        let command = release::command(&self.saved).map(|command| command.line(&self.saved));
         self.cx.report(Notice::Leftovers { lines, command: command.as_deref(), is_over });
     }
 
@@ -168,7 +168,7 @@ impl Execution<'_> {
         }
 
         let plan = scheduler.plan().clone();
-        let actions = readers.followers.actions().measuring_harm();
+        let actions = readers.followers.actions().measuring_harm().recording_commands();
         let time_of = self.journal.times();
         let mut sink = |at: u64, event: &Event| {
             // The last hooks and clean-ups can still take some time. Answers for a paused run are for the process that

@@ -2,8 +2,8 @@
 
 use engine::event::Outcome;
 
+use crate::advice::next_command::{node_rollback, node_rollbacks};
 use crate::plan::way_back;
-use crate::record::next_command::node_rollbacks;
 use crate::record::run_record::RunRecord;
 use crate::run::decision::find_node;
 use crate::{Context, Error, Exit, Result, shell_word};
@@ -18,15 +18,15 @@ pub fn must_have_way_back(saved: &RunRecord) -> Result<()> {
     let text = format!("run {} cannot be rolled back: `{key}` has no undo: {why}", saved.id());
     let mut error = Error::new(Exit::Blocked, text).hint("nothing was changed");
 
-    let mut commands: Vec<String> = node_rollbacks(saved).into_iter().map(|command| command.line).collect();
+    let mut commands = node_rollbacks(saved);
     if commands.is_empty() {
         // The last nodes of the inventory are workers.
         let mut nodes = saved.stored.inventory.nodes.keys().rev();
         commands
-            .extend(nodes.find(|node| scheduler.can_roll_back_node(node)).map(|node| for_node(saved, node)));
+            .extend(nodes.find(|node| scheduler.can_roll_back_node(node)).map(|node| node_rollback(node)));
     }
     for command in commands {
-        error = error.hint(format!("one node can still go back: `{}`", saved.options.complete(&command)));
+        error = error.hint(format!("one node can still go back: `{}`", command.line(saved)));
     }
     Err(with_new_runs(saved, error))
 }
@@ -58,9 +58,7 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
     }
     if let Some(other) = scheduler.node_in_rollback() {
         let error = Error::usage(format!("{node} cannot go back yet: the rollback of {other} has not ended"));
-        return Err(
-            error.hint(format!("finish it first: `{}`", saved.options.complete(&for_node(saved, other))))
-        );
+        return Err(error.hint(format!("finish it first: `{}`", node_rollback(other).line(saved))));
     }
 
     let why = match scheduler.end_of_way_back_of(node) {
@@ -73,10 +71,6 @@ pub fn node_must_have_way_back(saved: &RunRecord, node: &str) -> Result<()> {
         None => error.hint(format!("the whole run can go back: `{}`", saved.command("rollback"))),
         Some(_) => with_new_runs(saved, error),
     })
-}
-
-fn for_node(saved: &RunRecord, node: &str) -> String {
-    format!("kup rollback {} --node {}", saved.id(), shell_word(node))
 }
 
 /// Adds the playbooks that go back after the point of no return.

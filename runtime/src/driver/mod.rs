@@ -42,9 +42,9 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::action::Actions;
 use crate::hinted::Hinted;
 use crate::journal::{Journal, JournalError};
-use crate::local_files;
 use crate::port::Clock;
 use crate::session::Session;
+use crate::{local_files, recording};
 use engine::event::{Event, Outcome};
 use engine::plan::{StepId, Undo};
 use engine::scheduler::{Input, Operation, Scheduler};
@@ -154,7 +154,7 @@ impl<'a> Driver<'a> {
         inputs: mpsc::Receiver<Input>,
         sink: &'a mut (dyn FnMut(u64, &Event) + Send),
     ) -> Driver<'a> {
-        let Run { scheduler, journal, actions, session } = run;
+        let Run { scheduler, journal, actions, mut session } = run;
         let clock = session.ports.clock.clone();
         let time = RunTime { before: Duration::from_millis(journal.last_at()), start: clock.now(), clock };
 
@@ -167,6 +167,12 @@ impl<'a> Driver<'a> {
 
         let is_large = session.is_large_run();
         let (sender, results) = mpsc::unbounded_channel();
+        if actions.records_commands {
+            let sender = sender.clone();
+            let send =
+                move |sent| drop(sender.send(Input::Observed(Box::new(Event::CommandSent(Box::new(sent))))));
+            session.ports = recording::ports(&session, send);
+        }
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
         executor.start_node_tests(scheduler.state());

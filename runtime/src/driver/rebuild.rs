@@ -150,7 +150,7 @@ async fn end_work(
         | Event::UndoRetried { step, failure, .. }
         | Event::UndoFailed { step, failure } => {
             // More time could finish the work that a timeout has stopped.
-            let slack = if failure.message.starts_with("timed out after") { 0 } else { SLACK };
+            let slack = if failure.is_timeout() { 0 } else { SLACK };
             under_way.stop(*step, slack).await;
         }
         // The earlier work of the step is over. A change gets the time that it had, and other work only a moment.
@@ -186,6 +186,7 @@ async fn end_work(
         | Event::ServersLost { .. }
         | Event::ApplicationsNoted(_)
         | Event::NodeTested(_)
+        | Event::CommandSent(_)
         | Event::Measured(_)
         | Event::UnplannedWork { .. }
         | Event::PreparationNeeded { .. }

@@ -207,7 +207,6 @@ fn events() -> Vec<(u64, Event)> {
         leads: true,
         never: "it cannot work".into(),
         hint: "free some space".into(),
-        offer: None,
     };
     let failure = Failure { findings: vec![finding], ..Failure::unknown("ssh \"ended\"\nwith 255") };
     let failure = failure.with_output("a\tb").with_hint("look at w1");
@@ -272,7 +271,16 @@ fn events() -> Vec<(u64, Event)> {
             then: Some(engine::stop::StopAction::Rollback),
             cause: Some(engine::stop::StopCause::Person),
         },
-        Event::StepWaived { step: StepId(1), by: "ann".into(), why: "drained by hand".into() },
+        Event::StepWaived { step: StepId(1), by: "ann".into(), why: "drained by hand".into(), gone: None },
+        Event::CommandSent(Box::new(engine::sent::Sent {
+            port: engine::sent::Port::Ssh,
+            node: Some("w1".into()),
+            command: "apt-mark hold kubelet".into(),
+            root: true,
+            unit: String::new(),
+            result: engine::sent::SentResult::Ok,
+            code: Some(0),
+        })),
         Event::RetryAsked { step: StepId(1), by: "ann".into(), why: String::new() },
         Event::NodeLeftOut { node: "w3".into(), by: "ann".into(), why: "its disk is broken".into() },
         Event::RunAborted { by: "ann".into(), why: "another way".into() },

@@ -34,6 +34,11 @@ impl Storage for File {
     fn sync(&mut self) -> io::Result<()> {
         self.sync_data()
     }
+
+    /// The file has the records even if kup is killed. Only a power failure loses them before the next sync.
+    fn sync_later(&mut self) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// The buffer size for writing, in bytes. It limits the use of memory: a round of 100,000 steps has 50 MB.
@@ -64,7 +69,13 @@ impl Storage for Copied {
 
 /// Returns whether an event only informs. If it is lost, a resumed run does nothing else.
 fn only_informs(event: &Event) -> bool {
-    matches!(event, Event::StepWaiting { .. } | Event::StepSlow { .. } | Event::HookWaiting { .. })
+    matches!(
+        event,
+        Event::StepWaiting { .. }
+            | Event::StepSlow { .. }
+            | Event::HookWaiting { .. }
+            | Event::CommandSent(_)
+    )
 }
 
 /// An open journal. A lock on the file ensures that there is only one writer.

@@ -20,7 +20,7 @@ use stdlib::release::{missing_release, support_ended};
 
 use super::{Options, with_target};
 use crate::cli::Cli;
-use crate::report::plan::summary::{clipped, cluster_heading};
+use crate::report::plan::summary::cluster_heading;
 use crate::report::typed_line;
 use crate::run::findings::shows_summary;
 use crate::style::{BOLD, GREEN, RED, RESET, Style, YELLOW};
@@ -28,9 +28,6 @@ use crate::terminal::Console;
 
 /// The verdict of a version for which kup has no plan.
 const NOT_CHECKED: &str = "not_checked";
-
-/// How many rows of a terminal one reason gets. The plan has its whole text.
-const ROWS_OF_A_REASON: usize = 2;
 
 /// A version that the cluster can reach. `docs/json.md` documents its fields.
 #[derive(Serialize)]
@@ -232,9 +229,8 @@ impl Row {
         if self.is_ready() || (has_summary && !self.decisions.is_empty()) {
             return;
         }
-        let most = if has_summary { ROWS_OF_A_REASON } else { usize::MAX };
         for reason in self.reasons.iter().take(SHOWN) {
-            console.result(&clipped(layout, "      ", &one_line(reason), most).join("\n"));
+            console.result(&layout.wrap("      ", &one_line(reason)));
         }
     }
 

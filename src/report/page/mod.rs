@@ -9,6 +9,7 @@ mod live;
 
 use std::fmt::Write;
 
+use engine::event::Event;
 use engine::params::Origin;
 use engine::plan::{Plan, StepId};
 use engine::scheduler::StepState;
@@ -63,6 +64,7 @@ pub(crate) fn page(
     decisions(&mut out, history);
     waits(&mut out, plan, history);
     steps(&mut out, plan, history, |id| snapshot.step_state(id) != StepState::Waiting);
+    commands(&mut out, saved, history);
     out + &foot(saved, &log)
 }
 
@@ -431,6 +433,24 @@ fn differences(out: &mut String, history: &History) {
     let all = history.summary.differences.iter();
     let rows = all.map(|(difference, node)| vec![line(node), line(difference)]).collect();
     table(out, "Differences on nodes", &["first node", "after its change"], rows);
+}
+
+/// Lists each command that may have changed a host, and each write to the API. The list is long, so it is folded.
+fn commands(out: &mut String, saved: &RunRecord, history: &History) {
+    let mut rows = Vec::new();
+    for (index, (at, event)) in saved.recorded.events.iter().enumerate() {
+        if let Event::CommandSent(sent) = event {
+            let time = saved.recorded.time(index).map_or_else(|| clock(*at), |time| history.time(time));
+            let user = if sent.root { "root" } else { "" };
+            let command = format!("<code>{}</code>", line(&sent.command));
+            rows.push(vec![time, line(sent.place()), user.to_string(), command, line(&sent.outcome())]);
+        }
+    }
+    if !rows.is_empty() {
+        let _ = writeln!(out, "<details><summary>{}</summary>", count(rows.len(), "command"));
+        table(out, "Commands", &["at", "on", "as", "command", "result"], rows);
+        out.push_str("</details>\n");
+    }
 }
 
 /// Lists the decisions of users.

@@ -16,8 +16,7 @@ use stdlib::drain_forecast::Impact;
 
 use super::impact::{self, interruptions};
 use super::markdown::{Page, literal, prose, sentence};
-use super::review::accepted;
-use super::{PlanView, node_kinds, safeguards};
+use super::{PlanView, accepted, commands, node_kinds, safeguards};
 
 /// How many warnings of checks the request has before its appendix. Pauses and losses of data are never in the appendix.
 const WARNINGS_SHOWN: usize = 8;
@@ -203,6 +202,7 @@ impl PlanView<'_> {
         if !more.is_empty() {
             notes.push(format!("the appendix has {}", count(more.len(), "more application")));
         }
+        notes.extend(impact::chosen_losses(self.planned));
         notes.extend(interruptions(self.planned));
         notes.extend(drains.order.as_ref().map(drain_problems::order_line));
         if notes.is_empty() {
@@ -247,9 +247,17 @@ impl PlanView<'_> {
     }
 
     fn procedure(&self, page: &mut Page) {
-        let kinds: Vec<String> = node_kinds::all(self.planned).iter().map(kind_item).collect();
+        let kinds: Vec<String> =
+            node_kinds::all(self.planned, self.is_shipped()).iter().map(kind_item).collect();
         page.heading("Procedure");
         page.list(&kinds);
+        let extras = self.planned.own_steps();
+        if !extras.is_empty() {
+            let extras = prose(&extras.join(", "));
+            page.paragraph(&format!(
+                "Beyond the Kubernetes documentation, kup {extras}: `kup doc control-plane-steps`."
+            ));
+        }
         if self.planned.plan.params.get("smooth") == Some(&Value::Bool(true)) {
             page.paragraph(
                 "`smooth` adds flags to the API servers, which stay after the run: `kup doc control-plane`.",
@@ -377,6 +385,17 @@ impl PlanView<'_> {
         appendix.heading("Steps");
         appendix.paragraph(&format!("The SHA-256 of the plan is {}.", self.planned.hash()));
         appendix.code(&self.steps());
+
+        if self.planned.plan.has_work() {
+            appendix.heading("Commands");
+            appendix.paragraph(&sentence(commands::source(self.planned)));
+        }
+        for kind in commands::all(self.planned) {
+            appendix.paragraph(&format!("**On {}**", kind.on));
+            appendix.code(
+                &Vec::from_iter(kind.commands.iter().map(|command| operations::one_line(command))).join("\n"),
+            );
+        }
     }
 }
 

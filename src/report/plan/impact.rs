@@ -22,7 +22,8 @@ pub(super) const COLUMNS: [&str; 4] = ["application", "fewest ready pods", "in t
 
 /// Describes the impact on an application.
 pub(super) fn row(impact: &Impact) -> [String; 4] {
-    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest, until_back } = impact;
+    let Impact { application, before, at_worst, at_best, node, at, ms, stays, lowest, until_back, balancer } =
+        impact;
     let ready = match (at_worst, at_best) {
         (0, 0) => format!("0 of {before}: down"),
         _ if at_worst == at_best => format!("{at_worst} of {before}"),
@@ -33,7 +34,20 @@ pub(super) fn row(impact: &Impact) -> [String; 4] {
         (false, true) => format!("{}, until its node is back", about(*ms)),
         (false, false) => about(*ms),
     };
-    [one_line(application), ready, time, format!("{}, after {}", one_line(node), rounded(*at))]
+    let name = one_line(application) + if *balancer { " (load balancer)" } else { "" };
+    [name, ready, time, format!("{}, after {}", one_line(node), rounded(*at))]
+}
+
+/// Returns the table of some applications, with its headings.
+pub(super) fn rows(all: &[Impact]) -> Vec<[String; 4]> {
+    [COLUMNS.map(String::from)].into_iter().chain(all.iter().map(row)).collect()
+}
+
+/// Describes the losses of data that the user has chosen. The others are warnings.
+pub(super) fn chosen_losses(planned: &Planned) -> Vec<String> {
+    let mut losses = planned.drains.losses.with(Decision::Allowed);
+    losses.retain(|loss| loss.is_chosen_in(&planned.plan));
+    losses.iter().map(|loss| format!("loss of data in {}: {}", loss.application, loss.details())).collect()
 }
 
 /// Returns a table of the applications that suffer most.
@@ -43,15 +57,13 @@ pub(crate) fn application_lines(all: &[Impact], most: usize) -> Vec<String> {
     }
 
     let (shown, more) = all.split_at(most.min(all.len()));
-    let rows: Vec<[String; 4]> =
-        [COLUMNS.map(String::from)].into_iter().chain(shown.iter().map(row)).collect();
-    let mut lines: Vec<String> = table(&rows).lines().map(str::to_string).collect();
+    let mut lines: Vec<String> = table(&rows(shown)).lines().map(str::to_string).collect();
 
     if !more.is_empty() {
         let down = more.iter().filter(|app| app.at_worst == 0).count();
         let down = if down == 0 { "none".to_string() } else { down.to_string() };
         lines.push(format!(
-            "{}, {down} of them down; `kup plan --steps` shows all",
+            "{}, {down} of them down; the plan has all",
             count(more.len(), "more application")
         ));
     }
@@ -91,6 +103,7 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
     } else {
         all.extend(of_applications(&drains.applications));
         all.extend(of_emptydirs(planned));
+        all.extend(of_bare_pods(planned));
         if stops_the_api(planned) {
             all.push(Headline::harm("the API does not answer while its server restarts".into(), Vec::new()));
         }
@@ -164,6 +177,15 @@ fn of_emptydirs(planned: &Planned) -> Option<Headline> {
     deleted.sort_by_key(|loss| !loss.stands_out());
     let text = format!("{} emptyDir data", applications(deleted.len(), "lose"));
     Some(Headline::harm(text, deleted.iter().map(|loss| loss.application.clone()).collect()))
+}
+
+/// Sums up the pods without a controller whose loss the user has chosen. The others are warnings.
+fn of_bare_pods(planned: &Planned) -> Option<Headline> {
+    let mut deleted = planned.drains.losses.with(Decision::Allowed);
+    deleted.retain(|loss| loss.kind == LossKind::BarePod && loss.is_chosen_in(&planned.plan));
+    let names: Vec<String> = deleted.iter().map(|loss| loss.application.clone()).collect();
+    (!names.is_empty())
+        .then(|| Headline::harm("pods without a controller do not come back".to_string(), names))
 }
 
 /// Begins a sentence: `1 application stops`, `2 applications stop`.

@@ -1,28 +1,33 @@
 //! A plan for people: as a summary for one screen, with its details, as a change request, and with each of its steps.
 
 mod change_request;
+mod checks;
+pub(crate) mod commands;
 pub(crate) mod impact;
 mod markdown;
 mod node_kinds;
-mod review;
 mod risk;
 pub(crate) mod rollback;
 mod safeguards;
+mod section;
 mod stages;
 pub(crate) mod summary;
 pub(crate) mod verdict;
 
 use dsl::value::{Value, Version};
-use engine::plan;
+use engine::plan::{self, Work};
+use engine::problem::Accepted;
+use indexmap::IndexSet;
 use operations::library::shipped;
 use operations::options::{GlobalOptions, RunOptions};
-use operations::plan::drain_problems;
 use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::reviewed::Reviewed;
 use operations::plan::verdict::Verdict;
 use operations::plan::way_back::Afterwards;
+use operations::plan::{drain_problems, laws};
 use operations::printable;
+use operations::wording::{count, first_of};
 
 pub(crate) use self::change_request::People;
 use crate::layout::Layout;
@@ -35,6 +40,8 @@ pub(crate) struct PlanView<'a> {
     pub(crate) planned: &'a Planned,
     pub(crate) verdict: &'a Verdict,
     pub(crate) layout: Layout,
+    /// Whether the text is for a pipe.
+    pub(crate) is_plain: bool,
 }
 
 impl PlanView<'_> {
@@ -71,6 +78,59 @@ impl PlanView<'_> {
         sources.files().next().and_then(|file| shipped::status(sources.text(file)))
     }
 
+    /// Returns what the user has chosen for this run, besides the parameters.
+    fn choices(&self) -> Vec<String> {
+        let plan = &self.planned.plan;
+        let inventory = &self.planned.session.inventory;
+        let mut lines = Vec::new();
+        lines.extend(plan::own_values(plan));
+        lines.extend(plan.accepted.iter().map(accepted));
+
+        if !inventory.excluded.is_empty() {
+            lines.push(format!("left out: {}", inventory.excluded.join(", ")));
+        }
+        if !inventory.only.is_empty() {
+            lines.push(format!("only for {}", inventory.only.join(", ")));
+        }
+
+        let hooks: IndexSet<String> = plan.hooks.iter().map(|hook| format!("on {}", hook.text)).collect();
+        if !hooks.is_empty() {
+            lines.push(format!("hooks: {}", first_of(&Vec::from_iter(hooks))));
+        }
+        lines
+    }
+
+    /// Counts the checks that have passed.
+    fn passed_checks(&self) -> usize {
+        let steps = self.planned.plan.steps.iter();
+        steps.filter(|step| !step.can_change() && matches!(step.work, Work::Done(_))).count()
+    }
+
+    /// Counts the steps.
+    fn counts(&self) -> String {
+        let plan = &self.planned.plan;
+        let certain = plan.changes();
+        let most = plan.steps.iter().filter(|step| step.changes()).count();
+        // During the run, a `when` decides about the changes that are not certain.
+        let mut text =
+            if certain == most { count(most, "change") } else { format!("{certain} to {most} changes") };
+
+        let done = plan.steps.iter().filter(|step| step.was_done()).count();
+        if done > 0 {
+            text += &format!(", {done} done already");
+        }
+        let passed = self.passed_checks();
+        if passed > 0 {
+            text += &format!(", {} passed", count(passed, "check"));
+        }
+        text
+    }
+
+    /// Returns whether the user has written none of the files of the playbook.
+    fn is_shipped(&self) -> bool {
+        laws::is_shipped(&self.request.sources)
+    }
+
     fn afterwards(&self) -> Afterwards<'_> {
         Afterwards {
             planned: self.planned,
@@ -79,6 +139,11 @@ impl PlanView<'_> {
             global: self.global,
         }
     }
+}
+
+/// Describes a finding that a person has accepted.
+fn accepted(Accepted { finding, by, why, found }: &Accepted) -> String {
+    format!("accepted: {finding} by {by}: {why}{}", if *found { "" } else { "; no check reports it now" })
 }
 
 /// Explains the values in the text of a step that come from earlier steps. A stored plan has them between `‹` and `›`.

@@ -43,17 +43,25 @@ struct SameSteps<'p> {
     is_certain: bool,
 }
 
-/// Returns the kinds of nodes in the order of their first steps, and then the steps without a node.
-pub(super) fn all(planned: &Planned) -> Vec<NodeKind> {
+/// Returns the kinds of nodes in the order of their first steps, and then the steps without a node. The user of a playbook
+/// that `is_shipped` does not know its sets of nodes, nor its own notes.
+pub(super) fn all(planned: &Planned, is_shipped: bool) -> Vec<NodeKind> {
     let Planned { plan, session, .. } = planned;
     let mut kinds: IndexMap<&'static str, Collected<'_>> = IndexMap::new();
     for id in plan.ids().filter(|id| is_shown(plan, *id)) {
+        let step = plan.step(id);
+        if is_shipped && step.ensures.iter().any(|claim| claim.parts().0 == "workloads") {
+            continue;
+        }
+
         let node = plan.subject(id).and_then(|node| session.inventory.nodes.get(node));
         let (kind, name) = match node {
             Some(node) => (kind_of(node), node.name.as_str()),
             None => (NO_NODE, ""),
         };
-        kinds.entry(kind).or_default().add(plan, id, name);
+        let text =
+            if is_shipped && step.kind == Kind::Wait { step.action.clone() } else { text_of(step, name) };
+        kinds.entry(kind).or_default().add(plan, id, name, text);
     }
     kinds.sort_by_cached_key(|name, _| *name == NO_NODE);
 
@@ -91,7 +99,8 @@ fn is_shown(plan: &Plan, id: StepId) -> bool {
     step.changes() || (step.work.is_wanted() && (is_notable || plan.is_attached(id)))
 }
 
-fn kind_of(node: &Node) -> &'static str {
+/// Returns the name of the kind of a node.
+pub(super) fn kind_of(node: &Node) -> &'static str {
     match node {
         Node { control_plane: true, .. } => "control plane",
         Node { etcd: true, .. } => "etcd hosts",
@@ -113,7 +122,7 @@ pub(super) fn text_of(step: &Step, node: &str) -> String {
 
 impl<'p> Collected<'p> {
     /// Adds a step of one of the nodes of this kind.
-    fn add(&mut self, plan: &'p Plan, id: StepId, node: &'p str) {
+    fn add(&mut self, plan: &'p Plan, id: StepId, node: &'p str, text: String) {
         let step = plan.step(id);
         self.nodes.insert(node);
 
@@ -131,7 +140,6 @@ impl<'p> Collected<'p> {
         }
 
         // Steps with the same text share an entry. If the list is full, it only notes that there are more.
-        let text = text_of(step, node);
         if !self.steps.contains_key(&text) && self.steps.len() < MOST_STEPS {
             let place = self.place_for(&text, node);
             self.steps.shift_insert(place, text.clone(), SameSteps::default());

@@ -11,7 +11,7 @@ use operations::wording::count;
 
 use super::PlanView;
 use super::node_kinds::text_of;
-use super::summary::with_names;
+use super::summary::{Depth, with_names};
 use crate::layout::width_of;
 use crate::style::{BOLD, DIM, RESET};
 
@@ -42,7 +42,7 @@ struct NodesInLanes<'p> {
 
 impl PlanView<'_> {
     /// Returns the table of the stages that change something. It is empty if there are none.
-    pub(super) fn stage_table(&self) -> String {
+    pub(super) fn stage_table(&self, depth: Depth) -> String {
         // Downloads and kup's own files only get rows if the plan changes nothing else.
         let mut all = self.changes(is_major);
         if all.is_empty() {
@@ -54,14 +54,15 @@ impl PlanView<'_> {
 
         let plan = &self.planned.plan;
         // If there are too many stages, the last row only names the rest.
-        let shown = if all.len() > MOST_STAGES { MOST_STAGES - 1 } else { all.len() };
+        let shown =
+            if all.len() > MOST_STAGES && depth < Depth::Details { MOST_STAGES - 1 } else { all.len() };
         let names: Vec<String> = all.keys().map(|scope| row_name(plan, *scope)).collect();
         let (names, others) = names.split_at(shown);
         let widest = names.iter().map(|name| width_of(name)).max().unwrap_or(0);
 
         let mut rows = Vec::new();
         for ((scope, changes), name) in all.iter().zip(names) {
-            let text = self.describe(name, changes, widest + OTHER_COLUMNS);
+            let text = self.describe(name, changes, depth, widest + OTHER_COLUMNS);
             rows.push([format!("{BOLD}{name}{RESET}"), text, self.time_of(*scope)]);
         }
         let mut table = self.layout.table("  ", &rows, 1);
@@ -105,7 +106,7 @@ impl PlanView<'_> {
     }
 
     /// Returns the nodes with their order, and below them the steps. The rest of the row needs `taken` columns.
-    fn describe(&self, name: &str, changes: &Changes<'_>, taken: usize) -> String {
+    fn describe(&self, name: &str, changes: &Changes<'_>, depth: Depth, taken: usize) -> String {
         let plan = &self.planned.plan;
         let mut roles = Vec::new();
         for (role, nodes) in &changes.roles {
@@ -113,7 +114,7 @@ impl PlanView<'_> {
             roles.push(nodes.describe(plan, if is_in_name { "node" } else { role }));
         }
         let roles = one_line(&roles.join("; "));
-        let steps = with_names(self.layout, taken, "", &Vec::from_iter(changes.steps.iter().cloned()), 1);
+        let steps = self.named(depth, taken, "", &Vec::from_iter(changes.steps.iter().cloned()), 1);
 
         match (roles.is_empty(), steps.is_empty()) {
             (true, _) => steps,

@@ -1,206 +1,329 @@
-//! A plan on one screen of a terminal: its stages, its checks, its impact, its duration and its way back. The number of rows
-//! does not grow with the cluster.
+//! The one layout of a plan: its stages, its checks, its impact, its duration and its way back. The details have all of it. The
+//! summary leaves out lesser points, so that its rows do not grow with the cluster. Neither cuts a sentence.
 
+use dsl::value::Value;
 use engine::inventory::Inventory;
-use engine::params::Origin;
-use indexmap::IndexMap;
+use engine::plan;
+use indexmap::{IndexMap, IndexSet};
 use operations::one_line;
-use operations::plan::reasons::{Reason, Topic, most_urgent};
-use operations::plan::way_back::end_of_rollback;
+use operations::plan::drain_problems;
+use operations::plan::way_back::{RUN, end_of_rollback};
 use operations::record::cluster_name::ClusterName;
 use operations::wording::count;
 
-use super::PlanView;
-use super::impact::{Headline, headlines};
+use super::impact::{self, Headline};
+use super::section::{LABEL_WIDTH, Line, Section, height};
 use super::stages::role_of;
-use super::verdict::color;
+use super::{PlanView, commands, node_kinds};
 use crate::layout::{Layout, width_of};
-use crate::style::{BOLD, DIM, GREEN, RED, RESET, YELLOW};
+use crate::style::{BOLD, RESET, YELLOW};
 
-/// The width of the column with the labels.
-const LABEL_WIDTH: usize = 10;
+/// How many warnings and notes a screen has at most.
+const MOST_POINTS: usize = 8;
 
-/// How many warnings and notes the summary has at most. It counts the others.
-const MOST_REMARKS: usize = 8;
-
-/// They get so many rows even if the rest fills the screen.
-const FEWEST_ROWS: usize = 3;
-
-/// How many names a sentence has at most.
+/// How many names a sentence of the summary has at most.
 const MOST_NAMES: usize = 8;
 
-/// A warning or a note below `Checks`.
-struct Remark {
-    mark: String,
-    text: String,
-}
-
-impl Remark {
-    /// Returns the remark in at most `most` rows.
-    fn rows(&self, layout: Layout, most: usize) -> Vec<String> {
-        clipped(layout, &format!("{}{} ", label(""), self.mark), &one_line(&self.text), most)
-    }
+/// How much of a plan is shown.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Depth {
+    /// The summary, without the remarks that are neither a warning nor harm.
+    Tight,
+    /// The summary.
+    Summary,
+    /// The details, with the steps of each kind of node.
+    Details,
+    /// The details, with each step and the commands.
+    Steps,
 }
 
 impl PlanView<'_> {
-    /// Returns the summary. Its warnings and notes are shortened, so that it has about `room` rows.
+    /// Returns the summary. It has at most `room` rows, unless its worst warning alone needs more.
     pub(crate) fn screen(&self, notes: &[String], room: usize) -> String {
-        let mut top = self.heading();
-        let stages = self.stage_table();
-        if !stages.is_empty() {
-            top.extend([String::new(), stages]);
-        }
-        top.push(String::new());
+        let fits = |text: &String| height(self.layout, text) <= room;
+        let most = if room == usize::MAX { usize::MAX } else { MOST_POINTS };
+        let mut smaller = (1..MOST_POINTS).rev().map(|points| self.text(Depth::Summary, notes, points));
 
-        let mut bottom = Vec::new();
+        let whole = self.text(Depth::Summary, notes, most);
+        if fits(&whole) {
+            return whole;
+        }
+        smaller.find(fits).unwrap_or_else(|| self.text(Depth::Tight, notes, 1))
+    }
+
+    /// Returns the plan with at most so many warnings and notes.
+    pub(crate) fn text(&self, depth: Depth, notes: &[String], points: usize) -> String {
+        let mut blocks = vec![self.heading(), self.stage_table(depth)];
+
+        let mut sections = vec![self.settings(depth), self.checks(depth, notes, points)];
         if self.planned.plan.has_work() {
-            bottom.extend([self.impact_rows(), self.duration_rows(), self.way_back_rows()].concat());
+            sections.extend([
+                self.impact_section(depth),
+                self.extras(depth),
+                self.duration(depth),
+                self.way_back(depth),
+            ]);
         }
-        let settings = self.settings_rows();
+        if depth == Depth::Details {
+            sections.push(self.node_kinds());
+        }
+        let texts = sections.iter().map(|section| section.text(self.layout, self.is_plain));
+        let gap = if depth >= Depth::Details { "\n\n" } else { "\n" };
+        blocks.push(Vec::from_iter(texts.filter(|text| !text.is_empty())).join(gap));
 
-        let used = [&top, &settings, &bottom].into_iter().flatten().map(|text| text.split('\n').count());
-        let checks = self.check_rows(notes, room.saturating_sub(used.sum()));
-        [top, settings, checks, bottom].concat().join("\n").trim_end().to_string()
+        if depth == Depth::Steps {
+            blocks.extend([self.layout.line(&self.steps()), self.command_list()]);
+        }
+        if depth >= Depth::Details {
+            let mut last = stdlib::tables::Tables::in_use().notes();
+            last.push(
+                self.counts()
+                    + if depth == Depth::Steps { "" } else { "; `--steps` shows each step and each command" },
+            );
+            blocks.push(self.layout.line(&operations::printable(&last.join("\n"))));
+        }
+        blocks.retain(|block| !block.is_empty());
+        blocks.join("\n\n")
     }
 
     /// Returns what the plan does, and on which cluster.
-    fn heading(&self) -> Vec<String> {
+    fn heading(&self) -> String {
         let planned = self.planned;
+        let title = one_line(&planned.plan.title);
         let mut rows = Vec::new();
-        // `kup upgrade` needs no title.
-        if self.args.upgrade.is_none() || self.upgrade().is_none() {
-            rows.push(self.layout.wrap("", &format!("{BOLD}{}{RESET}", one_line(&planned.plan.title))));
+        if self.is_plain {
+            rows.push(format!("plan: {title}"));
+            rows.extend(self.status().map(one_line));
+            let given = [plan::params(&planned.plan)]
+                .into_iter()
+                .chain(self.choices())
+                .filter(|text| !text.is_empty());
+            rows.extend(given.map(|text| format!("  {}", one_line(&text))));
+            return rows.join("\n");
         }
 
+        // `kup upgrade` needs no title.
+        if self.args.upgrade.is_none() || self.upgrade().is_none() {
+            rows.push(self.layout.wrap("", &format!("{BOLD}{title}{RESET}")));
+        }
         let versions = self.upgrade().map(|(now, target)| format!("{now} → {BOLD}{target}{RESET}"));
         let inventory = &planned.session.inventory;
         rows.push(cluster_heading(self.layout, &planned.cluster, inventory, &versions.unwrap_or_default()));
-        for runtime in super::node_kinds::runtimes(planned.plan.steps.iter()) {
+        for runtime in node_kinds::runtimes(planned.plan.steps.iter()) {
             rows.push(self.layout.wrap("", &one_line(&runtime)));
         }
         if let Some(status) = self.status() {
-            rows.extend(clipped(self.layout, &format!("{YELLOW}status{RESET}: "), &one_line(status), 2));
+            rows.push(self.layout.wrap(&format!("{YELLOW}status{RESET}: "), &one_line(status)));
         }
-        rows
+        rows.join("\n")
     }
 
-    /// Returns the values that the user has given, and the other choices.
-    fn settings_rows(&self) -> Vec<String> {
+    /// Ends a text with names. The summary has as many as fit into some rows.
+    pub(super) fn named(
+        &self,
+        depth: Depth,
+        taken: usize,
+        text: &str,
+        names: &[String],
+        rows: usize,
+    ) -> String {
+        if depth >= Depth::Details {
+            return format!("{text}{}", one_line(&names.join(", ")));
+        }
+        with_names(self.layout, taken, text, names, rows)
+    }
+
+    /// Returns the values that the user has given, and the other choices. In a pipe, the heading has them.
+    fn settings(&self, depth: Depth) -> Section {
         let plan = &self.planned.plan;
-        let default = Origin::Default.to_string();
+        let mut section = Section::new("Settings", "", "");
         let mut values = Vec::new();
-        for (name, value) in &plan.params {
-            let is_in_heading = name == "target" && self.upgrade().is_some();
-            if plan.origins.get(name) != Some(&default) && !is_in_heading {
+        for (name, value) in plan.params.iter().filter(|(name, _)| plan.is_set(name)) {
+            if name != "target" || self.upgrade().is_none() {
                 values.push(format!("{name}={}", value.brief()));
             }
         }
 
-        let mut rows = Vec::new();
-        for text in [values.join(", "), self.choices().join("; ")] {
-            if !text.is_empty() {
-                let head = label(if rows.is_empty() { "Settings" } else { "" });
-                rows.extend(clipped(self.layout, &head, &one_line(&text), 2));
-            }
+        // The details also say where each value comes from.
+        if depth >= Depth::Details {
+            values = Vec::from_iter(Some(plan::params(plan)).filter(|text| !text.is_empty()));
         }
-        rows
+
+        for names in [values, self.choices()].iter().filter(|names| !names.is_empty() && !self.is_plain) {
+            section.lines.push(Line::of(&self.named(depth, LABEL_WIDTH, "", names, 2)));
+        }
+        section
     }
 
-    /// Returns the verdict, and below it as much of each warning and note as fits into `room` rows.
-    fn check_rows(&self, notes: &[String], room: usize) -> Vec<String> {
-        let verdict = self.verdict;
-        // The section "Impact" already shows the lost emptyDirs. It also shows the outages, whose warnings only add advice, and on a
-        // single node no advice prevents them.
-        let is_single = self.planned.session.inventory.nodes.len() == 1;
-        let mut warnings = verdict.warnings.clone();
-        warnings.retain(|warning| warning.topic != Topic::DataLoss);
-        if is_single {
-            warnings.retain(|warning| warning.topic != Topic::Outage);
-        }
-
-        // The first row has the counts, and before them the verdict if it is bad news.
-        let mut parts = Vec::new();
-        let fails_now = !verdict.warnings_about(Topic::FailsNow).is_empty();
-        if verdict.is_blocked() || verdict.overrun.is_some() || fails_now {
-            parts.push(format!("{}{}{RESET}", color(verdict), verdict.text()));
-        }
-        if verdict.is_blocked() {
-            parts.push(format!("{RED}{} failed{RESET}", verdict.blockers.len()));
-        }
-        if self.passed_checks() > 0 {
-            parts.push(format!("{GREEN}{} passed{RESET}", self.passed_checks()));
-        }
-        if !warnings.is_empty() {
-            parts.push(format!("{YELLOW}{}{RESET}", count(warnings.len(), "warning")));
-        }
-        if !notes.is_empty() {
-            parts.push(count(notes.len(), "note"));
-        }
-        if parts.is_empty() {
-            return Vec::new();
-        }
-
-        let mut rows = vec![self.layout.wrap(&label("Checks"), &parts.join(", "))];
-        rows.extend(fitted(self.layout, &remarks(&warnings, notes), room.saturating_sub(1).max(FEWEST_ROWS)));
-        rows
-    }
-
-    fn impact_rows(&self) -> Vec<String> {
-        let mut rows = Vec::new();
-        for Headline { text, names, is_harm } in headlines(self.planned) {
-            // The worst impact gets a second row for its names.
-            let (head, most) = if rows.is_empty() { (label("Impact"), 2) } else { (label(""), 1) };
-
-            let mut text = one_line(&text);
-            if is_harm {
-                text = format!("{YELLOW}{text}{RESET}");
+    fn impact_section(&self, depth: Depth) -> Section {
+        let mut section = Section::new("Impact", "impact", "");
+        let mut said = IndexSet::new();
+        for Headline { text, names, is_harm } in impact::headlines(self.planned) {
+            let is_first = section.lines.is_empty();
+            if depth == Depth::Tight && !is_harm && !is_first {
+                continue;
             }
+
+            let mut line =
+                if is_harm { format!("{YELLOW}{}{RESET}", one_line(&text)) } else { one_line(&text) };
             if !names.is_empty() {
-                text = with_names(self.layout, LABEL_WIDTH, &format!("{text}: "), &names, most);
+                // The worst impact gets a second row for its names.
+                line = self.named(
+                    depth,
+                    LABEL_WIDTH,
+                    &format!("{line}: "),
+                    &names,
+                    if is_first { 2 } else { 1 },
+                );
             }
-            rows.extend(clipped(self.layout, &head, &text, 3));
+            section.lines.push(Line::Text(String::new(), line));
+            said.insert(text);
         }
-        rows
+        if depth < Depth::Details {
+            return section;
+        }
+
+        let drains = &self.planned.drains;
+        if !drains.applications.is_empty() {
+            section.lines.push(Line::Table(impact::rows(&drains.applications)));
+        }
+        let mut more = impact::chosen_losses(self.planned);
+        more.extend(impact::interruptions(self.planned));
+        more.extend(drains.order.as_ref().filter(|_| self.is_plain).map(drain_problems::order_line));
+        section.lines.extend(more.iter().filter(|text| !said.contains(*text)).map(|text| Line::of(text)));
+        section
     }
 
-    fn duration_rows(&self) -> Vec<String> {
-        let Some(times) = &self.planned.times else { return Vec::new() };
-        let mut lines = vec![times.with_range()];
-        if times.range.is_none() && !times.unknown.is_empty() {
-            let text = format!("{}; not measured yet: ", lines[0]);
-            lines[0] = with_names(self.layout, LABEL_WIDTH, &text, &times.unknown, 1);
+    /// Returns what kup does beyond the Kubernetes documentation.
+    fn extras(&self, depth: Depth) -> Section {
+        let steps = self.planned.own_steps();
+        if steps.is_empty() {
+            return Section::default();
+        }
+
+        let mut section = Section::new("Extras", "extras", self.named(depth, LABEL_WIDTH, "kup ", &steps, 1));
+        if depth >= Depth::Details {
+            let text = "the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them";
+            section.lines.push(Line::of(text));
+        }
+        section
+    }
+
+    fn duration(&self, depth: Depth) -> Section {
+        let Some(times) = &self.planned.times else { return Section::default() };
+        let mut section = Section::new("Duration", "duration", times.with_range());
+        let mut lines = Vec::new();
+
+        if depth >= Depth::Details {
+            lines.extend(times.parts());
+            let stages =
+                times.stages.iter().filter(|stage| depth == Depth::Steps || stage.takes.time >= 60_000);
+            let stages: Vec<String> =
+                stages.map(|stage| format!("{} {}", stage.name, stage.takes.text())).collect();
+            // On a terminal, the table has the stages.
+            if stages.len() > 1 && (self.is_plain || depth == Depth::Steps) {
+                lines.push(format!("stages: {}", stages.join("; ")));
+            }
+            lines.extend(times.not_included());
+        } else if times.range.is_none() && !times.unknown.is_empty() {
+            let text = format!("{}; not measured yet: ", section.head);
+            section.head = with_names(self.layout, LABEL_WIDTH, &text, &times.unknown, 1);
         }
 
         lines.extend(times.wait_for_windows());
         if let Some(asks) = self.planned.plan.approval_count() {
             lines.push(format!("the run also waits for approvals: it {asks}"));
         }
-        vec![self.layout.wrap(&label("Duration"), &lines.join("\n"))]
+        lines.extend(match depth {
+            Depth::Tight | Depth::Summary => None,
+            Depth::Details => times.measured_by(),
+            Depth::Steps => Some(times.explanation()),
+        });
+        section.lines = lines.iter().map(|text| Line::of(text)).collect();
+        section
     }
 
-    fn way_back_rows(&self) -> Vec<String> {
+    fn way_back(&self, depth: Depth) -> Section {
         let phases = self.afterwards().phases();
-        let Some((first, later)) = phases.split_first() else { return Vec::new() };
+        let Some((first, later)) = phases.split_first() else { return Section::default() };
 
         // The time is only of interest if one can make use of it.
         let no_return = self.planned.times.as_ref().and_then(|times| times.no_return);
         let is_soon = no_return.is_some_and(|at| at < 60_000);
-        let mut text = match end_of_rollback(&self.planned.plan) {
+        let mut head = match end_of_rollback(&self.planned.plan) {
             Some(end) if is_soon => format!("`kup rollback` works until {end}"),
             Some(_) | None => format!("`kup rollback` works {}", first.when),
         };
         if !first.loses.is_empty() {
-            text += &format!("; {}", first.loses);
+            head += &format!("; {}", first.loses);
         }
-        let mut rows = clipped(self.layout, &label("Way back"), &one_line(&text), 2);
+        let mut section = Section::new("Way back", "way back", one_line(&head));
 
-        if later.iter().any(|phase| phase.command.is_some()) {
-            rows.push(self.layout.wrap(&label(""), "after that, see `kup doc way-back`"));
-        } else if let Some(last) = later.last() {
-            let text = format!("after that, there is none: {}", one_line(&last.loses));
-            rows.extend(clipped(self.layout, &label(""), &text, 2));
+        if depth < Depth::Details {
+            if !later.iter().any(|phase| phase.command.is_some()) {
+                section.lines.extend(
+                    later.last().map(|last| Line::of(&format!("after that, there is none: {}", last.loses))),
+                );
+            } else if depth == Depth::Summary {
+                section.lines.push(Line::of("after that, see `kup doc way-back`"));
+            }
+            return section;
         }
-        rows
+
+        // A terminal wraps lines, but never between backticks.
+        let quote = if self.is_plain { "" } else { "`" };
+        for phase in &phases {
+            let when = &phase.when;
+            section.lines.push(Line::of(&match phase
+                .command
+                .as_ref()
+                .map(|command| format!("{quote}{command}{quote}"))
+            {
+                Some(command) if phase.is_new_run || phase.loses.is_empty() => format!("{when}: {command}"),
+                Some(command) => format!("{when}: {command}; {}", phase.loses),
+                None => format!("{when}: no way back: {}", phase.loses),
+            }));
+        }
+        if self.args.sim.is_some() && phases.iter().any(|phase| phase.is_new_run) {
+            section.lines.push(Line::of(&format!("{RUN} is the ID of the run")));
+        }
+        if !later.is_empty() && self.planned.plan.params.get("way_back") == Some(&Value::Duration(0)) {
+            let text = "with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`";
+            section.lines.push(Line::of(text));
+        }
+        section
+    }
+
+    /// Returns the order and the steps of each kind of node.
+    fn node_kinds(&self) -> Section {
+        let mut section = Section::new("Steps", "", "");
+        for kind in node_kinds::all(self.planned, self.is_shipped()) {
+            let name = format!("{BOLD}{}{RESET}: ", kind.name);
+            if kind.nodes.is_empty() && kind.order.is_empty() {
+                section.lines.push(Line::Text(name, one_line(&kind.steps.join("; "))));
+                continue;
+            }
+
+            section.lines.push(Line::Text(name, one_line(&kind.nodes)));
+            section.lines.extend(kind.order.iter().map(|order| Line::below(order)));
+            section.lines.push(Line::Text("  steps: ".to_string(), one_line(&kind.steps.join("; "))));
+        }
+        section
+    }
+
+    /// Returns the commands of each kind of node. No row wraps, so that each is one whole command.
+    fn command_list(&self) -> String {
+        if !self.planned.plan.has_work() {
+            return String::new();
+        }
+
+        let mut rows =
+            vec![self.layout.line(&format!("{BOLD}commands{RESET}: {}", commands::source(self.planned)))];
+        for kind in commands::all(self.planned) {
+            rows.push(format!("  {BOLD}on {}{RESET}", kind.on));
+            rows.extend(kind.commands.iter().map(|command| format!("    {}", one_line(command))));
+        }
+        rows.join("\n")
     }
 }
 
@@ -228,81 +351,6 @@ pub(crate) fn cluster_heading(
     // The versions stay together.
     let fits = width_of(&layout.symbols(&format!("{name} {rest}"))) <= layout.width();
     layout.wrap("", &format!("{name}{}{rest}", if fits { " " } else { "\n" }))
-}
-
-/// Returns the warnings, first one of each kind, and then the notes.
-fn remarks(warnings: &[Reason], notes: &[String]) -> Vec<Remark> {
-    let (first, repeats) = most_urgent(warnings, 0);
-    let mut all = Vec::new();
-    for warning in first.into_iter().chain(repeats) {
-        // The text of a check names its subject.
-        let is_of_check = warning.topic == Topic::Check && warning.fix.is_empty();
-        let text = if is_of_check { warning.text.clone() } else { warning.line() };
-        all.push(Remark { mark: format!("{YELLOW}!{RESET}"), text });
-    }
-    for note in notes {
-        all.push(Remark { mark: format!("{DIM}-{RESET}"), text: note.clone() });
-    }
-    all
-}
-
-/// Returns remarks in at most `room` rows. Each gets one row, and the more urgent ones get the rows that are left first.
-fn fitted(layout: Layout, remarks: &[Remark], room: usize) -> Vec<String> {
-    // If not all fit, the last place is for the number of the others.
-    let places = room.min(MOST_REMARKS);
-    let shown = if remarks.len() > places { &remarks[..places - 1] } else { remarks };
-    let others = remarks.len() - shown.len();
-
-    let wanted: Vec<usize> = shown.iter().map(|remark| remark.rows(layout, usize::MAX).len()).collect();
-    let given = share_rows(&wanted, room - usize::from(others > 0));
-
-    let mut rows = Vec::new();
-    for (remark, most) in shown.iter().zip(given) {
-        rows.extend(remark.rows(layout, most));
-    }
-    if others > 0 {
-        rows.push(format!("{}  and {others} more", label("")));
-    }
-    rows
-}
-
-/// Gives each text one row, and then one more in each round, until it has what it wants or `room` is used up.
-fn share_rows(wanted: &[usize], room: usize) -> Vec<usize> {
-    let mut given = vec![1; wanted.len()];
-    let mut left = room - wanted.len();
-    while left > 0 && given != wanted {
-        for (given, wanted) in given.iter_mut().zip(wanted) {
-            if left > 0 && *given < *wanted {
-                *given += 1;
-                left -= 1;
-            }
-        }
-    }
-    given
-}
-
-/// Returns the beginning of a row, up to its text.
-fn label(name: &str) -> String {
-    if name.is_empty() { " ".repeat(LABEL_WIDTH) } else { format!("{BOLD}{name:LABEL_WIDTH$}{RESET}") }
-}
-
-/// Wraps a text after `head`, and cuts it between two words if it needs more than `most` rows.
-pub(crate) fn clipped(layout: Layout, head: &str, text: &str, most: usize) -> Vec<String> {
-    let mut rows: Vec<String> = layout.wrap(head, text).split('\n').map(str::to_string).collect();
-    if rows.len() <= most {
-        return rows;
-    }
-
-    rows.truncate(most);
-    if let Some(last) = rows.last_mut() {
-        let mark = layout.symbols(" …");
-        while width_of(last) + width_of(&mark) > layout.width() {
-            let Some(end) = last.rfind(' ') else { break };
-            last.truncate(end);
-        }
-        last.push_str(&mark);
-    }
-    rows
 }
 
 /// Returns a text with as many names as fit into `most` rows, and counts the others. The rest of a row needs `taken` columns.

@@ -301,9 +301,10 @@ fn conflict(name: &ObjectName, error: &kube::Error, takeover: Option<&Takeover>)
     let title = name.title();
     let fields = fields.join(", ");
     let message = format!("other managers own fields of {title} and set them to other values: {fields}");
-    Some(Failure::last(message).with_hint(
-        "remove these fields from the file to leave them to the other manager, or give the step `conflicts=take` to set them from the file",
-    ))
+    let hint = "remove these fields from the file to leave them to the other manager, or give the step `conflicts=take` to set them from the file";
+    Some(
+        Failure::last(message).with_hint(Advice::with_remedies(hint, vec![Remedy::set("conflicts", "take")])),
+    )
 }
 
 /// Returns why a definition is not established yet. If another definition already has its names, this is a failure.

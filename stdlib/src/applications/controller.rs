@@ -17,7 +17,7 @@ pub(crate) struct Controller {
     /// Its `minReadySeconds`.
     pub(crate) min_ready: Duration,
     /// Whether its owner allows a second pod.
-    pub(super) surge: Option<bool>,
+    pub(crate) surge: Option<bool>,
     /// Whether a rolling restart would start a new pod first.
     pub(super) may_surge: bool,
     /// The mistakes in its annotations for kup.
@@ -50,6 +50,13 @@ impl Controller {
     pub(crate) fn surges(&self, setting: bool) -> bool {
         self.wanted == Some(1) && self.may_surge && self.surge.unwrap_or(setting)
     }
+}
+
+/// Returns whether the annotation of a Deployment would give its only pod a second one, and it does not have it yet.
+pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
+    let Ok(Found::Object(object)) = find(kube, "apps/v1", workload).await else { return false };
+    let controller = Controller::new(&object);
+    controller.surges(true) && !controller.surges(false)
 }
 
 /// The result of a request for a controller.

@@ -43,7 +43,7 @@ pub(crate) struct Operators {
     /// The last answer for each request.
     lists: BTreeMap<(String, String), Answer>,
     /// A sentence for each CRD that kup may not read.
-    pub(crate) forbidden: Vec<String>,
+    pub(crate) forbidden: indexmap::IndexMap<String, String>,
 }
 
 /// An object of an operator.
@@ -85,7 +85,7 @@ impl Operators {
         }
 
         let lines = by_text.into_iter().map(|(text, objects)| format!("{}: {text}", first_of(&objects, 3)));
-        found.warnings.extend(lines.chain(operators.forbidden));
+        found.warnings.extend(lines.chain(operators.forbidden.into_values()));
         Ok(found)
     }
 
@@ -229,8 +229,8 @@ impl Operators {
 
         let warning =
             format!("kup lacks the right `list {crd}`, so it does not wait until these objects are healthy");
-        if objects.is_none() && !self.forbidden.contains(&warning) {
-            self.forbidden.push(warning);
+        if objects.is_none() {
+            self.forbidden.insert(crd.to_string(), warning);
         }
         Ok(objects.unwrap_or_default())
     }
@@ -326,7 +326,7 @@ impl Watch {
     async fn read_objects(&self, wanted: Wanted<'_>) -> Result<Vec<Object>> {
         let operators = &mut self.shared.lock().await.operators;
         let objects = operators.objects(&self.kube, &self.settings.gates, wanted, self.now()).await?;
-        for warning in &operators.forbidden {
+        for warning in operators.forbidden.values() {
             self.state().warn(warning.clone());
         }
         Ok(objects)

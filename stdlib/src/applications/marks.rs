@@ -82,8 +82,12 @@ impl Watch {
     async fn has_autoscaler(&self) -> Result<bool> {
         let has_pod =
             self.state().pods.workloads.keys().any(|name| parts(name).2.contains("cluster-autoscaler"));
-        let status =
-            api::get(&self.kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
-        Ok(has_pod || api::unless(&[403, 404], "look for Cluster Autoscaler", status).await?.is_some())
+        Ok(has_pod || has_autoscaler_status(&self.kube).await?)
     }
+}
+
+/// Returns whether Cluster Autoscaler writes its status.
+pub(crate) async fn has_autoscaler_status(kube: &kube::Client) -> Result<bool> {
+    let status = api::get(kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
+    Ok(api::unless(&[403, 404], "look for Cluster Autoscaler", status).await?.is_some())
 }

@@ -38,7 +38,8 @@ use runtime::applications::{Applications, Observation, OnWait, WatchedRun};
 use runtime::session::Session;
 use tokio::sync::watch;
 
-pub(crate) use self::controller::{Controller, title};
+pub(crate) use self::controller::{Controller, lacks_surge, title};
+pub(crate) use self::marks::has_autoscaler_status;
 pub(crate) use self::pods::SETTLE;
 use self::pods::{Pods, WorkloadId};
 use self::waiting::Wait;

@@ -68,7 +68,7 @@ mod tests {
         let failure = perform(&RunCommand, &cx).await.unwrap_err();
         assert_eq!(failure.class, Class::Unknown);
         assert_eq!(
-            (failure.message.as_str(), failure.hint.as_str()),
+            (failure.message.as_str(), &*failure.hint),
             ("it succeeded on n1, but its output was lost when kup stopped", "`kup retry` runs it again")
         );
         assert_eq!(fixture.sent(), "");

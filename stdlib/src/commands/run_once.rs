@@ -87,7 +87,7 @@ fn earlier_result(cx: &Context, host: &Host, marker: Marker) -> Result<Progress>
     match marker {
         Marker::Ended(None) if cx.gives => {
             let text = format!("it succeeded on {}, but its output was lost when kup stopped", host.name);
-            Err(Failure::unknown(text).with_hint("`kup retry` runs it again"))
+            Err(Failure::unknown(text).with_hint(Advice::new("", Remedy::RETRY, " runs it again")))
         }
         Marker::Ended(said) => Ok(Progress::Done(Value::Text(said.unwrap_or_default()))),
         Marker::None | Marker::Started => Err(half_done(host)),
@@ -117,9 +117,9 @@ async fn ended(cx: &Context, host: &Host, output: Output) -> Result<Progress> {
 }
 
 fn half_done(host: &Host) -> Failure {
-    Failure::unknown(format!("it was started on {}, and its outcome is unknown", host.name)).with_hint(
-        "check what it did: `kup retry` runs it again, and `kup skip` leaves it out. With `unless=\"...\"`, a command that succeeds if the work is done, kup checks this itself",
-    )
+    let hint = "check what it did: `kup retry` runs it again, and `kup skip` leaves it out. With `unless=\"...\"`, a command that succeeds if the work is done, kup checks this itself";
+    Failure::unknown(format!("it was started on {}, and its outcome is unknown", host.name))
+        .with_hint(Advice::with_remedies(hint, vec![Remedy::RETRY, Remedy::SKIP]))
 }
 
 /// The marker for a command without `unless`.

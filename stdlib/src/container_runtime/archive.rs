@@ -1,12 +1,11 @@
 //! The releases of a containerd or a crictl that are plain files. Each release has a folder next to the programs, such as
 //! `/usr/local/bin/.kup/containerd-2.3.4`. An installation and its undo both copy from such a folder.
 
-use runtime::shell_script::ShellScript;
-
 use super::installed::{CRICTL, Installed, release_of};
 use crate::host::binary;
 use crate::host::runtimes::TABLE;
 use crate::release::numbers;
+use crate::scripts;
 use crate::verb::*;
 
 /// The address of the releases without a mirror.
@@ -141,8 +140,7 @@ async fn newest_offered(
 }
 
 fn script(args: &[&str]) -> Command {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-archive", include_str!("archive.sh"));
-    Command::change(SCRIPT.argv(args))
+    Command::change(scripts::ARCHIVE.argv(args))
 }
 
 /// Returns the address that stands for [`GITHUB`]. A path is a folder on each node.

@@ -130,7 +130,11 @@ pub(super) fn runtime_of(host: &Host) -> Result<&'static Runtime> {
     let name = &host.name;
     if let Some(other) = host.node.as_deref().and_then(rancher::distribution) {
         let text = format!("{name} belongs to {}, which contains its own containerd", other.name);
-        let hint = format!("upgrade {0}: `kup run std/{0}`", other.name);
+        let hint = Advice::new(
+            &format!("upgrade {}: ", other.name),
+            Remedy::run(&format!("std/{}", other.name), &[]),
+            "",
+        );
         return Err(Failure::last(text).with_hint(hint).for_certain());
     }
 

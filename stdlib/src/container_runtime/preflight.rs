@@ -179,7 +179,7 @@ fn check_fit(
     to: Minor,
     findings: &mut Findings,
 ) -> Result<()> {
-    let hint = "write `container_runtime=auto`";
+    let hint = Advice::new("add ", Remedy::set("container_runtime", AUTO), "");
     let named = args::text(cx, "release")?;
     if follows_kubernetes(runtime) && !line(named).is_empty() && line(named) != line_of(to) {
         let text = format!(
@@ -190,7 +190,7 @@ fn check_fit(
     }
 
     if let Some((weight, text)) = releases::misfit(node, &installed.goal.0, to) {
-        let hint = if named == AUTO { "add a repository with a newer release" } else { hint };
+        let hint = if named == AUTO { "add a repository with a newer release".into() } else { hint };
         releases::report(weight, RUNTIME.on(&node.name, text).with_hint(hint), findings);
     }
     Ok(())

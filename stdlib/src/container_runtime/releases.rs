@@ -182,15 +182,15 @@ pub(super) fn age_note(to: Minor) -> Option<String> {
 }
 
 /// Returns the advice for a goal to which no supported step leads, if one of the offered releases helps.
-pub(super) fn step_hint(runtime: &Runtime, now: &str, goal: &Goal, offered: &[String]) -> Option<String> {
+pub(super) fn step_hint(runtime: &Runtime, now: &str, goal: &Goal, offered: &[String]) -> Option<Advice> {
     let helps = |release: &&String| {
         !is_candidate(release) && line(release) > line(now) && is_supported(runtime, now, release)
     };
     let best = offered.iter().filter(helps).max_by_key(|release| numbers(release))?;
     Some(if line(best) > line(&goal.0) {
-        format!("name {best} instead, because its makers support that step")
+        format!("name {best} instead, because its makers support that step").into()
     } else {
-        format!("go to {best} first: `kup run std/containerd --set release={best}`")
+        Advice::new(&format!("go to {best} first: "), Remedy::run("std/containerd", &[("release", best)]), "")
     })
 }
 
@@ -238,6 +238,7 @@ mod tests {
         let hint = |now: &str, goal: &str, offered: &[&str]| {
             let offered: Vec<String> = offered.iter().map(ToString::to_string).collect();
             step_hint(Runtime::named("containerd").unwrap(), now, &Goal(goal.into()), &offered)
+                .map(|hint| hint.to_string())
         };
         assert_eq!(hint("1.7.28", "2.2", &["2.2.1", "1.7.12"]), None);
         assert!(hint("1.7.28", "2.2", &["2.3.6", "2.2.1"]).unwrap().starts_with("name 2.3.6 instead"));

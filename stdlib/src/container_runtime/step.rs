@@ -18,7 +18,7 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
     let (text, hint) = if goal.is_below(now) {
         (
             format!("{name} {now} is newer than {goal}, and its makers support no way back"),
-            Some("name a newer release".to_string()),
+            Some("name a newer release".into()),
         )
     } else if !is_supported(runtime, now, &goal.0) {
         let text = format!("the makers of {name} do not support the step from {now} to {goal}");
@@ -36,7 +36,7 @@ pub(super) async fn judge(cx: &Context, host: &Host, installed: &Installed) -> R
     let minor = |release: &str| line(release).iter().map(u32::to_string).collect::<Vec<_>>().join(".");
     let no_other = "the repositories have no release with a supported step; if you take this one, kup tests each node, and can undo it";
     let finding = RUNTIME.at(&format!("{}-to-{}", minor(now), minor(&goal.0)), text);
-    Ok(Some(finding.with_hint(hint.as_deref().unwrap_or(no_other))))
+    Ok(Some(finding.with_hint(hint.unwrap_or_else(|| no_other.into()))))
 }
 
 /// Fails if the step is not supported, and nobody has accepted this.
@@ -45,13 +45,6 @@ pub(super) async fn expect_decided(cx: &Context, host: &Host, installed: &Instal
         Some(finding) if !cx.accepted.contains(&finding.name()) => Err(Failure::of(vec![finding])),
         _ => Ok(()),
     }
-}
-
-/// What kup advises for a runtime that is too old.
-#[derive(Clone, Default)]
-struct Advice {
-    hint: String,
-    offer: Option<Offer>,
 }
 
 /// Reports the nodes whose runtime is too old for a version of Kubernetes, and offers its upgrade.
@@ -70,8 +63,7 @@ pub(crate) async fn check_without_upgrade(cx: &Context, nodes: &[&Node], to: Min
                 Some(advice) => advice.clone(),
                 None => advise(cx, node, to).await,
             };
-            finding.hint.clone_from(&advice.hint);
-            finding.offer = advice.offer.clone().map(Box::new);
+            finding.hint.clone_from(&advice);
             known.insert(kind, advice);
         }
         releases::report(weight, finding, findings);
@@ -83,11 +75,10 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
     // kup cannot upgrade Docker, and k3s and RKE2 contain their runtime.
     let Ok(runtime) = runtime_of(&host) else { return Advice::default() };
     let (name, now) = runtimes::reported(&node.runtime);
-    let setting = format!("add `--set {SETTING}={AUTO}`, which upgrades it in the same drain");
-    let offer = |goal: &Goal| {
-        let question = format!("Upgrade {name} to {goal} in the same drain?");
-        Advice { hint: setting.clone(), offer: Some(Offer::new(SETTING, AUTO, question)) }
+    let setting = |question: String| {
+        Advice::new("add ", Remedy::offer(SETTING, AUTO, question), ", which upgrades it in the same drain")
     };
+    let offer = |goal: &Goal| setting(format!("Upgrade {name} to {goal} in the same drain?"));
 
     if follows_kubernetes(runtime) {
         let goal = Goal::at_least(now, to);
@@ -98,15 +89,16 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
         let installed = installed::runtime(cx, &host, AUTO).await.ok()??;
         Some((installed.offered(&host).await.ok()?, installed.goal))
     };
-    let hint = match read.await {
-        None => setting.clone(),
+    // The run would be refused with the setting alone, so two of these sentences have no remedy.
+    let setting = setting(String::new());
+    match read.await {
+        None => setting,
         Some((offered, goal)) if !offered.iter().any(|release| goal.is_met_by(release)) => {
-            format!("the repositories have no {name} {goal} or newer; add one that has it, and then {setting}")
+            format!("the repositories have no {name} {goal} or newer; add one that has it, and then {setting}").into()
         }
-        Some((_, goal)) if is_supported(runtime, now, &goal.0) => return offer(&goal),
+        Some((_, goal)) if is_supported(runtime, now, &goal.0) => offer(&goal),
         Some((offered, goal)) => step_hint(runtime, now, &goal, &offered).unwrap_or_else(|| {
-            format!("{setting}. The repositories have {goal}, and kup then asks you, because its makers do not support this step")
+            format!("{setting}. The repositories have {goal}, and kup then asks you, because its makers do not support this step").into()
         }),
-    };
-    Advice { hint, offer: None }
+    }
 }

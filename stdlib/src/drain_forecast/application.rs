@@ -38,6 +38,8 @@ pub(super) struct App {
     /// Whether a run waits for its pods.
     pub(super) is_awaited: bool,
     pub(super) has_budget: bool,
+    /// Whether a Service of the type LoadBalancer selects its pods.
+    pub(super) has_balancer: bool,
     /// How many seconds a pod needs until it is Ready, as measured with the fastest one.
     pub(super) start: Option<u64>,
     /// How long its startup probes let a pod start, in milliseconds.

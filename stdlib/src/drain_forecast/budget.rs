@@ -2,14 +2,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::Reason;
+use engine::problem::{Advice, Reason, Remedy};
 use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 
 use super::ids::{AppId, BudgetId};
 use crate::scheduling::budget_operators::{self, Operator};
-use crate::scheduling::budgets::{expected, never, sync_failure, uncounted};
+use crate::scheduling::budgets::{self, expected, never, sync_failure, uncounted};
 use crate::scheduling::selects;
 use crate::{api, health};
 
@@ -230,27 +230,20 @@ impl BudgetState {
     }
 
     /// Returns the command with which a person makes the proposed change of the budget, or `None` if it stays as it is.
-    pub(super) fn fix(&self) -> Option<String> {
+    pub(super) fn fix(&self) -> Option<Advice> {
         let BudgetState { namespace, name, change, .. } = self;
         if change.is_deleted {
             // Another fix can contain the same command.
-            let delete = || format!("kubectl delete pdb {name} -n {namespace} --ignore-not-found");
-            return Some(self.manager.map_or_else(delete, |manager| manager.alone.clone()));
+            let delete =
+                Remedy::shell(&["kubectl", "delete", "pdb", name, "-n", namespace, "--ignore-not-found"]);
+            return Some(
+                self.manager
+                    .map_or_else(|| budgets::commands(vec![delete]), |manager| (&manager.alone).into()),
+            );
         }
 
-        // Keep `maxUnavailable` if the controller can count the pods. Otherwise use `minAvailable`: a budget cannot have both.
-        let mut spec = Map::new();
-        if let Some(needed) = change.needed {
-            let has_max_unavailable = self.spec.max_unavailable.is_some();
-            if has_max_unavailable && !self.is_uncounted {
-                spec.insert("maxUnavailable".to_string(), json!(self.expected - needed));
-            } else {
-                if has_max_unavailable {
-                    spec.insert("maxUnavailable".to_string(), Value::Null);
-                }
-                spec.insert("minAvailable".to_string(), json!(needed));
-            }
-        }
+        let lowered = |needed| budgets::lowered(&self.spec, needed, self.expected, !self.is_uncounted);
+        let mut spec = change.needed.map(lowered).unwrap_or_default();
         if change.frees_unready {
             spec.insert("unhealthyPodEvictionPolicy".to_string(), json!("AlwaysAllow"));
         }
@@ -263,7 +256,7 @@ impl BudgetState {
         } else {
             return None;
         };
-        Some(format!("kubectl patch pdb {name} -n {namespace} --type=merge -p '{patch}'"))
+        Some(budgets::commands(vec![budgets::patch(namespace, name, &patch)]))
     }
 }
 

@@ -4,20 +4,21 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use engine::problem::Offer;
+use engine::problem::{Advice, Remedy};
 
 use super::budget::{BudgetChange, BudgetState};
 use super::cluster::{Cluster, existing};
-use super::ids::{BudgetId, DrainId};
+use super::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
+use crate::api;
+use crate::scheduling::budgets::{allow_second_pod, commands};
 
 /// The fix for pods that find no room after their node has left.
 const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
 
-/// The fix for the only pod of a Deployment.
-pub(crate) const SURGE: &str = "`--set surge=true` starts a second pod first, and the budget can stay as it is. \
-    Use it only if each Deployment with one replica may run two pods for a moment";
+/// How many nodes that a person has cordoned are tried, because each try plays the whole run.
+const MOST_CORDONED: usize = 5;
 
 /// The fix for pods that are still blocked after all changes.
 const NO_CHANGE: &str = "no change of the budget helps; move these pods by hand, or leave their node out";
@@ -28,8 +29,8 @@ struct Trial {
     cluster: Cluster,
     turns: Vec<Turn>,
     seen: Seen,
-    /// The budgets that the setting `surge` frees.
-    surged: BTreeSet<Vec<BudgetId>>,
+    /// The budgets that release their pods as they are, each with what helps instead of a change.
+    freed: BTreeMap<Vec<BudgetId>, Advice>,
 }
 
 /// Returns the drains of a timeline. Each blocked one has what blocks it, what helps, and which applications are short of pods
@@ -45,8 +46,9 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
         cluster: cluster.clone(),
         turns: seen.turns.clone(),
         seen: seen.clone(),
-        surged: BTreeSet::new(),
+        freed: BTreeMap::new(),
     };
+    trial.try_uncordon();
     trial.try_surge();
 
     // A change can move more pods to nodes that are drained later, so the drains are repeated until no budget blocks them.
@@ -77,41 +79,22 @@ pub(super) fn propose(cluster: &Cluster, seen: &Seen) -> Vec<DrainForecast> {
     drains
 }
 
-/// Returns the offer for [`SURGE`].
-pub(crate) fn surge_offer() -> Offer {
-    let question =
-        "Start a second pod first? Each Deployment with one replica then runs two pods for a moment.";
-    Offer::new("surge", "true", question)
-}
-
 impl PlanForecast {
-    /// Returns an offer for each blocked drain that a second pod frees.
-    pub fn offers(&self) -> Vec<Offer> {
-        let mut offers = Vec::new();
-        for cause in self.drains.iter().flat_map(|drain| &drain.causes) {
-            if cause.fix == SURGE {
-                offers.push(Offer { reason: cause.text.clone(), ..surge_offer() });
-            }
-        }
-        offers
+    /// Returns all that slows down or blocks the drains.
+    pub fn causes(&self) -> impl Iterator<Item = &Cause> {
+        self.drains.iter().flat_map(|drain| &drain.causes)
     }
 
-    /// Returns what helps against each blocked drain.
-    pub fn fixes(&self) -> impl Iterator<Item = &str> {
-        self.drains.iter().flat_map(|drain| &drain.causes).map(|cause| cause.fix.as_str())
-    }
-
-    /// Returns the proposed commands that change budgets, each once. Those that delete a budget come first.
-    pub fn budget_commands(&self) -> BTreeSet<&str> {
-        let commands = self.fixes().filter(|fix| fix.starts_with("kubectl ") && !fix.contains("; "));
-        commands.flat_map(|fix| fix.split(" && ")).collect()
+    /// Returns the proposed commands that free the drains, each once. Those that delete a budget come before its patches.
+    pub fn commands(&self) -> BTreeSet<&str> {
+        self.causes().flat_map(|cause| cause.fix.commands()).collect()
     }
 }
 
 impl Cluster {
-    /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first.
-    /// `surge` is the setting of the drains.
-    pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeSet<String> {
+    /// Drains some nodes one after another. Returns the budgets that release all their pods because a second pod starts first,
+    /// each with the advice that leads to this. `surge` is the setting of the drains.
+    pub(crate) fn freed_by_surge(&self, nodes: &BTreeSet<String>, surge: bool) -> BTreeMap<String, Advice> {
         let drain = DrainStep { has_rounds: true, surge, timeout: u64::MAX, ..DrainStep::default() };
         let mut turns = Vec::new();
         for node in nodes {
@@ -121,39 +104,105 @@ impl Cluster {
         }
 
         let seen = self.play(&turns);
-        let mut freed = BTreeSet::new();
+        let mut freed = Vec::new();
         for (index, budget) in self.budgets.iter().enumerate() {
             let blocks = seen.blocked.iter().any(|pods| pods.budgets.contains(&BudgetId(index)));
             if !blocks && !budget.apps.is_disjoint(&seen.surged) {
-                freed.insert(budget.to_string());
+                freed.push(BudgetId(index));
             }
         }
+
+        let all = self.apps_of(&freed);
         freed
+            .iter()
+            .map(|budget| (self.budgets[*budget].to_string(), self.surge_advice(&[*budget], &all)))
+            .collect()
+    }
+
+    fn apps_of(&self, budgets: &[BudgetId]) -> BTreeSet<AppId> {
+        budgets.iter().flat_map(|budget| &self.budgets[*budget].apps).copied().collect()
+    }
+
+    /// Returns the applications that only get a second pod with the setting `surge`.
+    fn doubled_by_setting(&self) -> BTreeSet<AppId> {
+        let pods = (0..self.pods.len()).map(PodId);
+        let doubled = pods.filter(|pod| self.surges(*pod, true) && !self.surges(*pod, false));
+        doubled.map(|pod| self.pods[pod].app).collect()
+    }
+
+    /// Returns how the Deployments of some budgets get a second pod. `all` are those of all budgets that need this.
+    fn surge_advice(&self, budgets: &[BudgetId], all: &BTreeSet<AppId>) -> Advice {
+        // The setting leaves nothing behind in the cluster, but it must not double other applications.
+        let doubled = self.doubled_by_setting();
+        if doubled.is_subset(all) {
+            let question =
+                "Start a second pod first? Each Deployment with one replica then runs two pods for a moment.";
+            let effect = " starts a second pod first, and the budget can stay as it is. \
+                Use it only if each Deployment with one replica may run two pods for a moment";
+            return Advice::new("", Remedy::offer("surge", "true", question), effect);
+        }
+
+        let own = self.apps_of(budgets);
+        let names = own.intersection(&doubled).filter_map(|app| self.apps[*app].name.split_once('/'));
+        commands(names.map(|(namespace, name)| allow_second_pod(namespace, name)).collect())
     }
 }
 
 impl Trial {
-    /// Turns `surge` on if it frees a budget. It comes first, because the application then loses no pod at all.
+    /// Returns the nodes that a person has cordoned to service, as far as this frees a budget. It comes first, because it
+    /// changes no application.
+    fn try_uncordon(&mut self) {
+        let nodes = self.cluster.placement.nodes.values().enumerate();
+        let cordoned = nodes.filter(|(_, node)| !node.comes_back && api::is_node_ready(&node.object));
+        let cordoned: Vec<NodeId> = cordoned.map(|(index, _)| NodeId(index)).take(MOST_CORDONED).collect();
+
+        for node in cordoned {
+            let without_room = self.seen.blocked.iter().filter(|pods| pods.lacks_room);
+            let mut freed: BTreeSet<Vec<BudgetId>> = without_room.map(|pods| pods.budgets.clone()).collect();
+            if freed.is_empty() {
+                return;
+            }
+
+            let mut cluster = self.cluster.clone();
+            cluster.placement.nodes[node].is_out = false;
+            cluster.placement.nodes[node].comes_back = true;
+            let seen = cluster.play(&self.turns);
+            freed.retain(|budgets| seen.blocked.iter().all(|pods| pods.budgets != *budgets));
+            if !freed.is_empty() {
+                let advice =
+                    commands(vec![Remedy::shell(&["kubectl", "uncordon", cluster.placement.name(node)])]);
+                self.freed.extend(freed.into_iter().map(|budgets| (budgets, advice.clone())));
+                self.cluster = cluster;
+                self.seen = seen;
+            }
+        }
+    }
+
+    /// Gives Deployments a second pod if this frees their budgets. The application then loses no pod at all.
     fn try_surge(&mut self) {
         let candidates = self.seen.blocked.iter().filter(|pods| pods.could_surge);
         let mut freed: BTreeSet<Vec<BudgetId>> = candidates.map(|pods| pods.budgets.clone()).collect();
-        if freed.is_empty() {
-            return;
-        }
 
-        let mut turns = self.turns.clone();
-        for drain in turns.iter_mut().filter_map(|turn| turn.drain.as_mut()) {
-            drain.surge = true;
-        }
-        let seen = self.cluster.play(&turns);
-        for pods in &seen.blocked {
-            freed.remove(&pods.budgets);
-        }
+        // A budget that a second pod does not free leaves room for the others, so try again without it.
+        while !freed.is_empty() {
+            let all = self.cluster.apps_of(&Vec::from_iter(freed.iter().flatten().copied()));
+            let mut cluster = self.cluster.clone();
+            for app in &all {
+                cluster.apps[*app].controller.surge.get_or_insert(true);
+            }
 
-        if !freed.is_empty() {
-            self.turns = turns;
-            self.seen = seen;
-            self.surged = freed;
+            let seen = cluster.play(&self.turns);
+            let tried = freed.len();
+            freed.retain(|budgets| seen.blocked.iter().all(|pods| pods.budgets != *budgets));
+            if freed.len() == tried {
+                for budgets in freed {
+                    let advice = self.cluster.surge_advice(&budgets, &all);
+                    self.freed.insert(budgets, advice);
+                }
+                self.cluster = cluster;
+                self.seen = seen;
+                return;
+            }
         }
     }
 
@@ -179,16 +228,17 @@ impl Trial {
         let mut then = Vec::new();
         let fix = if leaves && lacks_room {
             // With a lower budget, the application would lose these pods for good.
-            ADD_NODES.to_string()
+            ADD_NODES.into()
         } else if self.seen.blocked.iter().any(|other| other.budgets == budgets) {
-            NO_CHANGE.to_string()
-        } else if self.surged.contains(&budgets) && !self.is_changed(&budgets) {
-            SURGE.to_string()
+            NO_CHANGE.into()
+        } else if let Some(advice) = self.freed.get(&budgets).filter(|_| !self.is_changed(&budgets)) {
+            advice.clone()
         } else {
             then = shortages(&self.cluster, &budgets, &self.seen.drains[drain]);
             fix(&self.cluster.budgets, &budgets, webhook.as_deref())
         };
-        Cause { text, pods, fix, then }
+        let budgets = budgets.iter().map(|budget| self.cluster.budgets[*budget].to_string()).collect();
+        Cause { text, pods, fix, budgets, then }
     }
 
     fn is_changed(&self, budgets: &[BudgetId]) -> bool {
@@ -262,21 +312,26 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
 }
 
 /// Returns the changes that release the pods of some budgets. `webhook` is the one that refuses their new pods.
-fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&str>) -> String {
+fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&str>) -> Advice {
     let mut budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &all[*budget]).collect();
     if let Some(obstacle) = budgets.iter().find_map(|budget| budget.obstacle()) {
-        return obstacle;
+        return obstacle.into();
     }
 
     // The pods of the last budget must be counted after the others are deleted.
     budgets.sort_by_key(|budget| !budget.change.is_deleted);
     let fail_open = "let it fail open during the upgrade (failurePolicy: Ignore)";
-    let repair = webhook.map(|webhook| format!("repair the webhook {webhook}, or {fail_open}")).into_iter();
-    let changes: Vec<String> = repair.chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
+    let repair = webhook.map(|webhook| Advice::from(format!("repair the webhook {webhook}, or {fail_open}")));
+    let changes: Vec<Advice> =
+        repair.into_iter().chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
     if changes.is_empty() {
-        return "the changes for the other drains also help here".to_string();
+        return "the changes for the other drains also help here".into();
     }
 
-    let is_command = |change: &String| change.starts_with("kubectl ");
-    changes.join(if changes.iter().all(is_command) { " && " } else { "; " })
+    // The commands alone help only if a person has nothing else to do.
+    let all = Advice::join(&changes);
+    if changes.iter().any(|change| change.remedies().is_empty()) {
+        return all.to_string().into();
+    }
+    commands(all.remedies().to_vec())
 }

@@ -248,6 +248,36 @@ impl Cluster {
         last.get_or_insert_with(select).clone()
     }
 
+    /// Marks the applications whose pods one of these Services selects.
+    pub(super) fn note_balancers(&mut self, services: &[serde_json::Value]) {
+        let mut selectors: HashMap<&str, Vec<_>> = HashMap::new();
+        for service in services {
+            if let Some(selector) =
+                service["spec"]["selector"].as_object().filter(|selector| !selector.is_empty())
+            {
+                selectors
+                    .entry(service["metadata"]["namespace"].as_str().unwrap_or_default())
+                    .or_default()
+                    .push(selector);
+            }
+        }
+        for pod in &self.pods {
+            let has_label = |(name, value): (&String, &serde_json::Value)| {
+                pod.labels.get(name).is_some_and(|own| value == own)
+            };
+            let mut own = selectors.get(pod.namespace.as_str()).into_iter().flatten();
+            self.apps[pod.app].has_balancer |= own.any(|selector| selector.iter().all(has_label));
+        }
+    }
+
+    /// Returns whether Cluster Autoscaler has a pod, or Karpenter a node.
+    pub(super) fn shows_autoscaler(&self) -> bool {
+        let mut labels =
+            self.placement.nodes.values().filter_map(|node| node.object.metadata.labels.as_ref());
+        self.apps.values().any(|app| app.name.contains("cluster-autoscaler"))
+            || labels.any(|labels| labels.contains_key("karpenter.sh/nodepool"))
+    }
+
     /// Returns all applications with their places.
     pub(super) fn all_apps(&self) -> impl Iterator<Item = (AppId, &App)> {
         self.apps.values().enumerate().map(|(place, app)| (AppId(place), app))

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::value::{Value, duration};
 use engine::inventory::Inventory;
 use engine::plan::{self, Plan};
+use engine::problem::{Advice, Remedy};
 use serde::{Deserialize, Serialize};
 
 use super::application::App;
@@ -30,16 +31,17 @@ pub struct Danger {
     /// The description.
     pub text: String,
     /// The change that prevents it.
-    pub fix: String,
+    #[serde(flatten, with = "engine::problem::as_fix")]
+    pub fix: Advice,
     /// Whether a person has accepted it.
     pub accepted: bool,
 }
 
 impl Danger {
     /// Returns the loss of data that a drain causes, if it does.
-    fn of_loss(loss: &Loss) -> Option<Danger> {
+    fn of_loss(loss: &Loss, plan: &Plan) -> Option<Danger> {
         let accepted = match loss.decision {
-            Decision::Allowed => false,
+            Decision::Allowed => loss.is_chosen_in(plan),
             Decision::Accepted => true,
             Decision::Refused | Decision::Awaited => return None,
         };
@@ -59,7 +61,7 @@ impl Danger {
             application: loss.application.clone(),
             certain: true,
             text: format!("the drain of {} deletes {what}", loss.nodes()),
-            fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`"),
+            fix: format!("{fix}; record this with `--accept {finding} --why \"...\"`").into(),
             accepted,
         })
     }
@@ -87,7 +89,8 @@ pub(super) struct Played<'p> {
 impl Played<'_> {
     /// Returns the dangers, the worst one first.
     pub(super) fn dangers(&self, losses: &Losses) -> Vec<Danger> {
-        let mut found: Vec<Danger> = losses.all().filter_map(Danger::of_loss).collect();
+        let mut found: Vec<Danger> =
+            losses.all().filter_map(|loss| Danger::of_loss(loss, self.plan)).collect();
         found.extend(self.pauses());
         found.extend(self.cluster.all_apps().filter_map(|(index, app)| self.slow_start(index, app)));
         found.sort_by_key(|danger| (danger.kind, !danger.certain));
@@ -159,17 +162,16 @@ impl Played<'_> {
                 let why = format!("its pods may take {grace} to stop, and a drain times out after {limit}");
                 (why, self.longer_drain(timeout, timeout.ms + app.grace * 1000))
             }
-            Pause::NoNode => (
-                "its new pods find no node".to_string(),
-                "add or uncordon a node that can run them".to_string(),
-            ),
+            Pause::NoNode => {
+                ("its new pods find no node".to_string(), "add or uncordon a node that can run them".into())
+            }
             Pause::Blocked => (
                 "its disruption budget does not release its pods".to_string(),
-                "add a node that can run them, or use a smaller `batch`".to_string(),
+                "add a node that can run them, or use a smaller `batch`".into(),
             ),
             Pause::LastPod => (
                 "only one of its pods is Ready. kup keeps this pod until another one is Ready".to_string(),
-                format!("repair it, or let it stop with `--accept {} --why \"...\"`", app.finding()),
+                format!("repair it, or let it stop with `--accept {} --why \"...\"`", app.finding()).into(),
             ),
         };
 
@@ -197,7 +199,11 @@ impl Played<'_> {
             duration(app.start_ms()),
             duration(limit)
         );
-        let fix = format!("add `--set recovery_timeout={}`", duration(slowest.next_multiple_of(TEN_MINUTES)));
+        let fix = Advice::new(
+            "add ",
+            Remedy::set("recovery_timeout", duration(slowest.next_multiple_of(TEN_MINUTES))),
+            "",
+        );
         Some(pause(app, Pace::Fast.of_start(app.start_ms()) > limit, &why, fix))
     }
 
@@ -217,13 +223,13 @@ impl Played<'_> {
     }
 
     /// Says how to give a drain more time.
-    fn longer_drain(&self, timeout: Timeout, needed: u64) -> String {
+    fn longer_drain(&self, timeout: Timeout, needed: u64) -> Advice {
         let time = duration(needed.max(2 * timeout.ms).next_multiple_of(TEN_MINUTES));
         let is_used = |name: &&str| self.plan.params.get(*name) == Some(&Value::Duration(timeout.ms));
         let for_gpus = self.has_gpus(timeout.node).then_some("gpu_drain_timeout");
         match for_gpus.into_iter().chain(["drain_timeout"]).find(is_used) {
-            Some(setting) => format!("add `--set {setting}={time}`"),
-            None => format!("give the drain `timeout {time}` in the playbook"),
+            Some(setting) => Advice::new("add ", Remedy::set(setting, time), ""),
+            None => format!("give the drain `timeout {time}` in the playbook").into(),
         }
     }
 
@@ -241,7 +247,7 @@ fn slowest_move(app: &App) -> u64 {
     app.grace * 1000 + Pace::Slow.of_start(app.start_ms()) + app.settle()
 }
 
-fn pause(app: &App, certain: bool, rest: &str, fix: String) -> Danger {
+fn pause(app: &App, certain: bool, rest: &str, fix: Advice) -> Danger {
     let text = format!("the run {} pause{rest}", if certain { "will" } else { "can" });
     Danger { kind: DangerKind::Pause, application: app.name.clone(), certain, text, fix, accepted: false }
 }

@@ -34,6 +34,9 @@ pub struct Impact {
     /// Whether a pod cannot move, for example because of a local volume, and is down until its node is back.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub until_back: bool,
+    /// Whether a Service of the type LoadBalancer selects its pods, so that users outside notice it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub balancer: bool,
 }
 
 impl App {
@@ -61,7 +64,7 @@ impl Cluster {
     }
 }
 
-/// Returns the applications that lose pods, the worst one first. `all` has a timeline for each pace, the usual one first.
+/// Returns the applications that lose pods: those behind a load balancer first, and then the worst one. `all` has a timeline for each pace, the usual one first.
 pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
     let floors = cluster.floors();
     let nodes = all.iter().map(|seen| seen.most_nodes).max().unwrap_or(0);
@@ -72,7 +75,7 @@ pub(super) fn of_all(cluster: &Cluster, all: &[&Seen]) -> Vec<Impact> {
         }
     }
 
-    found.sort_by_key(|impact| (impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
+    found.sort_by_key(|impact| (!impact.balancer, impact.lowest * 1000 / impact.before, Reverse(impact.ms)));
     found
 }
 
@@ -110,5 +113,6 @@ fn of_one(cluster: &Cluster, index: AppId, all: &[&Seen], floor: usize, nodes: u
         ms: usual.lasts,
         stays: usual.stays_short,
         until_back: usual.until_back,
+        balancer: app.has_balancer,
     })
 }

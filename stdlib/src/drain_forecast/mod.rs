@@ -41,15 +41,14 @@ use serde::Serialize;
 use self::cluster::Objects;
 use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
-use crate::applications::Controller;
+use crate::applications::{Controller, has_autoscaler_status};
 use crate::node::drain::pods::DrainedPod;
 use crate::node::drain::{self, kubevirt};
-use crate::scheduling::budget_operators;
 use crate::scheduling::webhooks::{self, Webhook};
+use crate::scheduling::{balancers, budget_operators};
 use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
-pub(crate) use self::changes::{SURGE, surge_offer};
 pub use self::cluster::Cluster;
 pub use self::dangers::{Danger, DangerKind};
 pub use self::impact::Impact;
@@ -58,8 +57,10 @@ pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_n
 pub use self::pace::Pace;
 pub use self::timeline::{Seen, Timeline};
 pub use self::volumes::Volumes;
+pub use crate::node::drain::filters::allow_emptydir;
 pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
 pub use crate::scheduling::budget_index::BudgetIndex;
+pub use crate::scheduling::budgets::for_the_run;
 
 /// The parameter of the playbooks that names the first workers.
 const EARLY: &str = "early";
@@ -123,7 +124,7 @@ impl DrainStep {
 pub struct PlanForecast {
     /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
     pub cluster: Option<Arc<Cluster>>,
-    /// The applications that lose pods, the worst one first.
+    /// The applications that lose pods: those behind a load balancer first, and then the worst one.
     pub applications: Vec<Impact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
     pub surged: Vec<String>,
@@ -145,6 +146,10 @@ pub struct PlanForecast {
     pub unknown: Vec<String>,
     /// What each gate finds, such as `RabbitMQ: 1 object, on w1, w2`.
     pub gates: Vec<String>,
+    /// Whether a Service has the type LoadBalancer.
+    pub has_balancers: bool,
+    /// Whether Cluster Autoscaler or Karpenter runs.
+    pub has_autoscaler: bool,
     /// What else can disturb the drains.
     pub warnings: Vec<String>,
 }
@@ -240,7 +245,11 @@ pub struct Cause {
     /// The pods that it blocks.
     pub pods: Vec<String>,
     /// The smallest change that unblocks them; empty if they are not blocked. A budget has the same change for all drains.
-    pub fix: String,
+    #[serde(flatten, with = "engine::problem::as_fix")]
+    pub fix: Advice,
+    /// The disruption budgets that keep the pods, each as `NAMESPACE/NAME`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub budgets: Vec<String>,
     /// The applications of its budgets that are short of pods during the drain after all proposed changes.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub then: Vec<Shortage>,
@@ -300,6 +309,11 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
 
+    // Without the right to read them, a run marks no node either.
+    let services = balancers::all(kube).await.ok().flatten().unwrap_or_default();
+    cluster.note_balancers(&services);
+    let has_autoscaler = cluster.shows_autoscaler() || has_autoscaler_status(kube).await == Ok(true);
+
     let gates = warnings::of_gates(kube, plan).await;
     let warnings =
         [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, of_annotations].concat();
@@ -314,6 +328,8 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
         given_up,
         unknown,
         gates: gates.lines,
+        has_balancers: !services.is_empty(),
+        has_autoscaler,
         warnings,
         ..PlanForecast::default()
     }

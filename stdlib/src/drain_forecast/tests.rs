@@ -96,13 +96,14 @@ impl Table {
         fix.split(" && ").for_each(|command| fixed.run(command));
         let after = fixed.drains(&[&["w1"]]).remove(0);
         assert_ne!(after.verdict, DrainVerdict::Blocked, "{fix}: {after:?}");
-        (text.clone(), fix.clone())
+        (text.clone(), fix.to_string())
     }
 
     /// Returns the commands that the forecast of a plan proposes, each once.
     fn proposed(&self, batches: &[&[&str]]) -> BTreeSet<String> {
         let causes = self.drains(batches).into_iter().flat_map(|drain| drain.causes);
-        let fixes: Vec<String> = causes.map(|cause| cause.fix).filter(|fix| !fix.is_empty()).collect();
+        let fixes: Vec<String> =
+            causes.map(|cause| cause.fix.to_string()).filter(|fix| !fix.is_empty()).collect();
         fixes.iter().flat_map(|fix| fix.split(" && ")).map(str::to_string).collect()
     }
 
@@ -135,6 +136,10 @@ impl Table {
                 let mut budgets = self.budgets.iter_mut();
                 let budget = budgets.find(|budget| budget["metadata"]["name"] == name).unwrap();
                 json_patch::merge(budget, &serde_json::from_str(patch.trim_matches('\'')).unwrap());
+            }
+            ["kubectl", "uncordon", name] => {
+                let node = self.nodes.iter_mut().find(|node| node["metadata"]["name"] == name).unwrap();
+                node["spec"]["unschedulable"] = json!(false);
             }
             _ => panic!("the forecast proposes `{command}`"),
         }
@@ -246,7 +251,7 @@ fn a_budget_that_its_operator_creates_again_is_not_deleted() {
     table.budgets[0]["metadata"]["ownerReferences"] = owner;
     let drain = table.drains(&[&["w1"]]).remove(0);
     let why = "no change is known, because KubeVirt creates budget shop/more again";
-    assert_eq!((drain.verdict, drain.causes[0].fix.as_str()), (DrainVerdict::Blocked, why));
+    assert_eq!((drain.verdict, &*drain.causes[0].fix), (DrainVerdict::Blocked, why));
 }
 
 #[test]
@@ -364,6 +369,13 @@ fn a_pod_that_finds_no_other_node_blocks_the_others() {
         },
     }));
     assert_eq!(table.blocked(), expected(no_node));
+}
+
+#[test]
+fn a_cordoned_node_returns_before_a_budget_gets_weaker() {
+    let mut table = Table::new();
+    table.nodes[1]["spec"]["unschedulable"] = json!(true);
+    assert_eq!(table.blocked().1, "kubectl uncordon w2");
 }
 
 #[test]

@@ -31,12 +31,13 @@ pub(super) async fn all(kube: &kube::Client, plan: &Plan, cluster: &Cluster, tur
     }
     if !has_check("check webhooks") {
         // The forecast itself says if it cannot read them.
-        let found = webhooks::findings(kube).await.map(|(found, _)| found).unwrap_or_default();
+        let found = webhooks::findings(kube).await.map(|(found, ..)| found).unwrap_or_default();
         findings.extend(found.named.into_iter().chain(found.warnings));
     }
 
-    let with_hint =
-        |finding: Finding| [finding.text, finding.hint].join("; ").trim_end_matches("; ").to_string();
+    let with_hint = |finding: Finding| {
+        [finding.text, finding.hint.to_string()].join("; ").trim_end_matches("; ").to_string()
+    };
     let mut warnings: Vec<String> = findings.into_iter().map(with_hint).collect();
 
     warnings.extend(broken_before(cluster));

@@ -148,12 +148,9 @@ pub(crate) fn judge(findings: &mut Findings, oldest: &str, members: usize, upgra
     for flaw in flaws {
         let mut finding = ETCD_RELEASE.here(flaw.text);
         if let Some(offer) = offer.as_ref().filter(|_| flaw.patch.is_some()) {
-            let hint = format!("upgrade with `--set {SETTING}={}`, which patches etcd first", offer.value);
-            finding = finding.with_hint(hint);
+            let hint = Advice::new("upgrade with ", offer.clone(), ", which patches etcd first");
             // The setting is refused while the tag is there.
-            if upgrade.pinned.is_none() {
-                finding = finding.with_offer(offer.clone());
-            }
+            finding.hint = if upgrade.pinned.is_none() { hint } else { hint.to_string().into() };
         }
         findings.put(flaw.weight == Weight::Refuse, finding);
     }
@@ -203,7 +200,7 @@ fn too_old(now: &str, next: &str, members: usize) -> Option<Flaw> {
 }
 
 /// Returns the value of the setting that fixes all flaws: the newest patch for each minor version.
-fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Offer> {
+fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Remedy> {
     let mut patches: Vec<String> = flaws.iter().filter_map(|flaw| flaw.patch).map(str::to_string).collect();
     if patches.is_empty() {
         return None;
@@ -214,7 +211,7 @@ fn offer(flaws: &[Flaw], given: &[Version]) -> Option<Offer> {
     patches.dedup_by(|older, newer| is_same_minor(older, newer));
     patches.reverse();
     let question = format!("Patch etcd to {} first, one member at a time?", patches.join(" and "));
-    Some(Offer::new(SETTING, patches.join(","), question))
+    Some(Remedy::offer(SETTING, patches.join(","), question))
 }
 
 /// Checks whether the kubeadm of the target can start the etcd that the ClusterConfiguration pins.
@@ -260,7 +257,8 @@ pub fn judge_bundled(findings: &mut Findings, servers: &[&Version], to: &Version
             "the servers run {server}, and should be at {first} before {to}, which has etcd {etcd}: \
              without etcd {at_least} first, {what}; see {source}"
         );
-        let hint = format!("run the playbook with `--set target={first}` first. {hint}");
+        let hint =
+            Advice::new("run the playbook with ", Remedy::set("target", first), &format!(" first. {hint}"));
         let forbids = *weight == Weight::Refuse && servers.len() > 1;
         findings.put(forbids, ETCD_RELEASE.here(text).with_hint(hint));
     }

@@ -7,7 +7,6 @@
 use std::path::PathBuf;
 
 use runtime::port::Encryption;
-use runtime::shell_script::ShellScript;
 
 use crate::components::etcd::cluster::Etcd;
 use crate::components::etcd::member::Member;
@@ -16,6 +15,7 @@ use crate::etcd::snapshot_tool::SnapshotTool;
 use crate::host::hash;
 use crate::host::pod_volume::must_outlive_pod;
 use crate::host::rancher::embedded_etcd;
+use crate::scripts;
 use crate::verb::*;
 
 /// The hint for a snapshot that lacks data.
@@ -130,8 +130,7 @@ async fn verify(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, revision: u6
 
 /// Checks that a snapshot ends with the SHA-256 hash of its database. This needs no tool of etcd.
 async fn compare_hash(host: &Host, file: &str) -> Result<()> {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-snapshot-hash", include_str!("snapshot_hash.sh"));
-    let said = host.ask(Command::read(SCRIPT.argv(&[file])).as_root()).await?;
+    let said = host.ask(Command::read(scripts::SNAPSHOT_HASH.argv(&[file])).as_root()).await?;
     let (computed, stored) = said.split_once('\n').unwrap_or_default();
     let stored: String = stored.split_whitespace().collect();
     if !stored.is_empty() && hash::in_line(computed) == stored {
@@ -165,7 +164,11 @@ async fn test(etcd: &Etcd, tool: SnapshotTool, paths: &Paths<'_>, saved: &Status
             "{free}, and to restore the snapshot there takes {}; twice that must be free",
             Value::Size(needs)
         );
-        return Err(Failure::last(text).with_hint("free some space there, or skip the test: tested=false"));
+        return Err(Failure::last(text).with_hint(Advice::new(
+            "free some space there, or skip the test: ",
+            Remedy::set("tested", false),
+            "",
+        )));
     }
     // Remove the incomplete data of an earlier attempt, because the tool requires that the folder does not exist.
     host.change(&["rm", "-rf", &folder]).await?;

@@ -198,6 +198,9 @@ pub(crate) async fn poll(cx: &Context, host: &Host, handle: &Value, what: &str) 
             Err(_) => Unit::Away,
         });
     }
+    if let Some(node) = &host.node {
+        cx.ports.shells.unit_has_ended(&node.ssh, &unit, properties.code());
+    }
     let mut output = Output { code: properties.code(), ..Output::default() };
     for (stream, name) in [(&mut output.stdout, "out"), (&mut output.stderr, "err")] {
         match host.shell.read(&path(&unit, name)).await {

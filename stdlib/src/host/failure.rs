@@ -15,7 +15,9 @@ pub(crate) struct KnownFailure {
     /// The description of the problem.
     pub(crate) message: String,
     /// A suggestion for the user.
-    pub(crate) hint: String,
+    hint: String,
+    /// The values of parameters that the suggestion names.
+    set: Option<engine::problem::Values>,
     /// The same for k3s and RKE2, if it is different.
     rancher: Option<String>,
     tokens: Vec<String>,
@@ -28,12 +30,21 @@ pub(crate) struct KnownFailure {
 }
 
 impl KnownFailure {
+    /// Returns the suggestion with its remedies. The table of a user can have them only in its sentences.
+    pub(crate) fn advice(&self) -> Advice {
+        if self.set.is_none() && !TABLE.is_built_in() {
+            return Advice::parse(&self.hint);
+        }
+        let remedies = self.set.iter().flatten().map(|(name, value)| Remedy::set(name, value));
+        Advice::with_remedies(&self.hint, remedies.collect())
+    }
+
     /// Returns the suggestion for a failed systemd unit.
-    pub(crate) fn hint_for(&self, unit: &str) -> String {
+    pub(crate) fn hint_for(&self, unit: &str) -> Advice {
         let name = ["k3s", "rke2"].into_iter().find(|name| unit.starts_with(name));
         match (name, &self.rancher) {
-            (Some(name), Some(hint)) => hint.replace("NAME", name),
-            _ => self.hint.clone(),
+            (Some(name), Some(hint)) => hint.replace("NAME", name).into(),
+            _ => self.advice(),
         }
     }
 }
@@ -81,7 +92,7 @@ pub(crate) fn classify_work(what: &str, output: &Output) -> Failure {
     });
     let message = format!("{what}: {}{}", known.message, holder.unwrap_or_default());
     let failure = Failure { class: known.class, busy: known.busy, ..Failure::last(message) };
-    failure.with_output(tail).with_hint(&known.hint)
+    failure.with_output(tail).with_hint(known.advice())
 }
 
 /// Returns the output of a command that succeeded, or else its failure.

@@ -2,19 +2,17 @@
 //! <https://kubernetes.io/docs/concepts/cluster-administration/logging/#log-location-node>
 
 use jiff::Timestamp;
-use runtime::shell_script::ShellScript;
 
 use crate::basics::*;
 use crate::host::{Host, cause};
-
-const SCRIPT: ShellScript = ShellScript::sh("kup-pod-log", include_str!("pod_log.sh"));
+use crate::scripts;
 
 /// Returns the end of the logs of a pod. The log only explains a problem, so errors are ignored.
 pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
     if !host.has_systemd() {
         return String::new();
     }
-    let command = Command::read(SCRIPT.argv(&[&format!("{namespace}_{pod}")]));
+    let command = Command::read(scripts::POD_LOG.argv(&[&format!("{namespace}_{pod}")]));
     host.run(command.as_root()).await.map(|output| output.stdout).unwrap_or_default()
 }
 

@@ -1,13 +1,13 @@
 //! Reads and restarts the systemd units of a host.
 
 use runtime::port::ShellError;
-use runtime::shell_script::ShellScript;
 
 use crate::basics::*;
 use crate::host::binary::exec_words;
 use crate::host::flags::{self, Flags};
 use crate::host::unit_log::with_journal;
 use crate::host::{Host, failure};
+use crate::scripts;
 
 /// Returns the command that prints properties of a unit. Commas separate their names.
 pub fn show(unit: &str, properties: &str) -> Command {
@@ -16,8 +16,7 @@ pub fn show(unit: &str, properties: &str) -> Command {
 
 /// Returns the command that shows properties of a unit after the clocks of its host, which [`times`] needs.
 pub(crate) fn show_with_times(unit: &str, properties: &str) -> Command {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-show-unit", include_str!("show_unit.sh"));
-    Command::read(SCRIPT.argv(&[unit, properties]))
+    Command::read(scripts::SHOW_UNIT.argv(&[unit, properties]))
 }
 
 /// Returns a property in the output of `systemctl show`; empty if it is not there.

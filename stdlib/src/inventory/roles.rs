@@ -12,17 +12,14 @@ use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use runtime::hinted::Hinted;
 use runtime::port::{Ports, ShellError};
-use runtime::shell_script::ShellScript;
 
 use crate::hosts::{Host, Role};
 use crate::inventory::error::{InventoryError, expect_none};
+use crate::scripts;
 use crate::verb::*;
 
 /// The role labels of a control plane node. Kubernetes used `master` until v1.24.
 const LABELS: [&str; 2] = ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
-
-/// Lists the process names of a node, and the manifests of its running and its stopped static pods.
-const LIST_PROCESSES: ShellScript = ShellScript::sh("kup-processes", include_str!("processes.sh"));
 
 /// The processes that are an apiserver or contain one.
 const PROCESSES: [&str; 2] = ["kube-apiserver", "k3s-server"];
@@ -146,7 +143,7 @@ fn no_worker(node: &str) -> Hinted {
 
 /// Looks for an apiserver in the processes and manifests of a node.
 async fn runs_apiserver(ports: &Ports, node: &Node) -> Result<bool, ShellError> {
-    let look = Command::read(LIST_PROCESSES.argv(&[])).as_root();
+    let look = Command::read(scripts::PROCESSES.argv(&[])).as_root();
     let said = ports.shells.on(&node.ssh).run(&look).await?;
     Ok(said.stdout.lines().map(str::trim).any(|line| PROCESSES.contains(&line) || line == MANIFEST))
 }
@@ -231,7 +228,7 @@ mod tests {
     async fn reports_contradictions_with_a_hint() {
         let (cluster, fixture) = cluster();
         relabel(&cluster, "w1", json!({ "node-role.kubernetes.io/control-plane": "" }));
-        let look = LIST_PROCESSES.argv(&[]).join(" ");
+        let look = scripts::PROCESSES.argv(&[]).join(" ");
         let w1_runs = |processes: &str| self::cluster().1.on("w1").says(&look, processes);
         let worker = w1_runs("systemd\nkubelet\n");
         let text = roles(&cluster, &worker, "").await;

@@ -1,9 +1,8 @@
 //! Reads the socket through which the kubelet of a node reaches its container runtime. crictl and ctr must use the same one.
 
-use runtime::shell_script::ShellScript;
-
 use crate::host::runtimes::{CONTAINERD, Runtime};
 use crate::host::{binary, systemd};
+use crate::scripts;
 use crate::verb::*;
 
 const FLAG: &str = "--container-runtime-endpoint";
@@ -24,8 +23,7 @@ const USUAL_FILES: [&str; 8] = [
 
 /// Returns the command that prints the properties of the kubelet's unit, and the lines with the socket in the usual files.
 pub(super) fn query() -> Command {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-kubelet", include_str!("kubelet.sh"));
-    Command::read(SCRIPT.argv(&USUAL_FILES))
+    Command::read(scripts::KUBELET.argv(&USUAL_FILES))
 }
 
 /// Returns the socket, unless it is the one that crictl and ctr use by themselves. `answer` is the output of [`query`].

@@ -39,18 +39,24 @@ fn left_out_nodes(cluster: &Inventory, left_out: &[String], to: &Version) -> Res
             continue;
         };
         let name = &node.name;
-        let back = format!("kup run std/rollback-worker --set to={to} --set which={name}");
+        let set = [("to".to_string(), to.to_string()), ("which".to_string(), name.clone())];
+        let back = |without| Remedy::Run {
+            playbook: "std/rollback-worker".to_string(),
+            set: set.clone().into(),
+            without,
+        };
         if node.ready {
             let text =
                 format!("{name} is left out, but its kubelet {kubelet} would be newer than the apiservers");
-            let others = left_out.iter().filter(|other| *other != name);
-            let without: String = others.map(|other| format!(" --without {other}")).collect();
-            let hint = format!("do not leave it out, or take it back first: `{back}{without}`");
+            let others = left_out.iter().filter(|other| *other != name).map(|other| other.to_string());
+            let hint =
+                Advice::new("do not leave it out, or take it back first: ", back(others.collect()), "");
             let never = "Kubernetes does not support it".to_string();
             return Err(Failure::of(vec![Finding { never, ..nameless(text).with_hint(hint) }]));
         }
         warnings.push(format!(
-            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: `{back}`"
+            "{name} is down, and keeps the kubelet {kubelet}. If it returns, take it back at once: `{}`",
+            back(Vec::new()).line("")
         ));
     }
     Ok(warnings)
@@ -79,7 +85,8 @@ fn control_plane(cluster: &Inventory, to: &Version) -> Result<()> {
         let runs = format!("the kube-apiserver of {} is {version}", node.name);
         if to > &version {
             let playbook = if to.minor() == version.minor() { "kubeadm-patch" } else { "kubeadm-minor" };
-            let hint = format!("this is not a rollback: `kup run std/{playbook} --set target={to}`");
+            let upgrade = Remedy::run(&format!("std/{playbook}"), &[("target", &to.to_string())]);
+            let hint = Advice::new("this is not a rollback: ", upgrade, "");
             return Err(Failure::last(format!("{runs}, older than {to}")).with_hint(hint));
         }
         if to.major != version.major || version.minor - to.minor > 1 {

@@ -1,21 +1,17 @@
 //! `download images`: pulls the images of a version to a node before the upgrade changes anything. For a control plane
 //! node, these are the images that `kubeadm upgrade` pulls in its preflight. For a worker, it is the image of kube-proxy.
 
-use runtime::shell_script::ShellScript;
-
 use crate::api::without_tag;
 use crate::components::configuration::CLUSTER;
 use crate::host::runtimes::{self, Runtime};
 use crate::kubeadm::ask_kubeadm;
 use crate::kubeadm::registry::{self, component, of_control_plane};
+use crate::scripts;
 use crate::verb::*;
 
 const WHAT: &str = "the download";
 
 const LIST: [&str; 4] = ["crictl", "images", "-o", "json"];
-
-/// A script that pulls the given images one after another.
-const PULL: ShellScript = ShellScript::sh("kup-pull", include_str!("pull.sh"));
 
 /// The approximate size of the images of a minor release.
 const CONTROL_PLANE_SIZE: u64 = 2 << 30;
@@ -77,7 +73,7 @@ impl Action for DownloadImages {
 
 /// Starts to pull images.
 pub(super) async fn pull(cx: &Context, host: &Host, images: Vec<String>) -> Result<Progress> {
-    let command = Command::change(PULL.argv(&[]).into_iter().chain(images));
+    let command = Command::change(scripts::PULL.argv(&[]).into_iter().chain(images));
     if cx.long {
         return background::start(cx, host, &command, WHAT).await;
     }

@@ -137,9 +137,8 @@ pub(crate) async fn check_servers(kube: &kube::Client, target: &Version, oldest:
     let text = format!(
         "the kube-apiserver of {node} is {version}, but it behaves like {old}, which is too old for {new}"
     );
-    let hint = format!(
-        "finish that upgrade first: continue its run with `kup resume`, or `kup run std/kubeadm-minor --set target={version}`"
-    );
+    let upgrade = Remedy::run("std/kubeadm-minor", &[("target", &version.to_string())]);
+    let hint = Advice::new("finish that upgrade first: continue its run with `kup resume`, or ", upgrade, "");
     Err(VERSION_SKEW.failure(text, hint))
 }
 

@@ -77,8 +77,11 @@ pub(crate) async fn judge(
             "--{FLAG} of the ClusterConfiguration has several members, as after `smooth=true` of kup 0.4.0. So one member that \
              hangs can stall all API servers for about 40 seconds"
         );
-        let hint =
-            "let each API server use its own member again: `kup run std/etcd-servers --set members=own`";
+        let hint = Advice::new(
+            "let each API server use its own member again: ",
+            Remedy::run("std/etcd-servers", &[("members", "own")]),
+            "",
+        );
         findings.warn(ETCD_SERVERS.here(text).with_hint(hint));
     }
 
@@ -96,7 +99,11 @@ pub(crate) async fn judge(
         Some(url) => format!("--{FLAG} of {place} has {url}, which is not a member of etcd"),
         None => format!("--{FLAG} of {place} does not have all members of etcd: {}", members.join(", ")),
     };
-    let finding = ETCD_SERVERS.here(text).with_hint("update the list: `kup run std/etcd-servers`");
+    let finding = ETCD_SERVERS.here(text).with_hint(Advice::new(
+        "update the list: ",
+        Remedy::run("std/etcd-servers", &[]),
+        "",
+    ));
     findings.put(is_upgrade && gone.is_some(), finding);
     Ok(())
 }

@@ -1,12 +1,11 @@
 //! Finds the flags that kubeadm would write on one control plane node. They depend on its name and its address. kup asks the kubeadm
 //! of the node in a dry run, and fills the same facts into `flags.toml` if it gets no answer.
 
-use runtime::shell_script::ShellScript;
-
 use crate::components::settings::flags_of;
 use crate::components::yaml::yaml;
 use crate::host::facts::Facts;
 use crate::host::flags::MANIFESTS;
+use crate::scripts;
 use crate::verb::*;
 
 /// The annotation of the API server from which `kubeadm upgrade` takes the address and the port of a node.
@@ -52,7 +51,6 @@ pub(crate) fn with_node(cluster: &Json, facts: &Facts) -> Json {
 
 /// Does the same, and adds the answers of the node's kubeadm.
 pub(crate) async fn asked(cx: &Context, cluster: &Json, facts: &Facts) -> Result<Json> {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-own-flags", include_str!("own_flags.sh"));
     let mut whole = with_node(cluster, facts);
     let port = whole["node"]["port"].as_str().and_then(|port| port.parse::<u16>().ok());
     let (Some(address), Some(port)) = (whole["node"]["address"].as_str(), port) else { return Ok(whole) };
@@ -65,7 +63,8 @@ pub(crate) async fn asked(cx: &Context, cluster: &Json, facts: &Facts) -> Result
     let host = Host::named(cx, &facts.node);
     let kubeadm = host.program("kubeadm").map_or("kubeadm", |program| &program.path);
     let stdin = [yaml(cluster), yaml(&node)].join("---\n").into();
-    let output = host.run(Command { stdin, ..Command::read(SCRIPT.argv(&[kubeadm])).as_root() }).await?;
+    let output =
+        host.run(Command { stdin, ..Command::read(scripts::OWN_FLAGS.argv(&[kubeadm])).as_root() }).await?;
     if !output.ok() {
         tracing::debug!(
             "kubeadm on {} does not print its static pods: {}",

@@ -1,7 +1,6 @@
 //! Shared code of the kubeadm verbs: it reads the versions of a control plane node, and runs kubeadm as a detached command.
 
 use k8s_openapi::api::core::v1::Pod;
-use runtime::shell_script::ShellScript;
 
 use crate::components::configuration::CLUSTER;
 use crate::components::etcd::cluster::Etcd;
@@ -12,6 +11,7 @@ use crate::host::pod_log;
 use crate::kubeadm::options::{self, Options, Upgrade};
 use crate::kubeadm::{addons, emulation, etcd_last, installer, set_version, smooth, warnings};
 use crate::node::service::old_server::{self, OldServer};
+use crate::scripts;
 use crate::verb::*;
 
 /// The components whose image tags are the version of Kubernetes. etcd has a different version.
@@ -276,11 +276,10 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     let Some(name) = sick.iter().map(|sick| &sick.name).find(is_other_node) else { return failure };
     let message = format!("{}; the etcd member of {name} does not answer", failure.message);
     let patches = options::patches(cx).ok().flatten();
-    let patches = patches.map(|folder| format!(" --set patches={folder}")).unwrap_or_default();
-    let hint = format!(
-        "bring {name} back, then resume the run; if its machine is lost, replace it: \
-         `kup run std/node-replace --set old={name} --set gone=true{patches}`"
-    );
+    let mut set = vec![("old", name.as_str()), ("gone", "true")];
+    set.extend(patches.as_deref().map(|folder| ("patches", folder)));
+    let text = format!("bring {name} back, then resume the run; if its machine is lost, replace it: ");
+    let hint = Advice::new(&text, Remedy::run("std/node-replace", &set), "");
     // The member of a lost node does not come back by itself.
     Failure { message, hint, busy: false, ..failure }.blaming(Culprit::node(name))
 }
@@ -291,12 +290,11 @@ const ONLY_ETCD: &str = "hash for component etcd ";
 /// Adds the cause from the log of the new etcd, if kubeadm has restored the old one. The kubelet deletes this log about a minute
 /// later.
 async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
-    const SEARCH: ShellScript = ShellScript::sh("kup-etcd-log", include_str!("etcd_log.sh"));
     let is_unexplained = said.contains("local etcd cluster") && failure.hint.is_empty();
     if !is_unexplained && !said.contains(ONLY_ETCD) {
         return failure;
     }
-    let found = host.run(Command::read(SEARCH.argv(&[])).as_root()).await;
+    let found = host.run(Command::read(scripts::ETCD_LOG.argv(&[])).as_root()).await;
     let found = found.map(|output| output.stdout).unwrap_or_default();
     if let Some(known) = failure::known(&found) {
         // kubeadm would stop etcd for some minutes again, and fail in the same way.
@@ -304,7 +302,7 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
         return Failure { class, ..failure }
             .because(known.message.as_str())
             .because(quoted(decisive_line(&found)))
-            .with_hint(&known.hint);
+            .with_hint(known.advice());
     }
     failure.because(pod_log::of_component(host, "etcd").await).with_hint(format!(
         "check all members of etcd; the log of the new etcd is in /var/log/pods on {} for about a minute",
@@ -349,10 +347,7 @@ fn at_most_one_rerun(cx: &Context, host: &Host, upgrade: Upgrade, failure: Failu
     if !is_control_plane || cx.attempt == 1 || failure.class == Class::Final {
         return failure;
     }
-    let hint = match failure.hint.as_str() {
-        "" => "kup runs kubeadm again only once".to_string(),
-        hint => format!("{hint}; kup runs kubeadm again only once"),
-    };
+    let hint = Advice::join([&failure.hint, &"kup runs kubeadm again only once".into()]);
     Failure { class: Class::Final, hint, ..failure }
 }
 

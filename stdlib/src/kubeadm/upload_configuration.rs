@@ -142,9 +142,14 @@ fn undecided(cx: &Context, kind: &ConfigurationKind, path: &str, omitted: &[Stri
 
     // A plan of kup 0.4.0 or older has no such argument. It has not shown these entries, so nobody has agreed to their loss.
     let hint = match cx.args.get("omitted") {
-        Some(_) => "keep them with `--set omitted=keep`, or remove them with `--set omitted=remove`",
+        Some(_) => Advice::new(
+            "keep them with ",
+            Remedy::set("omitted", "keep"),
+            ", or remove them with `--set omitted=remove`",
+        ),
         None => {
             "add them to the file. An older kup has planned this run; a new run can also keep or remove them"
+                .into()
         }
     };
     Failure::last(text).with_hint(hint).for_certain()

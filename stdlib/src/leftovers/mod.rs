@@ -30,7 +30,9 @@ use crate::host::together;
 use crate::packages::holds::HoldNote;
 use crate::verb::*;
 
-const HINT: &str = "`kup run std/release` returns what an earlier run has left";
+fn hint() -> Advice {
+    Advice::new("", Remedy::run("std/release", &[]), " returns what an earlier run has left")
+}
 
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
@@ -138,7 +140,7 @@ impl Survey {
     }
 
     /// Returns one finding for the leftovers of each node, and one for each unfinished `after`, because it has its own way out.
-    fn findings(&self, hint: &str) -> Vec<Finding> {
+    fn findings(&self, hint: &Advice) -> Vec<Finding> {
         let mut findings = Vec::new();
         for (node, leftovers) in &self.found {
             let place = if node.is_empty() { "cluster" } else { node };
@@ -165,15 +167,13 @@ impl Survey {
 /// Adds the leftovers of earlier runs to the warnings of another check. They do not block a run, because it may finish them.
 pub(crate) async fn warn(session: &Session, findings: &mut Findings) {
     let survey = Survey::of(session).await;
-    survey.findings(HINT).into_iter().for_each(|finding| findings.warn(finding));
+    survey.findings(&hint()).into_iter().for_each(|finding| findings.warn(finding));
     findings.notes.extend(survey.unseen_text());
 }
 
 /// Returns whether a plan has warned of the leftovers of an earlier run.
 pub fn were_found(plan: &engine::plan::Plan) -> bool {
-    // The hint of each leftover names this playbook.
-    let mut warnings = plan.steps.iter().flat_map(|step| step.work.warnings());
-    warnings.any(|warning| warning.contains("std/release"))
+    plan.steps.iter().flat_map(|step| step.work.findings()).any(|warning| LEFTOVER.is(warning))
 }
 
 /// Looks again for the leftovers after a run that returns them, or whose plan has warned of some, and describes them. A
@@ -185,7 +185,7 @@ pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<Stri
     }
 
     let survey = Survey::of(session).await;
-    let mut lines: Vec<String> = survey.findings("").iter().map(Finding::message).collect();
+    let mut lines: Vec<String> = survey.findings(&Advice::default()).iter().map(Finding::message).collect();
     lines.extend(survey.unseen_text());
     lines
 }
@@ -218,8 +218,8 @@ async fn check_leftovers(cx: &Context) -> Result<Note> {
     }
 
     let survey = Survey::of(cx).await;
-    let hint = if args::is_true(cx, "released") { "" } else { HINT };
-    for finding in survey.findings(hint) {
+    let hint = if args::is_true(cx, "released") { Advice::default() } else { hint() };
+    for finding in survey.findings(&hint) {
         let is_left_out = cx.inventory.excluded.contains(&finding.places[0]);
         let is_chosen = cx.inventory.is_chosen(&finding.places[0]);
         findings.put(is_chosen && !is_left_out, finding);

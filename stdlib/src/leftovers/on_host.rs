@@ -1,7 +1,6 @@
 //! Finds the leftovers on a host. One command lists kup's folders, and only their files lead to further questions.
 
 use runtime::session::Session;
-use runtime::shell_script::ShellScript;
 
 use super::Leftover;
 use crate::components::etcd::member::STOPPED;
@@ -9,6 +8,7 @@ use crate::etcd::static_pods;
 use crate::host::FOLDER;
 use crate::node::service::{self, graceful_stop};
 use crate::packages::holds;
+use crate::scripts;
 use crate::verb::*;
 
 /// How long a host has for its answers.
@@ -58,8 +58,7 @@ async fn ask(host: &Host) -> Result<Vec<Leftover>> {
 
 /// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
 async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-list", include_str!("list.sh"));
-    let output = host.run(Command::read(SCRIPT.argv(&folders)).as_root()).await?;
+    let output = host.run(Command::read(scripts::LIST.argv(&folders)).as_root()).await?;
     let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");
     if !output.ok() || output.stderr.lines().any(has_failed) {
         return Err(failure::classify("ls", &output));

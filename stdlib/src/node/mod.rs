@@ -13,6 +13,7 @@ pub(crate) mod drain;
 pub(crate) mod install;
 mod install_files;
 pub(crate) mod old_workers;
+pub mod own_steps;
 pub(crate) mod package_repository;
 pub(crate) mod reboot;
 pub mod restart_kubelet;

@@ -10,7 +10,6 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
-use runtime::shell_script::ShellScript;
 
 use super::facts::{
     self, API, DNS, FAILED, FROM_OTHER_NODE, LARGE_PACKETS, LOGS, MTU, NAME_SERVER, OK, PORT, REACHED_PORT,
@@ -20,10 +19,8 @@ use super::look::Look;
 use super::on_host::Tools;
 use super::other_nodes;
 use super::pod::Running;
+use crate::scripts;
 use crate::verb::*;
-
-const PROCESS: ShellScript = ShellScript::sh("kup-test-process", include_str!("process.sh"));
-const REACH: ShellScript = ShellScript::sh("kup-test-reach", include_str!("reach.sh"));
 
 /// How many other nodes take part. If one of them is broken, the second one answers.
 const OTHER_NODES: usize = 2;
@@ -108,7 +105,7 @@ type Results = BTreeMap<String, Result<(), String>>;
 async fn reach(host: &Host, pid: &str, tries: &[Try]) -> Result<Results> {
     let targets: Vec<String> = tries.iter().map(|(_, target)| target.argument()).collect();
     let args: Vec<&str> = [pid].into_iter().chain(targets.iter().map(String::as_str)).collect();
-    let said = host.ask(Command::read(REACH.argv(&args)).as_root()).await?;
+    let said = host.ask(Command::read(scripts::TEST_REACH.argv(&args)).as_root()).await?;
 
     let mut answers: Vec<(usize, &str)> = Vec::new();
     for (number, answer) in said.lines().filter_map(|line| line.split_once(' ')) {
@@ -249,7 +246,7 @@ async fn try_from_pod(
     };
     let host = Host::named(cx, node);
     let kube = api::client(&cx.ports)?;
-    let process = host.ask(Command::read(PROCESS.argv(&[container])).as_root());
+    let process = host.ask(Command::read(scripts::TEST_PROCESS.argv(&[container])).as_root());
     let (said, dns_pods) = futures::join!(process, dns_pods(&kube));
     let Some(said) = look.unless_refused(SUBJECT, said)? else { return Ok(()) };
     let dns_pods = look.unless_refused(subject_of(TO_OTHER_NODE), dns_pods)?.unwrap_or_default();

@@ -3,14 +3,11 @@
 use std::net::IpAddr;
 
 use engine::node_test::Facts;
-use runtime::shell_script::ShellScript;
 
 use super::facts::{self, PORT, TEST_POD};
 use super::look::{Look, untested};
+use crate::scripts;
 use crate::verb::*;
-
-const TOOLS: ShellScript = ShellScript::sh("kup-test-tools", include_str!("tools.sh"));
-const HOST: ShellScript = ShellScript::sh("kup-test-host", include_str!("host.sh"));
 
 /// The programs whose ports count, as the kernel names them. The user's applications come and go with their pods.
 const OF_EACH_NODE: [&str; 4] = ["kubelet", "kube-proxy", "containerd", "crio"];
@@ -39,7 +36,7 @@ impl Tools {
         if !host.has_systemd() {
             return without_shell("this run does not log in to nodes");
         }
-        let said = match host.ask(Command::read(TOOLS.argv(&[])).as_root()).await {
+        let said = match host.ask(Command::read(scripts::TEST_TOOLS.argv(&[])).as_root()).await {
             Ok(said) => said,
             Err(failure) if failure.is_outage() => return Err(failure),
             Err(failure) => return without_shell(&failure.message),
@@ -112,7 +109,7 @@ pub(super) async fn read(host: &Host, tools: &Tools, look: &mut Look) -> Result<
     if !tools.reads_host() {
         return Ok(Vec::new());
     }
-    let said = host.ask(Command::read(HOST.argv(&[])).as_root()).await;
+    let said = host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await;
     let Some(said) = look.unless_refused("the host", said)? else { return Ok(Vec::new()) };
     let mut read = facts::read(&said);
 

@@ -3,16 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use runtime::shell_script::ShellScript;
-
 use super::facts::{self, FAILED, OK, REGISTRY};
 use super::look::Look;
 use super::on_host::Tools;
 use super::other_nodes;
 use crate::api::Source;
+use crate::scripts;
 use crate::verb::*;
-
-const ASK: ShellScript = ShellScript::sh("kup-test-registries", include_str!("registries.sh"));
 
 /// The answer of a registry that wants a password. It is between [`OK`] and [`FAILED`].
 pub(super) const LOGIN: &str = "login";
@@ -72,7 +69,8 @@ pub(super) async fn fails_elsewhere(cx: &Context, node: &Node, repository: &str,
 /// Returns what the runtime of a node says for each repository.
 async fn errors(cx: &Context, node: &Node, repositories: &[String]) -> Result<Vec<(String, String)>> {
     let args: Vec<&str> = repositories.iter().map(String::as_str).collect();
-    let output = Host::named(cx, node).run(Command::read(ASK.argv(&args)).as_root()).await?;
+    let output =
+        Host::named(cx, node).run(Command::read(scripts::TEST_REGISTRIES.argv(&args)).as_root()).await?;
     if failure::is_missing(&output) {
         return Err(Failure::last("the node has no `crictl`"));
     }

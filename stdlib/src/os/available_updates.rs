@@ -44,7 +44,7 @@ pub(super) async fn newer_release(cx: &Context, host: &Host) -> Result<Option<Fi
             "{} is locked to its release of Amazon Linux, and does not get the updates of {newest}",
             host.name
         );
-        nameless(text).with_hint(format!("name the release: release={newest}"))
+        nameless(text).with_hint(Advice::new("name the release: ", Remedy::set("release", newest), ""))
     }))
 }
 

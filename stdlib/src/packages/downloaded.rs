@@ -1,10 +1,9 @@
 //! Finds a program of a release on a node, and runs it before it is installed. The program itself knows more than kup's
 //! tables, also if it is newer than they are.
 
-use runtime::shell_script::ShellScript;
-
 use crate::host::binary;
 use crate::packages::{Package, Packages, files};
+use crate::scripts;
 use crate::verb::*;
 
 /// The packages of one version in the cache of a package manager.
@@ -100,8 +99,7 @@ impl Downloaded {
 
     /// Runs the program. The arguments must be some with which it only reads.
     pub(crate) async fn ask(&self, host: &Host, args: &[String], input: &str) -> Result<Answer> {
-        const SCRIPT: ShellScript = ShellScript::sh("kup-ask", include_str!("ask.sh"));
-        let script = SCRIPT.argv(&[&self.file, self.name]);
+        let script = scripts::ASK.argv(&[&self.file, self.name]);
         let command = Command::read(script.iter().chain(args)).as_root();
         let output = host.run(Command { stdin: input.into(), ..command }).await?;
         Ok(match output.code {

@@ -145,7 +145,7 @@ async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
 
 /// Checks that a host can download what it lacks, for `check packages`.
 pub(crate) async fn check(cx: &Context, host: &Host) -> Result<()> {
-    let hint = "name another version, or a mirror or a folder on each node: `--set mirror=https://mirror.example/release`";
+    let hint = "name another version, or a mirror or a folder on each node: `--set mirror=ADDRESS`";
     for binary in missing(cx, host).await? {
         unowned(host, &binary.path).await?;
         for address in [&binary.address, &binary.hashes] {

@@ -1,11 +1,10 @@
 //! Keeps the files of the installed packages on a node, so that an undo needs no repository. A distribution removes a package from
 //! its repository when it publishes the next one, and a mirror may do the same.
 
-use runtime::shell_script::ShellScript;
-
 use super::format::Format;
 use super::{InstallMode, Package, Packages, without_epoch};
 use crate::finding::NO_OLD_PACKAGE;
+use crate::scripts;
 use crate::verb::*;
 
 /// The folder with the files. When kup keeps a package, it deletes those versions of it that it has kept over 30 days ago.
@@ -71,13 +70,12 @@ pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Option<Ve
 
 /// Keeps the packages that the node can provide by itself. Returns the others.
 async fn copy(packages: &Packages<'_>, old: &[Package]) -> Result<Vec<Package>> {
-    const SCRIPT: ShellScript = ShellScript::sh("kup-keep", include_str!("keep.sh"));
     if old.is_empty() {
         return Ok(Vec::new());
     }
 
     let conventions = packages.tool.conventions();
-    let mut argv = SCRIPT.argv(&[conventions.format.name(), FOLDER, &conventions.caches.join(" ")]);
+    let mut argv = scripts::KEEP.argv(&[conventions.format.name(), FOLDER, &conventions.caches.join(" ")]);
     for package in old {
         argv.extend([package.name.clone(), package.version.clone(), file_name(conventions.format, package)]);
     }

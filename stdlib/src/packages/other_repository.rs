@@ -27,7 +27,7 @@ pub(super) fn explain(project: Project, failure: Failure, said: &str) -> Failure
     let hint = format!(
         "{advice}, or turn this repository off in /etc/apt/sources.list.d, /etc/yum.repos.d or /etc/zypp/repos.d"
     );
-    Failure { message, hint, ..failure }
+    Failure { message, ..failure }.with_hint(hint)
 }
 
 /// Returns whether `apt-get update` has failed only for the repositories of others. It has then read that of the project.

@@ -14,11 +14,18 @@ fn judge(to: &Version) -> Result<Note> {
     let mut findings = Findings::default();
     for bad in bugs_of(to) {
         let text = format!("{to}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
-        findings.put(bad.weight == Weight::Refuse, BAD_RELEASE.at(&to.to_string(), text));
+        let finding = BAD_RELEASE
+            .at(&to.to_string(), &text)
+            .with_hint(format!("name {} or a later release", bad.fixed));
+        // Without a fix in this minor version, a user can do nothing about a warning.
+        if bad.weight != Weight::Refuse && bad.fixed.minor() != to.minor() {
+            findings.note(text);
+        } else {
+            findings.put(bad.weight == Weight::Refuse, finding);
+        }
     }
     findings.notes.extend(TABLE.dated.note("bad releases", to.minor()));
-    findings
-        .conclude(format!("kup knows no problem of {to} that affects every cluster"), "name another release")
+    findings.conclude(format!("kup knows no problem of {to} that affects every cluster"), "")
 }
 
 #[cfg(test)]
@@ -49,6 +56,7 @@ mod tests {
                 .contains("warning: v1.34.1: the status of a Job that was once suspended")
         );
         assert!(!check("v1.34.2").unwrap().contains("warning"));
+        assert!(check("v1.35.12").unwrap().contains("; note: v1.35.12: the apiserver needs"));
         assert!(
             check("v1.39.0")
                 .unwrap()

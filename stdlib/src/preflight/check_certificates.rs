@@ -8,7 +8,6 @@ use crate::kubeadm::kubelet_certificate;
 use crate::verb::*;
 
 const AUTHORITY: &str = "an authority is never renewed by kubeadm: https://kubernetes.io/docs/tasks/tls/manual-rotation-of-ca-certificates/";
-const OTHERS: &str = "renew the certificates: `kup run std/certs-renew`";
 
 /// Implements `check certificates`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
@@ -56,10 +55,11 @@ fn judge(hosts: &[Host], answers: Vec<Certificates>, left: Duration, mut finding
         let whose = if findings.warnings.is_empty() { "" } else { " of kubeadm" };
         return findings.conclude(format!("no certificate{whose} ends soon{first}"), "");
     }
-    let hints = [(authority_ends, AUTHORITY), (other_ends, OTHERS)];
-    let hints: Vec<&str> = hints.into_iter().filter(|(ends, _)| *ends).map(|(_, hint)| hint).collect();
+    let renew = Advice::new("renew the certificates: ", Remedy::run("std/certs-renew", &[]), "");
+    let hints = [(authority_ends, AUTHORITY.into()), (other_ends, renew)];
+    let hint = Advice::join(hints.iter().filter(|(ends, _)| *ends).map(|(_, hint)| hint));
     let text = format!("certificates end soon: {}", short.join("; "));
-    findings.refuse(nameless(text).with_hint(hints.join("; ")));
+    findings.refuse(nameless(text).with_hint(hint));
     findings.conclude(String::new(), "")
 }
 

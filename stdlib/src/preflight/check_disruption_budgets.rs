@@ -9,20 +9,17 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 
 use crate::checks::MOST_NAMED;
-use crate::drain_forecast::{self, SURGE, surge_offer};
+use crate::drain_forecast::{self, for_the_run};
 use crate::finding::{DISRUPTION_BUDGET, NO_OTHER_NODE, SHARED_BUDGET};
 use crate::health::is_left_out;
 use crate::scheduling::budget_operators::{self, Operator};
-use crate::scheduling::budgets::{expected, never, sync_failure, uncounted, why_exhausted};
+use crate::scheduling::budgets::{expected, never, spare_one, sync_failure, uncounted, why_exhausted};
 use crate::scheduling::{may_take, selects};
 use crate::verb::*;
 use crate::workload::Workload;
 
 /// How many namespaces are read at the same time.
 const AT_ONCE: usize = 4;
-
-/// The most replicas that a hint proposes.
-const MOST_REPLICAS: i32 = 100;
 
 /// What the check has found, besides its findings.
 #[derive(Default)]
@@ -103,10 +100,10 @@ async fn try_surge(
     let freed_with_setting = cluster.freed_by_surge(&nodes, true);
 
     for SinglePods { name, refusal, .. } in budgets {
-        if freed.contains(&name) {
+        if freed.contains_key(&name) {
             findings.note(format!("{}; a second pod starts first", refusal.text));
-        } else if freed_with_setting.contains(&name) {
-            findings.refuse(refusal.with_hint(SURGE).with_offer(surge_offer()));
+        } else if let Some(advice) = freed_with_setting.get(&name) {
+            findings.refuse(refusal.with_hint(for_the_run(advice)));
         } else {
             findings.refuse(refusal);
         }
@@ -141,16 +138,10 @@ impl Pods {
         uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).or_else(|| never(spec, expected))
     }
 
-    /// Says how their budget comes to release them. It names a number of replicas only if the budget can be met with it.
-    fn advice(&self, budget: &PodDisruptionBudget) -> String {
-        let name = api::full_name(&budget.metadata);
-        if let Some(spec) = &budget.spec
-            && uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).is_none()
-            && let Some(pods) = (self.count + 1..=MOST_REPLICAS).find(|pods| never(spec, *pods).is_none())
-        {
-            return format!("raise the replicas of {name} to {pods}, or loosen this budget");
-        }
-        format!("loosen budget {name}")
+    /// Says how their budget comes to release them.
+    fn advice(&self, budget: &PodDisruptionBudget) -> Advice {
+        let is_counted = |spec| uncounted(spec, !self.owners.is_empty(), sync_failure(budget)).is_none();
+        spare_one(budget, expected(budget).max(self.count), budget.spec.as_ref().is_some_and(is_counted))
     }
 }
 
@@ -253,7 +244,7 @@ fn judge_budget(budget: &PodDisruptionBudget, pods: &Pods, is_alone: bool, repor
         }
         (Some(why), None) => {
             let hint = match budget_operators::owner_of(budget) {
-                Some(owner) => format!("{owner} owns this budget; find out what it waits for"),
+                Some(owner) => format!("{owner} owns this budget; find out what it waits for").into(),
                 None => pods.advice(budget),
             };
             let refusal = DISRUPTION_BUDGET.at(&name, format!("budget {name} {why}")).with_hint(hint);

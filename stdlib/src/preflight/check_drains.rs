@@ -144,16 +144,17 @@ fn drain_of(cx: &Context, node: &Node) -> DrainStep {
 
 /// Adds a warning for each cause that blocks drains.
 fn warn_of_blocked(drains: &[DrainForecast], findings: &mut Findings) {
-    type NodesAndPods<'a> = (Vec<&'a str>, Vec<String>);
+    type NodesAndPods<'a> = (Vec<&'a str>, Vec<String>, Advice);
     let mut causes: IndexMap<(&str, &str), NodesAndPods> = IndexMap::new();
     for drain in drains.iter().filter(|drain| drain.verdict == DrainVerdict::Blocked) {
         for cause in &drain.causes {
-            let (nodes, pods) = causes.entry((&cause.text, &cause.fix)).or_default();
+            let (nodes, pods, fix) = causes.entry((&cause.text, &cause.fix)).or_default();
+            *fix = drain_forecast::for_the_run(&cause.fix);
             nodes.push(&drain.node);
             pods.extend(cause.pods.iter().cloned());
         }
     }
-    for ((text, fix), (nodes, pods)) in causes {
+    for ((text, _), (nodes, pods, fix)) in causes {
         let nodes = plan::names(&nodes);
         let pods = first_of(&pods, MOST_NAMED);
         findings.warn(nameless(format!("the drain of {nodes} is blocked: {text}: {pods}")).with_hint(fix));

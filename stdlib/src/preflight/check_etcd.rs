@@ -189,7 +189,7 @@ mod tests {
             join("n2", "False");
             let failure = check(&cx).await.unwrap_err();
             assert_eq!(failure.message, "the member of n2 does not vote in its etcd");
-            assert_eq!(failure.hint, format!("see `journalctl -u {unit}` on n2"));
+            assert_eq!(*failure.hint, format!("see `journalctl -u {unit}` on n2"));
             let mut stopped = cluster.get("/api/v1/nodes/n2");
             stopped["status"]["conditions"] = json!([
                 { "type": "EtcdIsVoter", "status": "True" },

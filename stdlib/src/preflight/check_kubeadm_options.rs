@@ -123,9 +123,9 @@ fn old_cgroups(cx: &Context, to: &Version) -> Option<Finding> {
     let places: Vec<String> =
         nodes.filter(|node| has_old_cgroups(node, to.minor())).map(|node| node.name.clone()).collect();
     let text = format!("control groups v1, with which kubeadm {to} stops at its check {SYSTEM}");
-    let hint = format!(
-        "move these nodes to cgroups v2 with `kup run std/cgroups-v2`, or add `--set ignore_preflight_errors={SYSTEM}`"
-    );
+    let other = format!(", or add `--set ignore_preflight_errors={SYSTEM}`");
+    let hint =
+        Advice::new("move these nodes to cgroups v2 with ", Remedy::run("std/cgroups-v2", &[]), &other);
     let never = "kubeadm would stop after the first changes".to_string();
     (!places.is_empty()).then(|| Finding { places, never, ..CGROUPS.on("", text).with_hint(hint) })
 }

@@ -147,7 +147,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     };
     for warning in &mut findings.warnings {
         if warning.hint.is_empty() {
-            warning.hint = "repair this soon; the upgrade can run".to_string();
+            warning.hint = "repair this soon; the upgrade can run".into();
         }
         if warning.places.len() == all.len() && all.len() > 3 {
             warning.places = vec!["all machines".to_string()];

@@ -224,7 +224,7 @@ impl Report<'_> {
     }
 
     /// Returns how to keep a setting whose loss is dangerous.
-    fn advice(&self, setting: &str, now: &Settings) -> String {
+    fn advice(&self, setting: &str, now: &Settings) -> Advice {
         self.with_patches(&match now.get(setting) {
             Some(path) if setting == DATA_FOLDER => format!(
                 "set `etcd.local.dataDir: {path}` with `kubectl -n kube-system edit configmap kubeadm-config`. If the nodes have \
@@ -236,10 +236,14 @@ impl Report<'_> {
     }
 
     /// Adds to a hint that the nodes have a folder of patches which the step does not name.
-    fn with_patches(&self, hint: &str) -> String {
+    fn with_patches(&self, hint: &str) -> Advice {
         match self.unused {
-            Some(folder) => format!("{hint}. These nodes have such a folder: patches={folder}"),
-            None => hint.to_string(),
+            Some(folder) => Advice::new(
+                &format!("{hint}. These nodes have such a folder: "),
+                Remedy::set("patches", folder),
+                "",
+            ),
+            None => hint.into(),
         }
     }
 

@@ -16,9 +16,6 @@ use crate::packages::{KUBERNETES, Package, Packages, Search, files, kubernetes, 
 use crate::release::Weight;
 use crate::verb::*;
 
-/// The hint for a key that expires.
-const FETCH_KEY: &str = "fetch the key anew: key=fetch";
-
 /// The hint for a kubelet that is not from a package, in a cluster for which kup has no playbook.
 const OTHER_TOOL: &str = "upgrade these nodes with the tool that set them up; kup replaces a kubelet that is a file only if kubeadm is in the same \
      folder, and no package `kubelet` is installed";
@@ -127,7 +124,8 @@ async fn of_repository(cx: &Context, host: &Host, version: &Version, base: Optio
     let used = base.or(repository.and_then(Repository::address).map(|(own, _)| own));
     let channel_hint = used.and_then(|used| other_channel(used, version)).map(|_| {
         let channel = if version.is_prerelease() { "prerelease" } else { "stable" };
-        format!("name the repositories of this version, or your mirror of them: `--set mirror=https://pkgs.k8s.io/core:/{channel}:`")
+        let mirror = Remedy::set("mirror", format!("https://pkgs.k8s.io/core:/{channel}:"));
+        Advice::new("name the repositories of this version, or your mirror of them: ", mirror, "")
     });
     let offered = offered.map_err(|failure| match &channel_hint {
         Some(hint) => failure.with_hint(hint),
@@ -168,7 +166,14 @@ async fn key(cx: &Context, packages: &Packages<'_>, repository: &Repository) -> 
     let verb = if ends <= now { "ended" } else { "ends" };
     let text =
         format!("the signing key in {} {verb} on {}", key.place(), timestamp(ends).strftime("%Y-%m-%d"));
-    Ok(Some((weight, EXPIRED_KEY.on(&packages.host.name, text).with_hint(FETCH_KEY))))
+    Ok(Some((
+        weight,
+        EXPIRED_KEY.on(&packages.host.name, text).with_hint(Advice::new(
+            "fetch the key again: ",
+            Remedy::set("key", "fetch"),
+            "",
+        )),
+    )))
 }
 
 /// The available versions of each package in a repository.

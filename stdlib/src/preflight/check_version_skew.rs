@@ -77,8 +77,8 @@ fn same_minor(cluster: &Inventory, target: &Version) -> Result<()> {
     let Some((node, version)) = other else { return Ok(()) };
     let text =
         format!("the kube-apiserver of {node} is {version}: {target} is not a patch of {}", version.minor());
-    Err(Failure::last(text)
-        .with_hint(format!("for another minor: `kup run std/kubeadm-minor --set target={target}`")))
+    let upgrade = Remedy::run("std/kubeadm-minor", &[("target", &target.to_string())]);
+    Err(Failure::last(text).with_hint(Advice::new("for another minor: ", upgrade, "")))
 }
 
 fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<Date>) -> Result<Note> {
@@ -97,7 +97,11 @@ fn judge(cluster: &Inventory, target: &Version, candidates: bool, today: Option<
     // Findings that the user can accept come last, after all other rules have passed.
     let mut found = Vec::new();
     if to.is_prerelease() && !candidates {
-        let hint = "name a release, or set `candidates=allow` for a cluster that you can lose";
+        let hint = Advice::new(
+            "name a release, or add ",
+            Remedy::set("candidates", "allow"),
+            " for a cluster that you can lose",
+        );
         found.push(PRE_RELEASE.here(format!("{target} is a pre-release")).with_hint(hint));
     }
     let advice = advice(cluster, &kubelets, &low.1, &high.1);
@@ -192,14 +196,14 @@ fn not_too_old(cluster: &Inventory, newest: &Version, to: &Version) -> Result<()
     let (what, command) = match too_late.first() {
         Some(node) => (
             format!("replace these nodes with new ones ({})", too_late.join(", ")),
-            format!("std/node-replace --set old={node}"),
+            Remedy::run("std/node-replace", &[("old", node)]),
         ),
         None => (
             format!("upgrade these kubelets to {newest} first"),
-            format!("std/kubeadm-minor --set target={newest}"),
+            Remedy::run("std/kubeadm-minor", &[("target", &newest.to_string())]),
         ),
     };
-    let hint = if is_kubeadm(cluster) { format!("{what}: `kup run {command}`") } else { what };
+    let hint = if is_kubeadm(cluster) { Advice::new(&format!("{what}: "), command, "") } else { what.into() };
     Err(Failure::last(text).with_hint(hint))
 }
 

@@ -6,12 +6,10 @@ use crate::verb::*;
 
 /// Implements `check webhooks`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let (findings, webhooks) = findings(&api::client(&cx.ports)?).await?;
+    let (findings, webhooks, has_dead) = findings(&api::client(&cx.ports)?).await?;
     let summary = match webhooks {
         0 => "there are no admission webhooks".to_string(),
-        _ if findings.warnings.iter().any(|warning| warning.hint == REPAIR) => {
-            "no pod needs a webhook that is down".to_string()
-        }
+        _ if has_dead => "no pod needs a webhook that is down".to_string(),
         _ => "all required admission webhooks have ready endpoints".to_string(),
     };
     // Its pods may be on their way.

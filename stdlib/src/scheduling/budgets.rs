@@ -1,9 +1,11 @@
-//! Finds out why a disruption budget can never allow an eviction.
+//! Finds out why a disruption budget can never allow an eviction, and what helps. The check, the forecast and the drain all
+//! take their advice from here.
 
 use k8s_openapi::api::policy::v1::{PodDisruptionBudget, PodDisruptionBudgetSpec};
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
 use crate::api;
+use crate::basics::*;
 
 /// Returns how many pods a budget expects, or 0 if the disruption controller has not counted them since the last change of the budget.
 pub(crate) fn expected(budget: &PodDisruptionBudget) -> i32 {
@@ -68,4 +70,75 @@ pub(crate) fn why_exhausted(needs: i32, has: i32) -> String {
         // The API server has just allowed an eviction, and the controller has not counted the pods again.
         std::cmp::Ordering::Greater => "allows no further eviction yet".to_string(),
     }
+}
+
+/// Returns the fields of a budget with which only `needed` of its `expected` pods must stay healthy.
+pub(crate) fn lowered(
+    spec: &PodDisruptionBudgetSpec,
+    needed: i32,
+    expected: i32,
+    is_counted: bool,
+) -> serde_json::Map<String, Json> {
+    // Keep `maxUnavailable` if the controller can count the pods. Otherwise use `minAvailable`: a budget cannot have both.
+    let mut fields = serde_json::Map::new();
+    if spec.max_unavailable.is_some() && is_counted {
+        fields.insert("maxUnavailable".to_string(), json!(expected - needed));
+        return fields;
+    }
+    if spec.max_unavailable.is_some() {
+        fields.insert("maxUnavailable".to_string(), Json::Null);
+    }
+    fields.insert("minAvailable".to_string(), json!(needed));
+    fields
+}
+
+/// Returns the command that changes a budget.
+pub(crate) fn patch(namespace: &str, name: &str, patch: &Json) -> Remedy {
+    Remedy::shell(&[
+        "kubectl",
+        "patch",
+        "pdb",
+        name,
+        "-n",
+        namespace,
+        "--type=merge",
+        "-p",
+        &patch.to_string(),
+    ])
+}
+
+/// Returns the command with which the only pod of a Deployment gets a second one before its eviction.
+pub(crate) fn allow_second_pod(namespace: &str, name: &str) -> Remedy {
+    Remedy::shell(&[
+        "kubectl",
+        "annotate",
+        "deployment",
+        name,
+        "-n",
+        namespace,
+        "kup.dev/surge=true",
+        "--overwrite",
+    ])
+}
+
+/// Returns advice that consists of commands.
+pub(crate) fn commands(remedies: Vec<Remedy>) -> Advice {
+    let lines: Vec<String> = remedies.iter().map(|remedy| remedy.line("")).collect();
+    Advice::with_remedies(&lines.join(" && "), remedies)
+}
+
+/// Returns the commands of some advice as a sentence.
+pub fn for_the_run(advice: &Advice) -> Advice {
+    let commands: Vec<&str> = advice.commands().collect();
+    if commands.is_empty() {
+        return advice.clone();
+    }
+    advice.reworded(format!("`{}`, and undo this after the run", commands.join(" && ")))
+}
+
+/// Returns the advice for a budget that releases none of its `expected` pods: it must spare one.
+pub(crate) fn spare_one(budget: &PodDisruptionBudget, expected: i32, is_counted: bool) -> Advice {
+    let spec = lowered(&budget.spec.clone().unwrap_or_default(), (expected - 1).max(0), expected, is_counted);
+    let namespace = budget.metadata.namespace.as_deref().unwrap_or_default();
+    for_the_run(&commands(vec![patch(namespace, api::name(&budget.metadata), &json!({ "spec": spec }))]))
 }

@@ -153,9 +153,10 @@ const LEASE_TIMEOUT: i32 = 5;
 /// The hint for a webhook that blocks system pods.
 const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let it fail open during the upgrade (failurePolicy: Ignore)";
 
-/// Returns the findings about all webhooks, and their number.
-pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
+/// Returns the findings about all webhooks, their number, and whether a required one does not answer.
+pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bool)> {
     let webhooks = all(kube).await?;
+    let mut has_dead = false;
     let mut findings = Findings::default();
     for webhook in webhooks.iter().filter(|webhook| webhook.must_answer) {
         let Some(service) = &webhook.service else { continue };
@@ -163,6 +164,7 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
         let at = format!("{}/{}", service.namespace, service.name);
         if ready_endpoints(kube, service).await?.is_empty() {
             let is_unused = webhook.is_only_for_pods() && !covers_any_pod(kube, webhook).await;
+            has_dead = true;
             findings.put(!is_unused, WEBHOOK.at(name, is_dead(webhook, service)).with_hint(REPAIR));
             continue;
         }
@@ -185,7 +187,7 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize)> {
         let hint = format!("exclude leases from it, or give it `timeoutSeconds` below {LEASE_TIMEOUT}");
         findings.warn(WEBHOOK.at(name, text).with_hint(hint));
     }
-    Ok((findings, webhooks.len()))
+    Ok((findings, webhooks.len(), has_dead))
 }
 
 fn is_dead(webhook: &Webhook, service: &ServiceReference) -> String {

@@ -6,14 +6,11 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
-use runtime::shell_script::ShellScript;
 
 use crate::api::DNS_LABEL;
 use crate::host::everywhere;
+use crate::scripts;
 use crate::verb::*;
-
-/// Sends a query to a server, and prints the response.
-const ASK: ShellScript = ShellScript::bash("kup-dns", include_str!("dns.sh"));
 
 /// The name that is resolved. Every cluster has it.
 const NAME: &str = "kubernetes.default.svc";
@@ -96,7 +93,7 @@ enum Answer {
 }
 
 async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
-    let words = ASK.argv(&[&server.to_string(), &query.escaped()]);
+    let words = scripts::DNS.argv(&[&server.to_string(), &query.escaped()]);
     let output = host.run(Command::read(words)).await?;
     if output.code == 127 {
         return Ok(Answer::NoBash);
@@ -229,7 +226,7 @@ mod tests {
         let name = format!("kubernetes.default.svc.{domain}");
         let query = Query { name: &name, v6: false }.escaped();
         let fixture = cluster(Fixture::default().ends(
-            &ASK.argv(&["10.96.0.10", &query]).join(" "),
+            &scripts::DNS.argv(&["10.96.0.10", &query]).join(" "),
             code,
             stdout,
             stderr,
@@ -290,7 +287,8 @@ mod tests {
     fn the_query_is_one_datagram_even_if_dd_writes_it_in_parts() {
         let server = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
         server.set_read_timeout(Some(std::time::Duration::from_secs(60))).unwrap();
-        let script = ASK.argv(&[])[2].replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
+        let script =
+            scripts::DNS.argv(&[])[2].replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
         let script = format!("dd() {{ command dd bs=13 status=none; }}; {script}");
         let mut bash = std::process::Command::new("bash");
         bash.args(["-c", &script, "kup-dns", "127.0.0.1", &QUERY.escaped()]);

@@ -235,7 +235,7 @@ impl Case {
             if comparison.wrong.is_empty() {
                 // The changes belong together, also those for later drains.
                 let causes = forecasts.iter().flat_map(|forecast| &forecast.causes);
-                let fixes = causes.map(|cause| cause.fix.as_str());
+                let fixes = causes.map(|cause| &*cause.fix);
                 self.fix(&fixes.filter(|fix| !fix.is_empty()).collect::<Vec<&str>>()).await;
                 self.ports.clock.sleep(self.settle).await;
                 let left = batch.iter().zip(&finished).filter(|(_, has_finished)| !**has_finished);

@@ -40,6 +40,7 @@ OTHER_CLUSTERS = {
     "single-node-runtime": ("the same, and Docker's containerd goes from 1.7 to 2.2", "The data, the configuration and the limit of open files are as before."),
     "own-repository": ("a repository with an address of its own, which has only the new version", "The upgrade ends, and a worker goes back."),
     "two-servers": ("two nodes with etcd, one with a kubelet that fails", "At the pause, the API accepts a write. After the repair, the upgrade ends."),
+    "commands": ("a plan that lists its commands", "The run sends each kind of command in the list, and no other."),
     "ipv6": ("IPv6 as the first family", "The upgrade ends."),
     "broken-failover": ("keepalived whose failover is broken", "kup gives the address back, and pauses. The API was away for {pause[longest_api_gap]} s."),
     "tutorial": ("flannel, the real crictl, a sudo password and no root login, needrestart, unattended-upgrades, a balancer that checks `/healthz`", "The upgrade ends without any `--accept`."),

@@ -25,6 +25,7 @@ from other_clusters import broken_failover, ipv6, single_node, tutorial, two_ser
 from own_steps import own_steps
 from package_sources import own_repository, private_registry, single_node_runtime, ubuntu_runtime
 from runbook import runbook
+from sent_commands import commands
 from way_out import bad_server, bad_worker, killed_drain, lost_journal, power_loss
 from worker_back import worker_back
 
@@ -277,5 +278,5 @@ ROWS = {
     + [whole_node, separate_runs, refused_runtime, bad_runtime, runtime_files]
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
-    + [node_test, node_faults, upgrade_faults, gpu, runbook]
+    + [node_test, node_faults, upgrade_faults, gpu, runbook, commands]
 }

@@ -331,5 +331,6 @@ impl Scheduler {
 
 /// Returns the failure of an attempt that has reached its timeout. `reason` says what it has waited for.
 pub(super) fn timeout(limit: u64, reason: &Reason) -> Failure {
-    Failure::transient(format!("timed out after {}", Value::Duration(limit))).waiting_for(reason)
+    let failure = Failure::transient(format!("timed out after {}", Value::Duration(limit)));
+    Failure { timed_out: true, ..failure }.waiting_for(reason)
 }

@@ -121,7 +121,7 @@ impl Scheduler {
             Input::RollbackLater { by, why } => self.roll_back_later(by, why),
             Input::Rollback { by, why } => self.roll_back(by, why),
             Input::RollbackNode { node, by, why } => self.roll_back_node(node, by, why),
-            Input::Skip { step, by, why } => self.skip(step, by, why),
+            Input::Skip { step, by, why } => self.skip(step, by, why, None),
             Input::ExcludeNode { node, by, why } => self.exclude_node(node, by, why),
             Input::Retry { step, by, why } => self.retry(step, by, why),
             Input::Accept(accepted) => self.accept(accepted),

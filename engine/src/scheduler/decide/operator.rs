@@ -66,10 +66,10 @@ impl Scheduler {
     }
 
     /// Skips a step. It keeps its place in the order: its successors still wait for its predecessors.
-    pub(super) fn skip(&mut self, step: StepId, by: String, why: String) {
+    pub(super) fn skip(&mut self, step: StepId, by: String, why: String, gone: Option<String>) {
         if self.awaits_decision_on_undo(step) {
             // The user has undone the step by hand.
-            self.emit(Event::StepWaived { step, by, why });
+            self.emit(Event::StepWaived { step, by, why, gone });
             return self.emit(Event::UndoDone { step });
         }
 
@@ -79,7 +79,7 @@ impl Scheduler {
         }
         // A law can hold the step while the run continues.
         if self.may_still_start(step) || (self.is_only_probed(step) && self.release(step)) {
-            self.decided(step, Event::StepWaived { step, by, why });
+            self.decided(step, Event::StepWaived { step, by, why, gone });
         }
     }
 
@@ -175,7 +175,12 @@ impl Scheduler {
         for id in plan.ids() {
             let never_runs = matches!(plan.step(id).work, Work::NotNeeded(_));
             if id == step || (plan.nodes_of(id).any(|other| other == node) && !never_runs) {
-                self.skip(id, KUP.to_string(), format!("{node} is gone from the cluster"));
+                self.skip(
+                    id,
+                    KUP.to_string(),
+                    format!("{node} is gone from the cluster"),
+                    Some(node.to_string()),
+                );
             }
         }
     }

@@ -2,6 +2,7 @@
 //! and kup is killed during the run. After each event, the test checks everything that must hold in all runs.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::hash::{DefaultHasher, Hash, Hasher};
 
 use super::random_plan::{WINDOWS, random_plan};
 use super::*;
@@ -724,6 +725,7 @@ fn random_runs_keep_every_promise() {
         Some(one) => one..one + 1,
         None => 0..number("KUP_SEEDS").unwrap_or(usual),
     };
+    let mut digest = DefaultHasher::new();
     for seed in seeds {
         let mut world = World::new(seed);
         let mut input = Input::StartRun { by: "ana".into(), why: String::new() };
@@ -764,7 +766,10 @@ fn random_runs_keep_every_promise() {
             "seed {seed}: once the world is calm, a resumed run ends well, not {last:?}: {:?}",
             world.journal.iter().rev().take(4).collect::<Vec<_>>()
         );
+        format!("{:?}", world.journal).hash(&mut digest);
     }
+    // A change that must not alter the behaviour keeps this number. `--nocapture` shows it.
+    println!("digest of all events: {:x}", digest.finish());
     if number("KUP_SEED").is_some() {
         return;
     }

@@ -149,6 +149,7 @@ impl Metrics {
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
+            | Event::CommandSent(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

@@ -196,6 +196,7 @@ impl Spans {
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
+            | Event::CommandSent(_)
             | Event::Measured(_)
             | Event::UnplannedWork { .. }
             | Event::PreparationNeeded { .. }

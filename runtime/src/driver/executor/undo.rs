@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use dsl::value::Value;
-use engine::problem::{Awaited, Reason};
+use engine::problem::{Advice, Awaited, Reason, Remedy};
 
 use crate::action::Check;
 use engine::plan::{StepId, Undo, UndoStep};
@@ -128,10 +128,8 @@ impl Executor {
             return Input::UndoNodeGone(step, attempt);
         }
         // Its machine may still run an API server or an etcd member, so only a user can decide.
-        let hint = format!(
-            "{} has left the cluster: if it does not return, `kup skip` lets a rollback continue without it",
-            node.unwrap_or_default()
-        );
+        let text = format!("{} has left the cluster: if it does not return, ", node.unwrap_or_default());
+        let hint = Advice::new(&text, Remedy::SKIP, " lets a rollback continue without it");
         Input::Undone(step, attempt, Err(failure.with_hint(hint)))
     }
 

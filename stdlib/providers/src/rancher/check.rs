@@ -151,7 +151,7 @@ async fn datastore(
             return Ok("the datastore is not an embedded etcd, and kup does not save it".to_string());
         }
         return Err(Failure::last(format!("no server of {} has an embedded etcd, so kup cannot save its datastore", distribution.name))
-            .with_hint("save it yourself first (of SQLite the folder server/db, of a database by its own tools), then allow it: unsaved=allow"));
+            .with_hint(Advice::new("save it yourself first (of SQLite the folder server/db, of a database by its own tools), then allow it: ", Remedy::set("unsaved", "allow"), "")));
     }
     let summary = etcd::check_embedded(cx, &members).await?;
     let servers: Vec<&Version> = members.iter().filter_map(|node| node.kubelet.as_ref()).collect();

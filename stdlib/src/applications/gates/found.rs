@@ -44,7 +44,7 @@ impl Operators {
         for gate in active.iter() {
             let all = self.of_crd(kube, &gate.crd, Duration::ZERO).await?;
             // A missing right has its own warning.
-            if gate.healthy.is_empty() || self.forbidden.iter().any(|warning| warning.contains(&gate.crd)) {
+            if gate.healthy.is_empty() || self.forbidden.contains_key(&gate.crd) {
                 continue;
             }
 

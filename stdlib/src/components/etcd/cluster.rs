@@ -20,7 +20,7 @@ const NO_MEMBER: &str =
     "see `crictl ps -a --name etcd` there, or `systemctl status etcd` where it is a service";
 
 /// The hint if a backup cannot use a member.
-const OTHER_MEMBER: &str = "choose a healthy member, e.g. `--set from=cp2` for std/etcd-backup";
+const OTHER_MEMBER: &str = "choose a healthy member; std/etcd-backup takes it as `--set from=NODE`";
 
 /// The state of a healthy cluster.
 #[derive(Debug)]

@@ -203,7 +203,7 @@ impl Timeline {
         drain.pods.retain(|id| {
             let pod = &self.cluster.pods[*id];
             let Some(Migration::Denied(why)) = &pod.migration else { return true };
-            self.records[drain.record].block(&pod.name, why, kubevirt::FIX);
+            self.records[drain.record].block(&pod.name, why, kubevirt::FIX.into());
             self.cluster.move_away(*id);
             false
         });

@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::value::duration;
-use engine::problem::Reason;
+use engine::problem::{Advice, Reason};
 use indexmap::IndexMap;
 
 use super::Timeline;
 use crate::drain_forecast::cluster::Cluster;
 use crate::drain_forecast::ids::{AppId, BudgetId, DrainId, NodeId, PodId};
 use crate::drain_forecast::{Cause, DrainForecast, DrainStep, DrainVerdict, Shortage};
-use crate::node::drain::filters::{ALLOW_EMPTYDIR, ALLOW_UNMANAGED};
+use crate::node::drain::filters::{allow_emptydir, allow_unmanaged};
 
 /// From how many seconds on a grace period is worth a warning. Most pods end long before theirs.
 const LONG_GRACE: u64 = 600;
@@ -43,26 +43,24 @@ pub(super) struct Record {
 
 impl Record {
     /// Records that a pod blocks the drain, and that no change of a budget helps.
-    pub(super) fn block(&mut self, pod: &str, text: &str, fix: &str) {
+    pub(super) fn block(&mut self, pod: &str, text: &str, fix: Advice) {
         let DrainForecast { verdict, causes, .. } = &mut self.forecast;
         *verdict = DrainVerdict::Blocked;
 
         let pod = pod.to_string();
         match causes.iter_mut().find(|cause| cause.text == text) {
             Some(cause) => cause.pods.push(pod),
-            None => {
-                causes.push(Cause { text: text.into(), pods: vec![pod], fix: fix.into(), then: Vec::new() })
-            }
+            None => causes.push(Cause { text: text.into(), pods: vec![pod], fix, ..Cause::default() }),
         }
     }
 
     /// Records the pods that the drain refuses before its first eviction.
     pub(super) fn note_refusals(&mut self, cluster: &Cluster, pods: &[PodId], options: &DrainStep) {
-        let rules = [(options.emptydir, ALLOW_EMPTYDIR), (options.unmanaged, ALLOW_UNMANAGED)];
+        let rules = [(options.emptydir, allow_emptydir()), (options.unmanaged, allow_unmanaged())];
         for pod in pods.iter().map(|pod| &cluster.pods[*pod]) {
             for ((is_allowed, fix), why) in rules.iter().zip(&pod.refusals) {
                 if !is_allowed && let Some(why) = why {
-                    self.block(&pod.name, why, fix);
+                    self.block(&pod.name, why, fix.clone());
                 }
             }
         }

@@ -123,7 +123,7 @@ impl Timeline {
                 let why = self.cluster.placement.why_none(&pod.demand);
                 let text =
                     format!("virtual machine {} cannot migrate: {why}", self.cluster.apps[pod.app].name);
-                self.records[drain.record].block(&pod.name, &text, NO_TARGET);
+                self.records[drain.record].block(&pod.name, &text, NO_TARGET.into());
             } else {
                 self.records[drain.record].paused_by = Some(pod.app);
                 pauses.insert((pod.app, Pause::NoNode));

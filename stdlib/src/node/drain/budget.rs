@@ -8,10 +8,14 @@ use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 use kube::core::Selector;
 
+use crate::applications::lacks_surge;
 use crate::health;
+use crate::scheduling::budget_operators;
+use crate::scheduling::budgets::{allow_second_pod, commands, for_the_run, spare_one};
 use crate::scheduling::cordon::CORDONED;
 use crate::scheduling::{is_selected, is_tolerated};
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// The maximum number of nodes to look up, because this is repeated every few seconds, and to name.
 const NODES: usize = 5;
@@ -40,7 +44,10 @@ pub(super) async fn causes(
     }
     let causes =
         on_sick_pod(cx, budget, &pods, &nodes).await.or_else(|| on_unfinished_eviction(budget, &pods));
-    let mut causes = causes.unwrap_or_else(|| on_numbers(budget, &pods));
+    let mut causes = match causes {
+        Some(causes) => causes,
+        None => on_numbers(cx, kube, budget, &pods).await,
+    };
     // A pod that finds no other node needs the drained one.
     if let Some(culprit) = causes.culprit.as_mut().filter(|culprit| culprit.as_node().is_none())
         && pods.iter().any(|pod| health::pod::unschedulable(pod).is_some())
@@ -140,14 +147,37 @@ fn on_unfinished_eviction(budget: &PodDisruptionBudget, pods: &[Pod]) -> Problem
 }
 
 /// Returns why a budget allows no eviction although all its pods are Ready; empty if its numbers do not show this.
-fn on_numbers(budget: &PodDisruptionBudget, pods: &[Pod]) -> Reason {
+async fn on_numbers(cx: &Context, kube: &kube::Client, budget: &PodDisruptionBudget, pods: &[Pod]) -> Reason {
     let status = budget.status.as_ref();
     let expected = status.and_then(|status| status.expected_pods).unwrap_or_default();
     let needed = status.and_then(|status| status.desired_healthy).unwrap_or_default();
-    Reason::from(match usize::try_from(expected) {
-        Ok(expected) if pods.len() < expected => format!("{} of its {expected} pods exist", pods.len()),
+    let reason = Reason::from(match usize::try_from(expected) {
+        Ok(expected) if pods.len() < expected => {
+            return format!("{} of its {expected} pods exist", pods.len()).into();
+        }
         Ok(1) if needed >= 1 => "it never allows its only pod to be evicted".to_string(),
         Ok(2..) if needed >= expected => format!("it allows none of its {expected} pods to be evicted"),
-        _ => String::new(),
-    })
+        _ => return Reason::default(),
+    });
+    // An operator would undo a change of its budget.
+    if budget_operators::owner_of(budget).is_some() {
+        return reason;
+    }
+
+    // A second pod is the smaller change, unless it needs the volume of the first one.
+    if let [pod] = pods
+        && !args::is_true(cx, "surge")
+        && pod
+            .spec
+            .iter()
+            .flat_map(|spec| spec.volumes.iter().flatten())
+            .all(|volume| volume.persistent_volume_claim.is_none())
+        && let workload = Workload::of(&pod.metadata)
+        && workload.kind == "Deployment"
+        && lacks_surge(kube, &workload.to_string()).await
+    {
+        let remedy = allow_second_pod(workload.namespace, workload.stable_name);
+        return reason.advising(for_the_run(&commands(vec![remedy])));
+    }
+    reason.advising(spare_one(budget, expected, true))
 }

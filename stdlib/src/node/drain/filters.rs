@@ -35,11 +35,19 @@ pub(crate) struct SortedPods {
 const LOCAL_STORAGE: &str = "these pods have data in an emptyDir";
 const UNMANAGED: &str = "these pods have no controller";
 
-/// The option that allows the eviction of pods with an emptyDir.
-pub(crate) const ALLOW_EMPTYDIR: &str = "`--set emptydir=delete` deletes their data";
+/// Returns the advice that allows the eviction of pods with an emptyDir.
+pub fn allow_emptydir() -> Advice {
+    Advice::new(
+        "",
+        Remedy::offer("emptydir", "delete", "Delete the data in these emptyDirs?"),
+        " deletes their data",
+    )
+}
 
-/// The option that allows the eviction of pods without a controller.
-pub(crate) const ALLOW_UNMANAGED: &str = "`--set unmanaged=delete` deletes pods that nothing will recreate";
+/// Returns the advice that allows the eviction of pods without a controller.
+pub(crate) fn allow_unmanaged() -> Advice {
+    Advice::new("", Remedy::set("unmanaged", "delete"), " deletes pods that nothing will recreate")
+}
 
 /// The decision of a drain about a pod.
 pub(crate) enum PodAction {
@@ -172,12 +180,9 @@ mod tests {
             "a drain would delete the emptyDirs of shop/web-1, and pods that have no controller: shop/web-1";
         assert_eq!(failure.message, text);
         assert!(failure.certain, "no step before it changes that");
-        assert!(
-            failure.hint.contains(ALLOW_EMPTYDIR) && failure.hint.contains(ALLOW_UNMANAGED),
-            "{}",
-            failure.hint
-        );
-        assert_eq!(refusal(pod("", "Running", false, false)).hint, ALLOW_UNMANAGED);
+        let values = Vec::from_iter(failure.hint.values());
+        assert_eq!(values, [("emptydir", "delete"), ("unmanaged", "delete")]);
+        assert_eq!(refusal(pod("", "Running", false, false)).hint, allow_unmanaged());
     }
 
     #[test]

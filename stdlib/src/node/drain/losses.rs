@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::claims;
-use super::filters::{ALLOW_EMPTYDIR, ALLOW_UNMANAGED, AllowedEvictions, PodAction, verdict};
+use super::filters::{AllowedEvictions, PodAction, allow_emptydir, allow_unmanaged, verdict};
 use super::permissions::Permissions;
 use super::pods::DrainedPod;
 use crate::verb::*;
@@ -79,6 +79,15 @@ impl Loss {
     /// Returns whether a person should look at it. Paths only sort the list, and decide nothing.
     pub fn stands_out(&self) -> bool {
         self.kind != LossKind::EmptyDirs || self.paths.values().any(|may_hold_data| *may_hold_data)
+    }
+
+    /// Returns whether the user has set the parameter that allows it. This is a decision, like the acceptance of its finding.
+    pub fn is_chosen_in(&self, plan: &engine::plan::Plan) -> bool {
+        match self.kind {
+            LossKind::EmptyDirs => plan.is_set("emptydir"),
+            LossKind::BarePod => plan.is_set("unmanaged"),
+            LossKind::Job | LossKind::Machine => false,
+        }
     }
 
     /// Returns the nodes of its pods.
@@ -232,21 +241,6 @@ impl Losses {
         Some(Reason::from(pod).because(limit))
     }
 
-    /// Returns the offer to delete the emptyDirs, if a drain refuses some.
-    pub fn offer(&self) -> Option<Offer> {
-        let refused = self.with(Decision::Refused);
-        let number = refused.iter().filter(|loss| loss.kind == LossKind::EmptyDirs).count();
-        if number == 0 {
-            return None;
-        }
-
-        let reason = format!(
-            "A drain deletes the emptyDir volumes of {}. Persistent volumes are not affected.",
-            count(number, "application")
-        );
-        Some(Offer { reason, ..Offer::new("emptydir", "delete", "Delete the data in these emptyDirs?") })
-    }
-
     /// Returns the one failure that names all pods which must not be evicted, if there are any.
     pub fn refusal(&self) -> Option<Failure> {
         let refused = self.with(Decision::Refused);
@@ -260,29 +254,29 @@ impl Losses {
             let names =
                 if names.len() > NAMED { count(names.len(), "application") } else { names.join(", ") };
             texts.push(format!("the emptyDirs of {names}"));
-            hints.push(ALLOW_EMPTYDIR);
-            hints.push("`--accept data-loss@NAME --why TEXT` allows this for one application, and `--accept data-loss` for all, unless you have set `emptydir` yourself");
+            hints.push(allow_emptydir());
+            hints.push("`--accept data-loss@NAME --why TEXT` allows this for one application, and `--accept data-loss` for all, unless you have set `emptydir` yourself".into());
         }
         if !bare.is_empty() {
             let pods: Vec<String> = bare.iter().flat_map(|loss| loss.pods.clone()).collect();
             texts.push(format!("pods that have no controller: {}", first_of(&pods, NAMED)));
-            hints.push(ALLOW_UNMANAGED);
+            hints.push(allow_unmanaged());
         }
         if refused.iter().any(|loss| loss.ends_by_itself) {
-            hints.push("`--set job_wait=TIME` waits for pods that finish");
+            hints.push("`--set job_wait=TIME` waits for pods that finish".into());
         }
         if texts.is_empty() {
             return None;
         }
 
         let failure = Failure::last(format!("a drain would delete {}", texts.join(", and ")));
-        Some(failure.with_hint(hints.join("; ")).with_output(table(&refused)).for_certain())
+        Some(failure.with_hint(Advice::join(&hints)).with_output(table(&refused)).for_certain())
     }
 }
 
 /// Returns whether the hint of a failure, or the fix of a blocked drain, is about pods that a drain refuses.
-pub fn is_refusal(advice: &str) -> bool {
-    advice.contains(ALLOW_EMPTYDIR) || advice.contains(ALLOW_UNMANAGED)
+pub fn is_refusal(advice: &Advice) -> bool {
+    advice.values().any(|(param, _)| matches!(param, "emptydir" | "unmanaged"))
 }
 
 /// Describes the losses that stand out, and sums up the others.
@@ -296,7 +290,7 @@ fn table(losses: &[&Loss]) -> String {
     }
     if standing_out > shown {
         lines.push(format!(
-            "and {} more that may lose data; `kup plan --steps` shows all",
+            "and {} more that may lose data; the details of the plan have all",
             standing_out - shown
         ));
     }

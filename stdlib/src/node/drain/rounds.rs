@@ -76,10 +76,12 @@ fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failure {
         first_of(left_out, MOST_NAMED)
     );
     let first = &left_out[0];
-    let hint = format!(
-        "add a node, or repair {first} and run `kubectl uncordon {first}`; then resume the run. With `--set health=warn`, \
-         the run waits for no application any more, and this one is down until {node} is back"
+    let before = format!(
+        "add a node, or repair {first} and run `kubectl uncordon {first}`; then resume the run. With "
     );
+    let after =
+        format!(", the run waits for no application any more, and this one is down until {node} is back");
+    let hint = Advice::new(&before, Remedy::set("health", "warn"), &after);
     let failure = Failure::last(message).with_hint(hint).blaming(Culprit::cluster().blocking(node));
     Failure { pauses: true, ..failure }
 }

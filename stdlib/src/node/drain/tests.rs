@@ -568,7 +568,7 @@ async fn a_failed_drain_says_what_the_node_says_about_its_kubelet() {
 
         cx.ports.clock.sleep(Duration::from_secs(270)).await;
         let failure = Drain.poll(&cx, &handle).await.unwrap_err();
-        assert_eq!((failure.message, failure.hint.as_str()), (format!("{SILENT} <- {cause}"), hint));
+        assert_eq!((failure.message, &*failure.hint), (format!("{SILENT} <- {cause}"), hint));
     }
 }
 

@@ -93,15 +93,16 @@ impl DrainState {
             let Target { uid, namespace, name } = target;
             let text = |why: &str| format!("{namespace}/{name}/{uid}/{evicted}/{}/{why}", retry.as_millis());
             let parts: Vec<String> = why.parts().into_iter().map(str::to_string).collect();
-            match &why.culprit {
-                None if parts.len() < 2 => Value::Text(text(why)),
-                None => Value::List(vec![Value::Text(text("")), texts(&parts)]),
-                Some(culprit) => Value::List(vec![
-                    Value::Text(text("")),
-                    texts(&parts),
-                    Value::Text(json!(culprit).to_string()),
-                ]),
+            if why.culprit.is_none() && why.advice.is_none() && parts.len() < 2 {
+                return Value::Text(text(why));
             }
+
+            let mut items =
+                vec![Value::Text(text("")), texts(&parts), Value::Text(json!(why.culprit).to_string())];
+            if let Some(advice) = &why.advice {
+                items.push(Value::Text(json!((advice.to_string(), advice.remedies())).to_string()));
+            }
+            Value::List(items)
         };
         let time = |at: Option<Duration>| at.map_or(Value::None, |at| number(at.as_millis()));
         record([
@@ -129,6 +130,11 @@ fn read(value: &Value) -> Option<DrainState> {
         Value::List(items) => {
             let mut why: Reason = read_texts(items.get(1)).into_iter().collect();
             why.culprit = serde_json::from_str(read_text(items.get(2))).ok();
+            if let Ok((text, remedies)) =
+                serde_json::from_str::<(String, Vec<Remedy>)>(read_text(items.get(3)))
+            {
+                why = why.advising(Advice::with_remedies(&text, remedies));
+            }
             Some(PodToEvict { why, ..pod_of_text(items.first()?.as_text()?)? })
         }
         record => pod_of_record(record),
@@ -228,8 +234,11 @@ mod tests {
     #[test]
     fn the_handle_keeps_the_causes_of_a_blocked_pod() {
         let mut state = DrainState::new(vec![DrainedPod::default()], Vec::new());
-        state.pods[0].why =
-            Reason::from("PDB shop/db").because("a <- b").because("c").blaming(Culprit::node("w2"));
+        state.pods[0].why = Reason::from("PDB shop/db")
+            .because("a <- b")
+            .because("c")
+            .blaming(Culprit::node("w2"))
+            .advising(Advice::new("add ", Remedy::set("surge", true), ""));
         let read = DrainState::from_value(&state.to_value()).unwrap();
         assert_eq!(read.pods[0].why.parts(), ["PDB shop/db", "a <- b", "c"]);
         assert_eq!(read, state);

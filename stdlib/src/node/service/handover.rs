@@ -169,6 +169,7 @@ pub(super) async fn perform(
         "repair {holders} on the other control plane nodes, then: kup resume; or leave the address where it is, and accept that \
          the API is away while this node restarts: `kup resume --set turn_off=handover`"
     );
+    let hint = Advice::with_remedies(&hint, vec![Remedy::set("turn_off", "handover")]);
     Err(Failure::last(text).because(shortfall.to_string()).with_hint(hint).blaming(Culprit::cluster()))
 }
 

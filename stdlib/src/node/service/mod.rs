@@ -40,6 +40,13 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
     parts
 }
 
+/// Returns a holder of virtual addresses that runs on several of these hosts. A host that does not answer has none.
+pub(super) async fn shared_holder(hosts: &[Host]) -> Option<String> {
+    let answers = crate::host::together(hosts.iter().map(address::Holder::running_on).collect()).await;
+    let all: Vec<address::Holder> = answers.into_iter().flatten().flatten().collect();
+    all.iter().find(|holder| all.iter().filter(|other| other == holder).count() > 1).map(ToString::to_string)
+}
+
 pub(crate) struct LeaveService;
 
 #[async_trait]

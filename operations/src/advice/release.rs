@@ -3,16 +3,16 @@
 use std::path::Path;
 
 use dsl::program::Kind;
-use engine::params::Origin;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
 
 use crate::options::RunOptions;
-use crate::options::hint::Proposal;
 use crate::playbook::compile;
+use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 
 const PLAYBOOK: &str = "std/release";
+const PURPOSE: &str = "only return the nodes to service";
 
 /// Returns the command, unless the run has changed nothing on its cluster. Only the cluster knows whether something is left.
 pub(super) fn proposal(saved: &RunRecord) -> Option<Proposal> {
@@ -57,12 +57,12 @@ pub(crate) fn command(saved: &RunRecord) -> Option<Proposal> {
         compile::read(Path::new(PLAYBOOK), &args.path, &args.with).ok().and_then(|checked| checked.program);
     let Some(program) = program else {
         // An extension has changed, or is gone. The playbook names its `after` without it.
-        return Some(Proposal::new_run(&RunOptions { with: Vec::new(), path: Vec::new(), ..args }));
+        return Some(Proposal::new_run(RunOptions { with: Vec::new(), path: Vec::new(), ..args }, PURPOSE));
     };
     for param in &program.params {
         add_value(&mut args, &param.name, saved, &old);
     }
-    Some(Proposal::new_run(&args))
+    Some(Proposal::new_run(args, PURPOSE))
 }
 
 /// Gives a parameter the value that it has in the run, unless that is its default.
@@ -76,8 +76,9 @@ fn add_value(args: &mut RunOptions, name: &str, saved: &RunRecord, old: &RunOpti
     }
 
     let plan = saved.plan();
-    let is_given = plan.origins.get(name).is_some_and(|origin| *origin != Origin::Default.to_string());
-    if is_given && let Some(value) = plan.params.get(name) {
+    if plan.is_set(name)
+        && let Some(value) = plan.params.get(name)
+    {
         args.set.push(format!("{name}={value}"));
     }
 }

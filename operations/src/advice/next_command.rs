@@ -1,21 +1,20 @@
-//! Proposes the next commands after a plan and for a run that has stopped. All proposals are made in this
-//! module. Each run stores the command that started it, so that kup can propose the same command with other
-//! values.
+//! Proposes the next commands for a run that has stopped. Each run stores the command that started it, so that kup can propose
+//! the same command with other values.
 
 use engine::event::Outcome;
-use engine::plan::{Plan, StepId};
-use engine::problem::culprit;
+use engine::plan::StepId;
+use engine::problem::{Remedy, Values, culprit};
 use engine::scheduler::Mode;
-use indexmap::IndexMap;
 
-use crate::options::RunOptions;
-use crate::options::hint::{Hint, Kind, Proposal};
+use super::before_run::{new_values, with_values};
+use super::release;
+use super::remaining::{deleted_nodes, for_left_out_nodes, only_for};
 use crate::record::later_runs::LaterRuns;
-use crate::record::remaining::{deleted_nodes, for_left_out_nodes, only_for};
+use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
-use crate::record::{culprits, new_settings, release, stored_playbook};
+use crate::record::{culprits, new_settings, stored_playbook};
 use crate::wording::first_of;
-use crate::{Context, one_line, shell_word};
+use crate::{Context, one_line};
 
 /// Explains the proposed commands after a user has ended a run for good. The new run can also repeat work of the ended one: a reboot
 /// with `always=true` and a command without `unless` have work in each run.
@@ -24,22 +23,45 @@ const AFTER_ABORT: &str = "a new run checks each step again and does the work th
 
 /// Returns the [`proposals`] for a run, with the options by which they reach it.
 pub fn for_run(cx: &Context, saved: &RunRecord, alive: bool) -> Vec<String> {
-    proposals(cx, saved, alive).iter().map(|command| saved.options.complete(&command.line)).collect()
+    proposals(cx, saved, alive).iter().map(|command| command.line(saved)).collect()
 }
 
 /// Returns the purpose and the line of each command, for a person who enters it now. It names the run only if it has to.
 pub fn for_person(cx: &Context, saved: &RunRecord, commands: &[Proposal]) -> Vec<(String, String)> {
-    let is_last = !commands.is_empty() && saved.is_last(cx);
+    let run = if !commands.is_empty() && saved.is_last(cx) { "" } else { saved.id() };
+    commands.iter().map(|command| (one_line(&command.purpose), command.line_with(saved, run))).collect()
+}
 
-    let mut rows = Vec::new();
-    for command in commands {
-        let mut words: Vec<&str> = command.line.split(' ').collect();
-        if is_last && command.kind != Some(Kind::Run) {
-            words.retain(|word| *word != saved.id());
+/// Returns a command such as `kup report` in the same form.
+pub fn verb_for_person(cx: &Context, saved: &RunRecord, verb: &str) -> String {
+    if saved.is_last(cx) { saved.options.complete(&format!("kup {verb}")) } else { saved.command(verb) }
+}
+
+/// Returns the command that continues a run with the findings of its failed checks accepted, if that lets it go on.
+pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
+    let failures = saved.summary().failures();
+    // A check that could not reach its node has found nothing, and the next step would fail there too.
+    let findings = failures.iter().filter(|(_, failed)| !failed.failure.unreachable);
+    let findings = findings.flat_map(|(_, failed)| &failed.failure.findings);
+
+    let plan = saved.plan();
+    let will_drain = plan.ids().any(|id| plan.step(id).drains() && saved.scheduler().may_still_start(id));
+
+    let mut accept = Vec::new();
+    for finding in findings {
+        if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
+            return None;
         }
-        rows.push((one_line(&command.purpose), saved.options.complete(&words.join(" "))));
+        if !accept.contains(&finding.name()) {
+            accept.push(finding.name());
+        }
     }
-    rows
+    if accept.is_empty() || !saved.state().can_go_forward() {
+        return None;
+    }
+
+    let purpose = format!("accept {}", super::before_run::accepted_names(&accept));
+    Some(Proposal::new(Remedy::Resume { set: Values::new(), without: Vec::new(), accept }, purpose))
 }
 
 /// Returns the next commands for a run: first the one for nodes that joined during the run, because a check may need it,
@@ -62,12 +84,12 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
         // If a step without an undo has started since, `kup rollback` refuses. The run then finishes this step, and pauses.
         let is_possible = saved.scheduler().point_of_no_return().is_none();
         if is_possible {
-            return vec![Proposal::new(Kind::Rollback, saved.id()).to("start the rollback")];
+            return vec![Proposal::new(Remedy::Rollback { node: None }, "start the rollback")];
         }
-        return vec![Proposal::new(Kind::Resume, saved.id()).to("finish the running steps")];
+        return vec![Proposal::new(Remedy::resume(), "finish the running steps")];
     }
     if let Some(node) = saved.scheduler().node_in_rollback() {
-        return vec![node_rollback(saved, node)];
+        return vec![node_rollback(node)];
     }
 
     // The commands for new nodes and for open decisions come first.
@@ -83,7 +105,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     let resume = resume(saved);
     let can_roll_back = state.rollback_started || saved.scheduler().point_of_no_return().is_none();
     let purpose = if state.rollback_started { "try the rollback again" } else { "undo the whole run" };
-    let rollback = can_roll_back.then(|| Proposal::new(Kind::Rollback, saved.id()).to(purpose));
+    let rollback = can_roll_back.then(|| Proposal::new(Remedy::Rollback { node: None }, purpose));
     match state.mode {
         Mode::Finished(Outcome::Done) => commands.extend(for_left_out_nodes(cx, saved)),
         Mode::Finished(Outcome::Compensated) => {}
@@ -101,16 +123,13 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             // A new rollback retries a failed undo. If it always fails, the user has to undo the step by hand.
             commands.extend(rollback);
             if state.rollback_started {
-                commands
-                    .extend(with_other_settings(saved).filter(|command| command.kind == Some(Kind::Resume)));
+                commands.extend(with_other_settings(saved).filter(Proposal::resumes));
             }
             if !needs_decision {
                 commands.extend(skip_of_failed_undo(saved));
             }
-            if saved.is_aborted()
-                && let Some(command) = release::proposal(saved)
-            {
-                commands.push(command.to("only return the nodes to service"));
+            if saved.is_aborted() {
+                commands.extend(release::proposal(saved));
             }
         }
         Mode::Going | Mode::Paused | Mode::Stopping | Mode::Finished(Outcome::Paused) => {
@@ -133,6 +152,8 @@ fn resume(saved: &RunRecord) -> Proposal {
 
     let purpose = if saved.state().goes_back() {
         "continue the rollback".to_string()
+    } else if saved.unsolved_failures().iter().any(|(step, _)| culprits::has_commands(saved, *step)) {
+        "after the command in the hint".to_string()
     } else if !broken.is_empty() {
         format!("after you have repaired {}", first_of(&broken))
     } else if all.is_empty() {
@@ -140,7 +161,7 @@ fn resume(saved: &RunRecord) -> Proposal {
     } else {
         "after you have fixed the cause".to_string()
     };
-    Proposal::new(Kind::Resume, saved.id()).to(purpose)
+    Proposal::new(Remedy::resume(), purpose)
 }
 
 /// Returns the commands that roll back the nodes with a failure, one node each.
@@ -150,34 +171,38 @@ pub fn node_rollbacks(saved: &RunRecord) -> Vec<Proposal> {
     // For the only node of a run, `kup rollback` does the same.
     nodes
         .retain(|node| !scheduler.changes_only(&[node.as_str()]) || scheduler.point_of_no_return().is_some());
-    nodes.iter().map(|node| node_rollback(saved, node)).collect()
+    nodes.iter().map(|node| node_rollback(node)).collect()
 }
 
-fn node_rollback(saved: &RunRecord, node: &str) -> Proposal {
-    Proposal::new(Kind::Rollback, &format!("{} --node {}", saved.id(), shell_word(node)))
-        .to(format!("undo the changes of {node}"))
+/// Returns the command that rolls back one node.
+pub(crate) fn node_rollback(node: &str) -> Proposal {
+    Proposal::new(Remedy::Rollback { node: Some(node.to_string()) }, format!("undo the changes of {node}"))
 }
 
 /// Returns the commands that continue a paused or interrupted run, or replace it by one with other values.
 fn ways_forward(saved: &RunRecord) -> Vec<Proposal> {
-    let run = saved.id();
     let state = saved.state();
     let mut commands = match state.open_approvals.is_empty() {
         true => vec![resume(saved)],
-        false => vec![Proposal::new(Kind::Approve, run).to("say yes, and continue")],
+        false => vec![Proposal::new(Remedy::Approve, "say yes, and continue")],
     };
     if state.mode == Mode::Finished(Outcome::Paused) {
         commands.extend(with_other_settings(saved));
     }
-    let workers = culprits::workers_to_leave_out(saved);
-    let without: String = workers.iter().map(|node| format!(" --without {}", shell_word(node))).collect();
-    // Only a run that goes forward can leave a node out.
-    if !without.is_empty() && state.can_go_forward() {
-        let purpose = format!("continue without {}", first_of(&workers));
-        commands.push(Proposal::new(Kind::Resume, &format!("{run}{without}")).to(purpose));
+
+    let without = culprits::workers_to_leave_out(saved);
+    if without.is_empty() {
+        commands.extend(skip_of_last_wait(saved));
+    } else if state.can_go_forward() {
+        let purpose = format!("continue without {}", first_of(&without));
+        commands
+            .push(Proposal::new(Remedy::Resume { set: Values::new(), without, accept: Vec::new() }, purpose));
     }
-    commands.extend(skip_of_last_wait(saved).filter(|_| without.is_empty()));
     commands
+}
+
+fn skip(saved: &RunRecord, step: StepId, why: &str, purpose: &str) -> Proposal {
+    Proposal::new(Remedy::Skip { step: saved.plan().step(step).key.clone(), why: why.to_string() }, purpose)
 }
 
 /// Returns the command that ends a run whose last wait has failed after a node was left out. Some pods can run only on that node.
@@ -188,46 +213,30 @@ fn skip_of_last_wait(saved: &RunRecord) -> Option<Proposal> {
     let is_open =
         |id: &StepId| *id > last_change && plan.step(*id).node.is_none() && !summary.to_skip.contains(id);
     let wait = summary.failures().into_iter().map(|(id, _)| id).find(is_open)?;
-    let arguments = format!(
-        "{} {} --why 'it waits for a node that was left out'",
-        shell_word(&plan.step(wait).key),
-        saved.id()
-    );
     (!saved.state().excluded_nodes.is_empty())
-        .then(|| Proposal::new(Kind::Skip, &arguments).to("end without this wait"))
+        .then(|| skip(saved, wait, "it waits for a node that was left out", "end without this wait"))
 }
 
-/// Returns the command with the values that the hints of the failures suggest. It continues the run if these values fit its plan,
-/// and otherwise starts a new one.
+/// Returns the command with the values that the failures advise. It continues the run if these values fit its plan, and otherwise
+/// starts a new one.
 fn with_other_settings(saved: &RunRecord) -> Option<Proposal> {
-    let plan = saved.scheduler().plan();
-    let mut values = IndexMap::new();
+    let options = saved.run_options();
+    let mut set = Values::new();
     for (_, failed) in saved.summary().failures() {
-        for (name, value) in Hint::parse(&failed.failure.hint).values {
-            if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
-                values.insert(name.to_string(), value.to_string());
-            }
-        }
+        set.extend(new_values(&failed.failure.hint, saved.scheduler().plan(), options.as_ref()));
     }
-    if values.is_empty() {
+    if set.is_empty() {
         return None;
     }
 
-    let change = stored_playbook::read(saved).map(|playbook| new_settings::change(saved, &playbook, &values));
-    match change {
+    match stored_playbook::read(saved).map(|playbook| new_settings::change(saved, &playbook, &set)) {
         Some(Ok(None)) => None,
         Some(Ok(Some(_))) => {
-            let pairs = values.iter().map(|(name, value)| shell_word(&format!("{name}={value}")));
-            let options: String = pairs.map(|pair| format!(" --set {pair}")).collect();
-            Some(
-                Proposal::new(Kind::Resume, &format!("{}{options}", saved.id()))
-                    .to("continue with other settings"),
-            )
+            let resume = Remedy::Resume { set, without: Vec::new(), accept: Vec::new() };
+            Some(Proposal::new(resume, "continue with other settings"))
         }
         Some(Err(_)) | None => {
-            let values = values.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-            let args = with_suggested_values(saved.run_options()?, plan, values)?;
-            Some(Proposal::new_run(&args).to("start again with other settings"))
+            Some(Proposal::new_run(with_values(options?, &set), "start again with other settings"))
         }
     }
 }
@@ -243,39 +252,37 @@ fn new_run(saved: &RunRecord) -> Option<Proposal> {
     if !deleted_nodes(saved).is_empty() {
         return None;
     }
-    let args = saved.run_options()?;
+    let mut args = saved.run_options()?;
     let plan = &saved.stored.plan;
     // Only the ended run could go back, so the new one finishes the upgrade without a way back. But std/kubeadm-hops has another
     // soak if more minor versions follow, and these need their own way back.
     let mut soaks = plan.ids().filter(|id| plan.step(*id).kind == dsl::program::Kind::Soak).peekable();
     let is_last = soaks.peek().is_some() && soaks.all(|id| saved.state().step(id).attempt > 0);
-    let at_once = [("way_back", "0s")].into_iter().filter(|_| is_last);
-    let args = with_suggested_values(args.clone(), plan, at_once).unwrap_or(args);
-    Some(Proposal::new_run(&args).to("finish the work in a new run"))
+    if is_last && plan.params.get("way_back").is_some_and(|time| time.to_string() != "0s") {
+        args.set_value("way_back", "0s");
+    }
+    Some(Proposal::new_run(args, "finish the work in a new run"))
 }
 
 /// Returns the commands for the first step about which only a user can decide: the outcome of the step or of its undo is
 /// unknown, or the undo needs a control plane node or an etcd member that has left the cluster.
 fn decisions(saved: &RunRecord) -> Vec<Proposal> {
-    let run = saved.id();
     let scheduler = saved.scheduler();
     let summary = saved.summary();
     let can_start =
         |id| scheduler.may_still_start(id) && !scheduler.state().aborted && !summary.waived.contains_key(&id);
     for (id, failed) in summary.failures() {
-        let key = shell_word(&saved.plan().step(id).key);
         let is_undo = scheduler.awaits_decision_on_undo(id);
-        if failed.proposes(Kind::Retry) && (is_undo || can_start(id)) {
-            let skip = Proposal::new(Kind::Skip, &format!("{key} {run} --why 'done by hand'"));
-            let retry = Proposal::new(Kind::Retry, &format!("{key} {run}"));
-            return vec![retry.to("try the step again"), skip.to("if its work is done")];
+        if failed.proposes(&Remedy::RETRY) && (is_undo || can_start(id)) {
+            let retry = Remedy::Retry { step: saved.plan().step(id).key.clone() };
+            return vec![
+                Proposal::new(retry, "try the step again"),
+                skip(saved, id, "done by hand", "if its work is done"),
+            ];
         }
         // While the run goes forward, a missing control plane node must stop it.
-        if failed.proposes(Kind::Skip) && is_undo {
-            return vec![
-                Proposal::new(Kind::Skip, &format!("{key} {run} --why 'the node is gone'"))
-                    .to("if the node is gone"),
-            ];
+        if failed.proposes(&Remedy::SKIP) && is_undo {
+            return vec![skip(saved, id, "the node is gone", "if the node is gone")];
         }
     }
     Vec::new()
@@ -285,26 +292,5 @@ fn decisions(saved: &RunRecord) -> Vec<Proposal> {
 fn skip_of_failed_undo(saved: &RunRecord) -> Option<Proposal> {
     let mut failed = saved.summary().failures().into_iter().map(|(id, _)| id);
     let id = failed.find(|id| saved.scheduler().awaits_decision_on_undo(*id))?;
-    let key = shell_word(&saved.plan().step(id).key);
-    Some(
-        Proposal::new(Kind::Skip, &format!("{key} {} --why 'undone by hand'", saved.id()))
-            .to("after you have undone it by hand"),
-    )
-}
-
-/// Returns the options with the parameter values that hints suggest, such as `emptydir=delete`. Returns `None` if
-/// the hints suggest no other value of a parameter.
-pub fn with_suggested_values<'h>(
-    mut args: RunOptions,
-    plan: &Plan,
-    values: impl Iterator<Item = (&'h str, &'h str)>,
-) -> Option<RunOptions> {
-    let mut is_changed = false;
-    for (name, value) in values {
-        if plan.params.get(name).is_some_and(|known| known.to_string() != value) {
-            args.set_value(name, value);
-            is_changed = true;
-        }
-    }
-    is_changed.then_some(args)
+    Some(skip(saved, id, "undone by hand", "after you have undone it by hand"))
 }

@@ -7,9 +7,9 @@ use engine::plan::StepId;
 use engine::scheduler::StepState;
 
 use crate::options::RunOptions;
-use crate::options::hint::Proposal;
 use crate::options::sim::first_run;
 use crate::options::stored::{has_playbook_of, load_run_options};
+use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::wording::first_of;
 use crate::{Context, one_line, shell_word};
@@ -28,7 +28,7 @@ pub(super) fn only_for(cx: &Context, saved: &RunRecord, nodes: Vec<String>) -> O
     let mut args = saved.run_options()?;
     args.without.retain(|node| !nodes.contains(node));
     let purpose = format!("do the same on {}", first_of(&only));
-    Some(Proposal::new_run(&RunOptions { only, ..args }).to(purpose))
+    Some(Proposal::new_run(RunOptions { only, ..args }, purpose))
 }
 
 /// Returns the lines that say what remains to do for the exceptions of a run.
@@ -56,7 +56,7 @@ pub fn lines(cx: &Context, saved: &RunRecord) -> Vec<String> {
     let lost = exceptions(saved, Exception::Lost);
     if is_done && let Some(command) = only_for(cx, saved, lost.clone()) {
         let joins = if lost.len() == 1 { "the lost node joins" } else { "the lost nodes join" };
-        lines.push(format!("if {joins} again: {}", saved.options.complete(&command.line)));
+        lines.push(format!("if {joins} again: {}", command.line(saved)));
     }
 
     if saved.is_aborted() {

@@ -1,0 +1,79 @@
+//! The commands that a plan sends, for each kind of node. They come from its rehearsal, so they are those of the real verbs.
+
+use engine::sent::{Port, Sent};
+use indexmap::{IndexMap, IndexSet};
+use operations::plan::planning::Planned;
+use operations::wording::with_node_as;
+use serde::{Deserialize, Serialize};
+
+use super::node_kinds::kind_of;
+
+/// A word with so many hexadecimal digits is an ID.
+const ID_DIGITS: usize = 8;
+
+/// The different commands for one kind of node, in the order of their first use.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Commands {
+    /// The kind of node, `local` or `API`.
+    pub(crate) on: String,
+    pub(crate) commands: Vec<String>,
+}
+
+/// Returns the commands of a plan.
+pub(crate) fn all(planned: &Planned) -> Vec<Commands> {
+    let mut kinds: IndexMap<&str, IndexSet<String>> = IndexMap::new();
+    for sent in &planned.rehearsed.commands {
+        let node = sent.node.as_ref().and_then(|name| planned.session.inventory.nodes.get(name));
+        let kind = match (sent.port, node) {
+            (Port::Ssh, Some(node)) => kind_of(node),
+            (Port::Ssh, None) => "hosts",
+            (Port::Local | Port::Api, _) => sent.place(),
+        };
+        kinds.entry(kind).or_default().insert(pattern(sent));
+    }
+    kinds.sort_by_cached_key(|kind, _| *kind == "API");
+    kinds
+        .into_iter()
+        .map(|(on, all)| Commands { on: on.to_string(), commands: all.into_iter().collect() })
+        .collect()
+}
+
+/// Says where the commands come from, or why there are none.
+pub(super) fn source(planned: &Planned) -> &'static str {
+    if !planned.is_rehearsed {
+        "kup has not rehearsed this plan, so it cannot list them"
+    } else if !planned.rehearsed.has_all_commands {
+        "from a rehearsal that could not run each step, so some are missing"
+    } else {
+        "from a rehearsal; addresses, files and versions of packages can differ on the real nodes"
+    }
+}
+
+/// Returns a command without the names that differ from node to node, and from run to run.
+fn pattern(sent: &Sent) -> String {
+    if sent.port == Port::Api {
+        let mut parts: Vec<&str> = sent.command.split('/').collect();
+        for at in 1..parts.len() {
+            match parts[at - 1] {
+                "nodes" => parts[at] = "<node>",
+                "pods" => parts[at] = "<pod>",
+                _ => {}
+            }
+        }
+        // Only the namespace of an application differs.
+        if let [.., namespace, "pods", _, "eviction"] = &mut parts[..] {
+            *namespace = "<namespace>";
+        }
+        return parts.join("/");
+    }
+
+    let text = with_node_as(&sent.command, sent.node.as_deref().unwrap_or_default(), "<node>");
+    let mut out = String::new();
+    for part in text.split_inclusive(|c: char| !c.is_ascii_alphanumeric()) {
+        let word = part.trim_end_matches(|c: char| !c.is_ascii_alphanumeric());
+        let is_id = word.len() >= ID_DIGITS && word.chars().all(|c| c.is_ascii_hexdigit());
+        out.push_str(if is_id { "<id>" } else { word });
+        out.push_str(&part[word.len()..]);
+    }
+    out
+}

@@ -1,0 +1,90 @@
+//! The sections of a plan. A terminal has their labels in a column. A pipe gets each label with a colon, for scripts.
+
+use operations::one_line;
+
+use crate::layout::{Layout, width_of};
+use crate::style::{BOLD, RESET};
+
+/// The width of the column with the labels.
+pub(super) const LABEL_WIDTH: usize = 10;
+
+/// One section.
+#[derive(Default)]
+pub(super) struct Section {
+    pub(super) label: &'static str,
+    /// The label in a pipe. Without one, the lines are not indented.
+    pub(super) plain_label: &'static str,
+    /// The text after the label. It can be empty.
+    pub(super) head: String,
+    pub(super) lines: Vec<Line>,
+}
+
+/// A line of a section. Its texts are escaped.
+pub(super) enum Line {
+    /// A mark or an indent, and a text that wraps after it.
+    Text(String, String),
+    /// A table whose third column wraps.
+    Table(Vec<[String; 4]>),
+}
+
+impl Line {
+    /// Returns a line without a mark, and escapes its text.
+    pub(super) fn of(text: &str) -> Line {
+        Line::Text(String::new(), one_line(text))
+    }
+
+    /// Returns a line that belongs to the one before it, and escapes its text.
+    pub(super) fn below(text: &str) -> Line {
+        Line::Text("  ".to_string(), one_line(text))
+    }
+
+    fn rows(&self, layout: Layout, start: &str) -> String {
+        match self {
+            Line::Text(mark, text) => layout.wrap(&format!("{start}{mark}"), text),
+            Line::Table(rows) => {
+                // Beside the labels, a narrow terminal has no room for all columns.
+                let widest =
+                    |column: usize| rows.iter().map(|row| width_of(&row[column]) + 2).max().unwrap_or(0);
+                let fits = width_of(start) + (0..4).map(widest).sum::<usize>() <= layout.width();
+                layout.table(if fits { start } else { "  " }, rows, 2)
+            }
+        }
+    }
+}
+
+impl Section {
+    /// Creates a section without lines.
+    pub(super) fn new(label: &'static str, plain_label: &'static str, head: impl Into<String>) -> Section {
+        Section { label, plain_label, head: head.into(), lines: Vec::new() }
+    }
+
+    /// Returns its text. It is empty if the section has nothing to say.
+    pub(super) fn text(&self, layout: Layout, is_plain: bool) -> String {
+        if self.head.is_empty() && self.lines.is_empty() {
+            return String::new();
+        }
+
+        let mut rows = Vec::new();
+        let mut lines = self.lines.iter();
+        let label = format!("{BOLD}{:LABEL_WIDTH$}{RESET}", self.label);
+        let indent = if !is_plain {
+            rows.push(match self.head.as_str() {
+                "" => lines.next().map(|first| first.rows(layout, &label)).unwrap_or_default(),
+                head => layout.wrap(&label, head),
+            });
+            LABEL_WIDTH
+        } else if self.plain_label.is_empty() {
+            0
+        } else {
+            rows.push(format!("{BOLD}{}{RESET}: {}", self.plain_label, self.head).trim_end().to_string());
+            2
+        };
+        rows.extend(lines.map(|line| line.rows(layout, &" ".repeat(indent))));
+        rows.join("\n")
+    }
+}
+
+/// Returns how many rows a text needs on a terminal, which breaks a long command itself.
+pub(super) fn height(layout: Layout, text: &str) -> usize {
+    text.lines().map(|line| width_of(line).div_ceil(layout.width()).max(1)).sum()
+}

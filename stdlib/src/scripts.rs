@@ -1,0 +1,34 @@
+//! The shell scripts that verbs send to nodes. Each file lies beside its verb. The record of a run has only the name of a script,
+//! and `kup doc NAME` prints its text.
+
+use runtime::shell_script::ShellScript;
+
+macro_rules! scripts {
+    ($($constant:ident: $shell:ident, $name:literal, $file:literal;)*) => {
+        $(pub(crate) const $constant: ShellScript = ShellScript::$shell($name, include_str!($file));)*
+
+        /// All scripts.
+        pub const ALL: &[ShellScript] = &[$($constant),*];
+    };
+}
+
+scripts! {
+    ARCHIVE: sh, "kup-archive", "container_runtime/archive.sh";
+    ASK: sh, "kup-ask", "packages/ask.sh";
+    DNS: bash, "kup-dns", "validate/dns.sh";
+    ETCD_LOG: sh, "kup-etcd-log", "kubeadm/etcd_log.sh";
+    KEEP: sh, "kup-keep", "packages/keep.sh";
+    KUBELET: sh, "kup-kubelet", "inventory/kubelet.sh";
+    LIST: sh, "kup-list", "leftovers/list.sh";
+    OWN_FLAGS: sh, "kup-own-flags", "kubeadm/own_flags.sh";
+    POD_LOG: sh, "kup-pod-log", "host/pod_log.sh";
+    PROCESSES: sh, "kup-processes", "inventory/processes.sh";
+    PULL: sh, "kup-pull", "kubeadm/pull.sh";
+    SHOW_UNIT: sh, "kup-show-unit", "host/show_unit.sh";
+    SNAPSHOT_HASH: sh, "kup-snapshot-hash", "etcd/snapshot_hash.sh";
+    TEST_HOST: sh, "kup-test-host", "node_test/host.sh";
+    TEST_PROCESS: sh, "kup-test-process", "node_test/process.sh";
+    TEST_REACH: sh, "kup-test-reach", "node_test/reach.sh";
+    TEST_REGISTRIES: sh, "kup-test-registries", "node_test/registries.sh";
+    TEST_TOOLS: sh, "kup-test-tools", "node_test/tools.sh";
+}
