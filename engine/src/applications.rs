@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::claim::Name;
 use crate::event::Event;
+use crate::harm::{Measured, Reading};
 use crate::plan::{Plan, StepId};
 
 /// The kind of finding for something that has not recovered from a drain.
@@ -164,6 +165,9 @@ pub struct NodeNote {
     /// Whether the node is in service again.
     #[serde(skip)]
     pub is_back: bool,
+    /// Whether a step of the user has failed since the drain began. No further pod leaves the node until the lane continues.
+    #[serde(skip)]
+    pub has_failed: bool,
 }
 
 /// New notes, as the journal has them.
@@ -209,6 +213,8 @@ pub struct Notes {
     pub unawaited: BTreeMap<String, String>,
     /// The noted nodes on which no work has begun since their turn came, for example because a law holds their drain.
     pub unused_turns: BTreeSet<String>,
+    /// The workloads that had no ready pod when this process of the run last saw them.
+    pub down: BTreeSet<String>,
     /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
     pub goes_back: bool,
 }
@@ -258,6 +264,23 @@ impl Notes {
                 }
                 Some(&noted.node)
             }
+            Event::Measured(Measured { of, state, .. }) => {
+                if matches!(state, Reading::Low { ready: 0, .. } | Reading::Short { ready: 0, .. }) {
+                    self.down.insert(of.clone());
+                } else {
+                    self.down.remove(of);
+                }
+                None
+            }
+            // A drain that the user has written continues.
+            Event::WorkFound { step, .. } => {
+                let node = plan.subject(*step)?;
+                std::mem::take(&mut self.nodes.get_mut(node)?.has_failed).then_some(node)
+            }
+            Event::RunResumed { .. } => {
+                self.down.clear();
+                None
+            }
             Event::RunStarted => {
                 for accepted in &plan.accepted {
                     self.accept(&accepted.finding);
@@ -278,8 +301,13 @@ impl Notes {
             Event::StepSkipped { step, .. } => self.forget(plan.step(*step).recovered_node()?),
             // The run may continue with other nodes, and a retry waits for a new turn.
             Event::StepFailed { step, .. } => {
-                let node = Name::Drained.subject_in(&plan.step(*step).ensures)?;
-                if self.unused_turns.contains(node) { self.forget(node) } else { None }
+                let drained = Name::Drained.subject_in(&plan.step(*step).ensures);
+                if let Some(node) = drained.filter(|node| self.unused_turns.contains(*node)) {
+                    return self.forget(node);
+                }
+                let node = plan.subject(*step).filter(|_| plan.step(*step).is_custom())?;
+                self.nodes.get_mut(node)?.has_failed = true;
+                Some(node)
             }
             Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
             Event::NodeLeftOut { node, .. } => {

@@ -20,6 +20,18 @@ pub enum Check {
     },
 }
 
+const OUTSIDE_OF_NODE: &str = "outside_of_node";
+
+/// Returns the undo state of a step without an undo whose work changes only objects of the cluster this time. No restart on its
+/// node has to follow.
+pub fn outside_of_node() -> Value {
+    Value::Word(OUTSIDE_OF_NODE.into())
+}
+
+pub(crate) fn is_outside_of_node(undo_state: &Value) -> bool {
+    matches!(undo_state, Value::Word(word) if word == OUTSIDE_OF_NODE)
+}
+
 /// The end of the work of a step.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Returned {

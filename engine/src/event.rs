@@ -303,6 +303,26 @@ pub enum Event {
         /// The names of the nodes.
         nodes: Vec<String>,
     },
+    /// Before the run continues, kup has found that a finished step has work again. The run repeats it.
+    /// `{"type":"work_undone","step":"workers/w1/install","now":"v1.36.8"}`
+    WorkUndone {
+        /// The step.
+        step: StepId,
+        /// The current state.
+        now: String,
+    },
+    /// Before the run continues, kup has found that a person has upgraded a node. It is not drained.
+    /// `{"type":"done_by_hand","scope":"workers/w3"}`
+    DoneByHand {
+        /// The lane of the node.
+        scope: ScopeId,
+    },
+    /// A worker does not answer a repeated check, and the playbook allows its failure. The checks leave it out, and it comes last.
+    /// `{"type":"node_postponed","node":"w2"}`
+    NodePostponed {
+        /// The worker.
+        node: String,
+    },
     /// A node that is left out cannot run pods. So kup has cordoned it, and has evicted the pods that could not start there.
     /// `{"type":"node_cordoned","node":"w2","why":"pod shop/web-1 does not run there"}`
     NodeCordoned {

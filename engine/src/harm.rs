@@ -134,6 +134,8 @@ impl Harm {
             Event::StepWaived { .. }
             | Event::NodeLeftOut { .. }
             | Event::RetryAsked { .. }
+            | Event::WorkUndone { .. }
+            | Event::DoneByHand { .. }
             | Event::FindingAccepted(_)
             | Event::RunAborted { .. }
             | Event::NodeRollbackStarted { .. }

@@ -62,6 +62,8 @@ pub enum Notice<'a> {
     Leftovers { lines: &'a [String], command: Option<&'a str>, is_over: bool },
     /// A saved run is about to continue on this cluster.
     Reconnecting { cluster: &'a str },
+    /// A node has got another address since its run has started.
+    NewAddress { node: &'a str, address: &'a str },
     /// A run continues with these options of its earlier process.
     StoredOptionsUsed { options: &'a [String] },
     /// A run had these options on another machine, and lacks them now.

@@ -17,6 +17,7 @@ mod lsp;
 mod man;
 mod mcp;
 mod new;
+mod open_upgrade;
 mod plan;
 mod rbac;
 mod rehearse;

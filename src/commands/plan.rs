@@ -28,6 +28,8 @@ pub(crate) fn plan(cli: &Cli, args: &RunOptions, form: &PlanForm, is_untrusted: 
         refuse_own_commands(&cli.context, args, &request)?;
     }
 
+    super::open_upgrade::mention(cli, &request);
+
     let done = request.environment.block_on(async {
         let given = questions::parameters(console, &request)?;
         console.waiting("checking the cluster");

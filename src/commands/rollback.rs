@@ -10,6 +10,7 @@ use operations::record::run_record::RunRecord;
 use operations::run::decision::{find_node, reason};
 use operations::run::launch::{self, Claim};
 use operations::run::rollback::{is_rolled_back, must_have_way_back, node_must_have_way_back, open_for_node};
+use operations::run::rollback_goal;
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 
@@ -77,6 +78,7 @@ pub(crate) fn rollback_node(
     let saved = open_for_node(&cli.context, run, node)?;
     let name = saved.id().to_string();
     if is_rolled_back(&saved, node) {
+        rollback_goal::must_still_be_reached(&cli.context, &saved, node)?;
         console.say(&format!("{node} was rolled back already"));
         print_next_commands(cli, &saved);
         return Ok(Exit::Done);

@@ -19,6 +19,7 @@ use operations::run::key::RunKey;
 use operations::run::{launch, stay};
 use operations::{Error, Exit, Result, one_line};
 
+use super::open_upgrade;
 use crate::cli::Cli;
 use crate::cli::args::RunCommand;
 use crate::report::plan::nothing;
@@ -56,7 +57,10 @@ pub(super) fn run(cli: &Cli, command: &NewRun) -> Result<Exit> {
     let Some(key) = &command.key else {
         return match cli.context.global.journal {
             Some(_) => Err(Error::usage("`--journal` needs a key").hint("name the run, e.g. `--key dev-1`")),
-            None => begin(cli, command, &request, None),
+            None => match open_upgrade::continue_it(cli, command, &request)? {
+                Some(exit) => Ok(exit),
+                None => begin(cli, command, &request, None),
+            },
         };
     };
     let key = RunKey::take(&cli.context, key, &request, command.stay)?;

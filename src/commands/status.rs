@@ -16,6 +16,7 @@ use operations::wording::{count, first_of, said_by, took, utc_time};
 use operations::{Exit, Result, one_line, printable};
 
 use crate::cli::Cli;
+use crate::report::cluster_state::ClusterState;
 use crate::report::ending;
 use crate::report::{
     Pools, Snapshot, all_failures, failure_rows, harm_lines, mode_word, node_lines, state_text, status_line,
@@ -38,12 +39,16 @@ pub(crate) fn status(cli: &Cli, run: Option<&str>) -> Result<Exit> {
     let left = run.time_left(|| Durations::before(&cli.context, &saved.folder));
     let next = next_command::for_run(&cli.context, &saved, run.alive);
 
+    let cluster = ClusterState::of(&cli.context, &saved);
     if console.style == Style::Json {
-        console.result(&status_line(&run, left, later.as_ref(), next));
+        console.result(&status_line(&run, left, later.as_ref(), cluster, next));
     } else if console.style == Style::Human && !console.verbose {
-        print_for_person(cli, &run, left, later.as_ref());
+        print_for_person(cli, &run, left, later.as_ref(), &cluster);
     } else {
         print_details(console, &run, left);
+        for line in cluster.lines(&saved) {
+            console.result(&format!("{YELLOW}{line}{RESET}"));
+        }
         print_what_remains(cli, &run, later.as_ref(), &next);
     }
     Ok(Exit::Done)
@@ -114,7 +119,13 @@ fn print_what_remains(cli: &Cli, run: &Snapshot<'_>, later: Option<&LaterRuns<'_
 }
 
 /// Prints the status for a terminal. It ends like the run itself, with the result and the next commands.
-fn print_for_person(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, later: Option<&LaterRuns<'_>>) {
+fn print_for_person(
+    cli: &Cli,
+    run: &Snapshot<'_>,
+    left: Option<u64>,
+    later: Option<&LaterRuns<'_>>,
+    cluster: &ClusterState,
+) {
     let console = cli.console;
     let layout = console.layout();
     let saved = run.saved;
@@ -146,6 +157,7 @@ fn print_for_person(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, later: Opt
 
     let mut notes = Vec::from_iter(note_about_copy(run));
     notes.extend(later.into_iter().flat_map(LaterRuns::lines));
+    notes.extend(cluster.lines(saved));
     console.result(&last_screen(cli, run, left, &notes));
 }
 

@@ -292,7 +292,20 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
         let verb = if lacking.len() == 1 { "lacks" } else { "lack" };
         let text = format!("{} {verb} pods: {}.", count(lacking.len(), "application"), first_of(&lacking));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
-    } else if sees_now && !is_over {
+    }
+
+    // Another run can have caused these.
+    let mut earlier = Vec::new();
+    let own: std::collections::HashSet<&str> = lowest.iter().map(|(name, _)| *name).collect();
+    for name in harm.periods.keys().filter(|name| !own.contains(name.as_str())) {
+        if let Some(Missing { ready, before, .. }) = harm.missing(name) {
+            earlier.push(format!("{} ({ready} of {before} ready)", without_kind(name)));
+        }
+    }
+    if !earlier.is_empty() {
+        let text = format!("Pods are missing, but not because of this run: {}.", first_of(&earlier));
+        sentences.push(format!("{YELLOW}{text}{RESET}"));
+    } else if lacking.is_empty() && sees_now && !is_over {
         sentences.push("No application lacks pods now.".to_string());
     }
 

@@ -1,6 +1,7 @@
 //! Converts plans, runs, rehearsals and fleets to texts for people, logs and programs. The caller prints them.
 
 mod annotation;
+pub(crate) mod cluster_state;
 pub(crate) mod diagnostics;
 pub(crate) mod downloads;
 pub(crate) mod ending;

@@ -166,6 +166,7 @@ impl Results {
 
             // These are rare, and have the same words as with `--verbose`.
             Event::UnplannedWork { .. }
+            | Event::WorkUndone { .. }
             | Event::NodeTested(_)
             | Event::DrainGaveWay { .. }
             | Event::StepWaived { .. }
@@ -180,6 +181,8 @@ impl Results {
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::NodeCordoned { .. }
+            | Event::NodePostponed { .. }
+            | Event::DoneByHand { .. }
             | Event::RollbackStarted { .. } => Some(self.sentence(plan, at, event)),
             Event::Stopping { cause: Some(StopCause::Person), .. } if self.scheduler.state().running > 0 => {
                 Some(self.sentence(plan, at, event))

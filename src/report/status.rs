@@ -13,6 +13,7 @@ use operations::record::node_progress::{self, NodeProgress};
 use operations::record::time_spent::TimeSpent;
 use serde::{Deserialize, Serialize};
 
+use super::cluster_state::ClusterState;
 use super::finding::AcceptedLine;
 use super::harm::HarmLine;
 use super::{Snapshot, mode_word, typed_line};
@@ -72,6 +73,15 @@ pub(super) struct StatusLine {
     /// The later run because of which this one cannot continue.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     overtaken_by: Option<String>,
+    /// The later run that has finished its work.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    closed_by: Option<String>,
+    /// The other runs on the cluster that have not ended.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    open_runs: Vec<String>,
+    /// What other runs have left on the cluster.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    leftovers: Vec<String>,
     /// The measurements of the run. Runs of older versions have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     harm: Option<HarmLine>,
@@ -148,6 +158,7 @@ pub(crate) fn status_line(
     run: &Snapshot<'_>,
     left: Option<u64>,
     later: Option<&LaterRuns<'_>>,
+    cluster: ClusterState,
     next: Vec<String>,
 ) -> String {
     let saved = run.saved;
@@ -178,6 +189,9 @@ pub(crate) fn status_line(
         marked: super::node_lines::marks(saved.state()),
         later_runs: later.iter().flat_map(|later| &later.all).map(|other| other.run.clone()).collect(),
         overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
+        closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
+        open_runs: cluster.open_runs.iter().map(|open| open.id().to_string()).collect(),
+        leftovers: cluster.leftovers,
         harm: HarmLine::of(saved.plan(), saved.summary(), usize::MAX),
         culprits: culprits::of_run(saved),
         causes: run.explain().causes,

@@ -219,6 +219,19 @@ impl Text {
                 let title = format!("{names} joined during the run; the plan has no steps for new nodes");
                 out.of_run(YELLOW, &title, "joined", &names)
             }
+            Event::WorkUndone { step, now } => {
+                let text = joined("is not done any more, so kup repeats it", ": ", &one_line(now));
+                out.of_step(*step, (YELLOW, "!"), &painted(YELLOW, &text), "again", &text)
+            }
+            Event::DoneByHand { scope } => {
+                let node = plan.node_of(*scope).unwrap_or_default();
+                let text = one_line(&format!("{node} is upgraded already, so kup does not drain it"));
+                out.of_run(YELLOW, &text, "found", &text)
+            }
+            Event::NodePostponed { node } => {
+                let text = one_line(&format!("{node} does not answer, so it comes last"));
+                out.of_run(YELLOW, &text, "postponed", &text)
+            }
             Event::NodeCordoned { node, why } => {
                 let text = one_line(&format!("kup has cordoned {node}, so that it gets no pods: {why}"));
                 out.of_run(YELLOW, &text, "cordoned", &text)

@@ -8,7 +8,7 @@ use operations::options::RunOptions;
 use operations::options::stored::load_run_options;
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
-use operations::record::earlier_run;
+use operations::record::open_runs;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
@@ -176,7 +176,7 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
 
 /// Leads back to the run that has waited for a repair.
 pub(crate) fn print_unfinished_run(cli: &Cli, repair: &RunRecord) {
-    let Some(saved) = earlier_run::unfinished_before(&cli.context, repair) else { return };
+    let Some(saved) = open_runs::after_repair(&cli.context, repair) else { return };
     let text = one_line(&format!("run {} ({}) is not finished", saved.id(), saved.description()));
     cli.console.say(&format!("{YELLOW}{text}{RESET}"));
     print_next_commands(cli, &saved);

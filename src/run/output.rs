@@ -113,6 +113,8 @@ impl RunOutput {
                 | Event::RunPaused { .. }
                 | Event::NodesJoined { .. }
                 | Event::NodeCordoned { .. }
+                | Event::WorkUndone { .. }
+                | Event::NodePostponed { .. }
                 | Event::ServersLost { .. }
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }

@@ -89,6 +89,9 @@ impl Listener for Console {
                 "run {run} had {}; kup uses no stored option of another machine",
                 options.join(", ")
             )),
+            Notice::NewAddress { node, address } => {
+                self.note(&one_line(&format!("{node} has the new address {address}")))
+            }
             Notice::LaterRun { text } => self.warn_always(&format!("since the start of this run, {text}")),
             Notice::LaterRunsUnknown { why } => {
                 self.warn_always(&format!("cannot ask the cluster for later runs of other machines: {why}"))

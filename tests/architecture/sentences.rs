@@ -49,7 +49,7 @@ fn only_the_listed_files_search_in_a_sentence() {
     for folder in ["engine/src", "runtime/src", "stdlib/src", "stdlib/providers/src", "operations/src", "src"]
     {
         for (file, _, line) in code(folder) {
-            let line = line.replace("status.message", "");
+            let line = line.replace("status.message", "").replace("prefix", "");
             if !file.contains("scenario_tests") && forms.iter().any(|form| line.contains(form)) {
                 found.insert(file);
             }

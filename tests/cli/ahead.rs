@@ -36,6 +36,22 @@ fn only_harmless_steps_begin_before_the_applications_have_recovered() {
 }
 
 #[test]
+fn kup_why_names_the_hold_of_a_prepared_node() {
+    let kup = cluster("40s");
+    kup.run(UP).exits(0);
+    let journal = super::run_dir(&kup).join("journal.jsonl");
+    let text = std::fs::read_to_string(&journal).unwrap();
+    let lines: Vec<&str> = text.split_inclusive('\n').collect();
+    let is_prepared = |line: &&str| line.contains("\"step_done\"") && line.contains("\"workers/w3/install\"");
+    std::fs::write(&journal, lines[..=lines.iter().position(is_prepared).unwrap()].concat()).unwrap();
+
+    // A running kup holds a lock on the journal.
+    let file = std::fs::File::open(&journal).unwrap();
+    file.lock().unwrap();
+    kup.run("why w3").exits(0).prints("its node is prepared, and the previous node is not finished");
+}
+
+#[test]
 fn no_node_begins_early_in_a_window() {
     let events = cluster("40s").enter(&format!("{UP} --set 'window=Thu 00:00-12:00 UTC'")).exits(0).json();
     assert!(!is_prepared_ahead(&events, "w2", "w3"));

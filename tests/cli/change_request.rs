@@ -115,7 +115,7 @@ fn a_loss_of_data_is_at_the_top() {
     let page = request(&kup, &format!("{UP} --set emptydir=delete --set unmanaged=delete"));
     let (top, _) = page.split_once("## Impact").unwrap();
     has(top, &["**medium**. Accepted loss of data in db/postgres, default/debug."]);
-    has(&page, &["loss of data in db/postgres: volume data"]);
+    has(&page, &["Loss of data in db/postgres: volume data"]);
 }
 
 #[test]

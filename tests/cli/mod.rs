@@ -62,6 +62,7 @@ mod node_replace;
 mod node_rollback;
 mod notify;
 mod offers;
+mod open_upgrade;
 mod operator_commands;
 mod os_patch;
 mod other_playbooks;

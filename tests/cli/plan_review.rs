@@ -19,10 +19,17 @@ fn the_details_for_43_nodes_fit_on_one_page() {
         plan: Upgrade a kubeadm cluster by one minor version, control plane first
           target=v1.36.8 (--set)  soak=10m (--set)
 
+          backup         etcd snapshot into ./snapshots
+          control plane  cp1, cp2, cp3: one at a time                                 about 11m
+          workers        40 nodes: app1 first, a soak of 10m, then up to 4 at a time  about 43m
+
         verdict: ready with warnings
-          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x. To do: add `--set container_runtime=auto`, which upgrades it in the same drain
+          - check machines to=v1.36.8: all machines: containerd 1.7.27: v1.35 is the last minor that promises support for containerd 1.x
+            to do: add `--set container_runtime=auto`, which upgrades it in the same drain
 
         impact:
+          1 application stops for up to 2m: shop/billing
+          5 others run with fewer pods for a while
           application          fewest ready pods          in total for  first at
           shop/billing         0 of 1: down               about 2m      app11, after 23m
           kube-system/coredns  1 of 2                     less than 1m  app1, after 11m
@@ -33,35 +40,33 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           pods on 37 nodes stop, and start again on other nodes
           the API server on 3 nodes may stop and start again
 
+        extras: kup moves etcd's leader, patches `--etcd-servers`, stops static pods before a new kubelet, ends old API servers, starts test pods
+          the Kubernetes documentation does not have these steps; `kup doc control-plane-steps` explains them
+
         duration: about 54m (between 42m and 3h30m)
           44m of work (26m of it waiting for pods), 10m of soak time
           stages: control_plane about 11m; workers about 43m
           not included: download packages, download images; the upper limit allows 1m for each
 
-        way back: (RUN is the ID of the run)
+        way back: `kup rollback` works until `kubeadm upgrade apply` starts on cp1
           until `kubeadm upgrade apply` starts on cp1 (less than 1m after the start): kup rollback
           later, for the workers only: kup run std/rollback-worker --set to=v1.35.12 --sim run:RUN
           later, for the whole cluster: kup run std/rollback-control-plane --set to=v1.35.12 --sim run:RUN
+          RUN is the ID of the run
           with `--set way_back=7d`, `kup rollback` undoes a minor upgrade for 7 days: `kup doc way-back`
 
         control plane: cp1, cp2, cp3, from v1.35.12 to v1.36.8
           order: one at a time
-          steps: download packages; download images; etcd snapshot (on cp1); package repository; install kubeadm;
-                 wait healthy control_plane; leave service; kubeadm upgrade apply (on cp1);
-                 kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; wait healthy;
-                 try node; uncordon; return to service; wait applications
+          steps: download packages; download images; etcd snapshot (on cp1); package repository; install kubeadm; wait healthy; leave service; kubeadm upgrade apply (on cp1); kubeadm upgrade node (on cp2, cp3); drain; install kubelet, kubectl; restart kubelet; try node; uncordon; return to service; wait applications
         workers: app1 .. app30 (30), data1 .. data6 (6), from v1.35.12 to v1.36.8
           order: 1 node first as a canary, then a soak of 10m, then at most 4 at a time (3 at a time in app; one at a time in data)
-          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
-                 install kubelet, kubectl; restart kubelet; wait healthy; try node; uncordon; wait applications
+          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; try node; uncordon; wait applications
         workers with GPUs: gpu1 .. gpu4 (4), from v1.35.12 to v1.36.8
           order: after the others, one at a time
-          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain;
-                 install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods;
-                 wait applications
-        other steps: note workloads; wait healthy control_plane; wait healthy cluster
+          steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods; wait applications
+        other steps: wait healthy
 
-        395 changes, 16 checks passed; `kup plan --steps` shows each step
+        395 changes, 16 checks passed; `--steps` shows each step and each command
     "#]].assert_eq(&plan.stdout);
 }
 

@@ -100,7 +100,7 @@ fn a_run_shows_each_command_with_its_node_and_its_result() {
 
 #[test]
 fn the_record_of_a_command_has_no_secret() {
-    let playbook = "use std/command\n\nplaybook \"Register\"\n\nparam token: secret = env(\"TOKEN\")\n\n\
+    let playbook = "playbook \"Register\"\n\nparam token: secret = env(\"TOKEN\")\n\n\
                     stage register {\n  each node in workers {\n    \
                     run command \"register --password hunter2222\" stdin=token\n  }\n}\n";
     let kup = Kup::new().with("book.kup", playbook).env("TOKEN", "a-long-token");

@@ -1,6 +1,7 @@
 //! Runs the real binary in a separate environment: an empty home directory, a temporary state directory, no
 //! kubeconfig, no colours, and the working directory of the test.
 
+pub(crate) mod by_hand;
 pub(crate) mod crash_injection;
 pub(crate) mod editor;
 pub(crate) mod hostile;

@@ -95,6 +95,9 @@ impl OutOfService {
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
             | Event::NodeCordoned { .. }
+            | Event::WorkUndone { .. }
+            | Event::DoneByHand { .. }
+            | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)

@@ -18,7 +18,7 @@ use self::reopened::Places;
 pub(crate) use self::unplanned::unplanned_steps;
 use super::expand::changes_node;
 use super::{Plan, Step, StepId, Work};
-use crate::check::Check;
+use crate::check::{self, Check};
 use crate::claim::{ANY, Claim, Name};
 use crate::problem::Failure;
 
@@ -50,6 +50,13 @@ pub fn expect_work(plan: &mut Plan, probes: &HashMap<StepId, ProbeResult>) -> Ve
         usable.iter().map(|probe| is_done(*probe)).collect(),
         previous.clone(),
     );
+    for (i, probe) in usable.iter().enumerate() {
+        if let Some(Ok(Check::Needs { undo_state, .. })) = probe
+            && check::is_outside_of_node(undo_state)
+        {
+            expectation.without_followers.insert(i);
+        }
+    }
     expectation.blocks.note_unfinished(&usable);
     let purposes = expectation.purposes();
     let in_plan: Vec<bool> = branches.iter().map(|branch| !matches!(branch, InBranch::Skipped(_))).collect();
@@ -288,11 +295,21 @@ struct Expectation<'a> {
     is_done: Vec<bool>,
     /// For each step, the previous step that brings the same thing to another version.
     previous: Vec<Option<StepId>>,
+    /// The steps whose work changes no node this time.
+    without_followers: HashSet<usize>,
 }
 
 impl<'a> Expectation<'a> {
     fn new(plan: &'a Plan, order: &'a Order, is_done: Vec<bool>, previous: Vec<Option<StepId>>) -> Self {
-        Expectation { plan, order, facts: Facts::of(plan), blocks: Blocks::of(plan), is_done, previous }
+        Expectation {
+            plan,
+            order,
+            facts: Facts::of(plan),
+            blocks: Blocks::of(plan),
+            is_done,
+            previous,
+            without_followers: HashSet::new(),
+        }
     }
 
     /// Returns for each step whether it has work, and whether this includes work that is done, but that an earlier
@@ -366,7 +383,11 @@ impl<'a> Expectation<'a> {
 
             // Note the effects of its work for the steps after it.
             if wanted[i] {
-                for fact in ensures {
+                for (claim, fact) in step.ensures.iter().zip(ensures) {
+                    // A download changes nothing that runs.
+                    if self.without_followers.contains(&i) || (step.only_downloads() && is_change(claim)) {
+                        continue;
+                    }
                     ensured_earlier.note(id, *fact);
                     if let Some(any) = self.facts.of_any[*fact] {
                         ensured_earlier.note(id, any);

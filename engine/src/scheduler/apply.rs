@@ -38,6 +38,7 @@
 //! Undoing      UndoDone         Undone
 //! Undoing      UndoFailed       UndoFailed
 //! UndoFailed   UndoDone         Undone               (a user has undone it by hand)
+//! Done         WorkUndone       Waiting              (a person has undone it: see `redo.rs`)
 //! Done         UndoStarted      Waiting              (of an earlier step, if only its node goes back: see `redo.rs`)
 //!
 //! gate         event            becomes
@@ -202,12 +203,15 @@ impl State {
             }
             Event::HookEnded { fired, end } => self.hook_ended(plan, *fired, end),
 
+            Event::WorkUndone { step, .. } => self.note_lost_work(plan, *step),
+            Event::NodePostponed { node } => drop(self.postponed.insert(node.clone())),
             Event::UndoRetried { step, .. } => self.step_mut(*step).again = false,
             Event::StepSlow { .. }
             | Event::LockTaken { .. }
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
             | Event::NodeCordoned { .. }
+            | Event::DoneByHand { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
@@ -568,6 +572,10 @@ impl State {
         self.late.extend(first.iter().map(|late| LateStep { step: *late, cause }));
         self.passed_checks.retain(|(check, _)| !first.contains(check));
         for id in starting() {
+            // A snapshot that is taken again must not find its first file.
+            if self.step(id).state == StepState::Done && self.step(id).changed {
+                self.step_mut(id).round = self.step(id).attempt;
+            }
             self.set(id, StepState::Waiting).reason = Reason::default();
         }
         starting().map(Vertex::Step).collect()

@@ -35,6 +35,8 @@ pub struct Call {
     pub claimed_drained: Option<String>,
     /// For a step on the local host: the node of its lane, if the step must not start after this node has left the cluster.
     pub lane_node: Option<String>,
+    /// For a check that is repeated: the workers that it leaves out, because they do not answer and come last.
+    pub postponed: Vec<String>,
     /// The names of the findings that a person has accepted.
     pub accepted: Vec<String>,
 }
@@ -80,6 +82,9 @@ impl Scheduler {
         let has_new_settings = is_undo || (step.kind == Kind::Restart && self.has_changed_node_of(id));
         let is_probe = matches!(operation, Operation::Probe(..));
         let claimed_drained = if is_probe { self.claimed_drained(id) } else { None };
+        let is_repeated = self.state.repeated_checks.contains(&id) && step.node.is_none();
+        let postponed =
+            if is_repeated { Vec::from_iter(self.state.postponed.iter().cloned()) } else { Vec::new() };
         let accepted = self.plan.accepted_for(step, &self.state.accepted);
 
         let mut calls = Vec::with_capacity(actions.len());
@@ -92,6 +97,7 @@ impl Scheduler {
                 repairs_node: is_undo && self.state.node_rollback.is_some(),
                 claimed_drained: claimed_drained.map(str::to_string),
                 lane_node: self.node_of_local_step(id).map(str::to_string),
+                postponed: postponed.clone(),
                 accepted: accepted.clone(),
             });
         }

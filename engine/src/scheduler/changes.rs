@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use dsl::program::Effect;
 
 use super::Scheduler;
+use crate::check;
 use crate::claim::{ANY, Name};
 use crate::event::Event;
 use crate::plan::{Plan, Step, StepId};
@@ -29,9 +30,12 @@ impl Changes {
     /// Adds an event of the run.
     pub(super) fn add(&mut self, plan: &Plan, event: &Event) {
         // A step that has found work may change its node from now on.
-        if let Event::WorkFound { step, .. } = event {
-            for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
-                self.first.entry(node.to_string()).or_insert(*step);
+        if let Event::WorkFound { step, before, .. } = event {
+            let spares_node = plan.step(*step).only_downloads() || check::is_outside_of_node(before);
+            if !spares_node {
+                for node in Name::Changed.subjects_in(&plan.step(*step).ensures) {
+                    self.first.entry(node.to_string()).or_insert(*step);
+                }
             }
             if let Some(node) = changed_by_user(plan, *step) {
                 self.count += 1;

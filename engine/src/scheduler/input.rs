@@ -131,6 +131,15 @@ pub enum Input {
     Accept(Accepted),
     /// Change settings for the rest of the run. The run must be paused or interrupted.
     ChangeSettings(Box<NewSettings>),
+    /// The probe of a finished step has found work. The run must be paused or interrupted.
+    WorkUndone {
+        /// The step.
+        step: StepId,
+        /// The current state.
+        now: String,
+    },
+    /// The probes have found all changes of a lane done. The run must be paused or interrupted.
+    DoneByHand(ScopeId),
     /// End the run for good. Running steps may finish, and nothing is rolled back.
     Abort {
         /// The user who asked.

@@ -33,7 +33,7 @@ use crate::plan::{Gate, Plan, ScopeId, StepId};
 
 pub use self::calls::Call;
 use self::decide::{ActiveRun, LaneSteps, WindowState};
-pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT};
+pub use self::decide::{CLEANUP_TIMEOUT, HEALTH_TIMEOUT, Hold};
 pub use self::input::Input;
 pub use self::operation::{Health, Operation, UnfinishedWork};
 pub use self::state::{Mode, OpenHook, POSTPONER, Phase, ScopeRecord, State, StepRecord, StepState};
@@ -75,6 +75,8 @@ pub struct Scheduler {
     lane_steps: HashMap<ScopeId, LaneSteps>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
+    /// For snapshots of earlier processes: their attempt, and how long the run has been paused since, in milliseconds.
+    paused_since: HashMap<StepId, (u32, u64)>,
     /// The state of each window, as last reported by the driver.
     window_states: BTreeMap<String, WindowState>,
 }

@@ -4,7 +4,7 @@
 use dsl::program::{Effect, Kind};
 
 use super::state::{State, StepState};
-use crate::plan::{Plan, StepId, Undo};
+use crate::plan::{Plan, StepId, Undo, service};
 
 impl State {
     /// Records that the undo of a step starts. Does nothing for a step that has not succeeded, or in a rollback of the whole run.
@@ -27,6 +27,57 @@ impl State {
                 }
                 StepState::Done if is_outdated && self.can_repeat(plan, id) => self.repeat(plan, id),
                 _ => {}
+            }
+        }
+    }
+
+    /// Records that a person has undone a step. It runs again with the steps that follow it, and its node leaves service for this
+    /// as it did the first time. The step keeps the state that its undo needs.
+    pub(super) fn note_lost_work(&mut self, plan: &Plan, lost: StepId) {
+        self.add_redo(plan, lost);
+        self.set(lost, StepState::Waiting);
+
+        let mut ensured = Vec::from_iter(&plan.step(lost).ensures);
+        for id in plan.steps_beside(lost).filter(|id| *id > lost) {
+            if matches!(self.step(id).state, StepState::Running { .. } | StepState::BackingOff { .. }) {
+                self.end_attempt(plan, id);
+            }
+            let step = plan.step(id);
+            let follows = step.follows.iter().any(|claim| ensured.contains(&claim));
+            if follows && self.step(id).state == StepState::Done && self.can_repeat(plan, id) {
+                self.repeat(plan, id);
+                ensured.extend(&step.ensures);
+            }
+        }
+
+        // A pair such as `drain` and `uncordon` is repeated if it had ended, and a change between them runs again.
+        let done: Vec<StepId> =
+            plan.steps_beside(lost).filter(|id| self.step(*id).state == StepState::Done).collect();
+        for out in done.iter().copied().filter(|id| plan.takes_out(*id)) {
+            let ends =
+                |id: &StepId| plan.step(*id).ends.iter().any(|claim| plan.step(out).ensures.contains(claim));
+            let end = match plan.attached_point(out) {
+                Some(point) => done.iter().copied().find(|id| id.0 >= point.end && plan.brings_back(*id)),
+                None => done.iter().copied().filter(|id| *id > out).find(ends),
+            };
+            let Some(end) = end else { continue };
+            if !self.redo.range(out..end).any(|id| plan.step(*id).can_change() && !plan.takes_out(*id)) {
+                continue;
+            }
+
+            let block = |id: StepId| plan.attached_block(plan.step(id).scope);
+            let before = block(out).map(|block| block.scope);
+            for id in done.iter().copied() {
+                let step = plan.step(id);
+                let is_after = before.is_some() && block(id).is_some_and(|block| block.before == before);
+                let node = service::kept_out(plan.step(out));
+                let judges_node =
+                    node.is_some() && id > out && step.recovered_node().or(step.tested_node()) == node;
+                let is_end = before.is_none() && id == end;
+                if (id == out || is_end || is_after || judges_node) && !self.redo.contains(&id) {
+                    self.repeat(plan, id);
+                    self.step_mut(id).round = self.step(id).attempt;
+                }
             }
         }
     }

@@ -141,6 +141,14 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     }
 
     commands.extend(culprits::replacement(saved));
+
+    // While applications are down, the first command is the one that brings their node back.
+    let needed = saved.scheduler().needed_nodes();
+    let ends_outage = |command: &Proposal| matches!(command.remedy(), Some(Remedy::Rollback { node: Some(node) }) if needed.contains(&node.as_str()));
+    if !needs_decision && let Some(place) = commands.iter().position(ends_outage) {
+        commands[..=place].rotate_right(1);
+        commands[0].purpose = "end the outage first".to_string();
+    }
     commands
 }
 

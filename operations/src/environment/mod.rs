@@ -21,7 +21,7 @@ use stdlib::inventory::{InventoryError, hosts_at};
 use tokio::runtime::Runtime;
 
 use self::reachability::{Required, must_reach_nodes};
-use self::same_machines::{must_be_same_cluster, must_be_same_machines};
+use self::same_machines::{follow_addresses, must_be_same_cluster, must_be_same_machines};
 use self::simulation::{Simulation, runs_on_cluster};
 use self::sudo::NodePassword;
 use self::tool_env::with_cluster;
@@ -210,12 +210,22 @@ impl Environment {
         Ok((Ports { shells: with_cluster(ports.shells.clone(), cluster, folder), ..ports }, name))
     }
 
+    /// Connects to the cluster of a saved run, only to read it.
+    pub(crate) async fn connect_to_look(&self, cx: &Context, saved: &RunRecord) -> Result<Ports> {
+        if let Environment::Simulated(simulation) = self {
+            return simulation.connect(cx, Some(saved)).await;
+        }
+        let ports = self.connect(cx).await?;
+        must_be_same_cluster(cx, &ports, saved).await?;
+        Ok(ports)
+    }
+
     /// Connects to the cluster and the nodes of a saved run. Fails if they are not those on which it began, or if
     /// kup cannot log in or become root there.
     pub(crate) async fn reconnect(
         &self,
         cx: &Context,
-        saved: &RunRecord,
+        saved: &mut RunRecord,
         inputs: &[Input],
         required: &Required,
     ) -> Result<Ports> {
@@ -234,6 +244,7 @@ impl Environment {
         }
         let ports = self.connect(cx).await?;
         must_be_same_cluster(cx, &ports, saved).await?;
+        follow_addresses(cx, &ports, saved).await;
         must_be_same_machines(&ports, saved, undoes).await?;
         must_reach_nodes(&ports, saved, undoes, required).await?;
         let plan = &saved.stored.plan;

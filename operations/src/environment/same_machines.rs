@@ -6,7 +6,7 @@ use stdlib::inventory::ChangedNode;
 
 use crate::environment::{Environment, unusable};
 use crate::record::run_record::RunRecord;
-use crate::{Context, Error, Result};
+use crate::{Context, Error, Notice, Result};
 
 /// Fails if the current kubeconfig selects another cluster than the one of a run that does not continue.
 pub fn check_cluster(cx: &Context, saved: &RunRecord) -> Result<()> {
@@ -33,6 +33,30 @@ pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &Ru
     Err(Error::environment(message).hint(format!(
         "choose its cluster with `--kubeconfig` or `--context`; `{status}` shows the options it had"
     )))
+}
+
+/// Gives each node the address that the API has now, if `--ssh` has taken its old one from there. The ID of its machine must
+/// still be the same.
+pub(super) async fn follow_addresses(cx: &Context, ports: &Ports, saved: &mut RunRecord) {
+    let has_destination = saved.run_options().is_some_and(|args| args.ssh.is_some());
+    let Some(kube) = ports.kube.as_ref().filter(|_| has_destination) else { return };
+    let Ok(now) = stdlib::inventory::cluster(kube).await else { return };
+
+    for node in saved.stored.inventory.nodes.values_mut() {
+        let Some(live) = now.nodes.get(&node.name) else { continue };
+        for (old, new) in
+            [(&mut node.internal_ip, &live.internal_ip), (&mut node.external_ip, &live.external_ip)]
+        {
+            if let (Some(old), Some(new)) = (old, new)
+                && old != new
+                && node.ssh.contains(old.as_str())
+            {
+                cx.report(Notice::NewAddress { node: &node.name, address: new });
+                node.ssh = node.ssh.replacen(old.as_str(), new, 1);
+                old.clone_from(new);
+            }
+        }
+    }
 }
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same

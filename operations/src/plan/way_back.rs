@@ -175,6 +175,7 @@ impl Afterwards<'_> {
             inventory: &self.planned.session.inventory,
             args: RunOptions { sim, ..self.args.clone() },
             global: self.global,
+            scheduler: None,
         }
     }
 }
@@ -187,8 +188,13 @@ pub fn for_run(saved: &RunRecord) -> Vec<(String, String)> {
     args.without = saved.exceptions().nodes(Exception::LeftOut);
     args.without.retain(|node| !needs_way_back(saved, node));
 
-    let later =
-        LaterRuns { plan: saved.plan(), inventory: &saved.stored.inventory, args, global: &saved.options };
+    let later = LaterRuns {
+        plan: saved.plan(),
+        inventory: &saved.stored.inventory,
+        args,
+        global: &saved.options,
+        scheduler: Some(saved.scheduler()),
+    };
     let purpose = |phase: Phase| Some((phase.when.trim_start_matches(LATER).to_string(), phase.command?));
     later.ways_back("").into_iter().filter_map(purpose).collect()
 }
@@ -211,6 +217,8 @@ struct LaterRuns<'a> {
     /// The options of the run, with its cluster as later runs name it.
     args: RunOptions,
     global: &'a GlobalOptions,
+    /// The state of the run, if it has started.
+    scheduler: Option<&'a engine::scheduler::Scheduler>,
 }
 
 impl LaterRuns<'_> {
@@ -255,7 +263,11 @@ impl LaterRuns<'_> {
                 && matches!(step.undo, Undo::OneWay(_))
                 && step.action.starts_with("kubeadm upgrade")
         };
-        let targets = plan.steps.iter().filter(is_hop).filter_map(|step| match step.args.get("to") {
+        // A run goes back only from the hops that it has begun.
+        let has_begun =
+            |id: &StepId| self.scheduler.is_none_or(|run| run.state().step(*id).undo_state.is_some());
+        let steps = plan.ids().filter(has_begun).map(|id| plan.step(id));
+        let targets = steps.filter(is_hop).filter_map(|step| match step.args.get("to") {
             Some(Value::Version(version)) => Some(version),
             _ => None,
         });

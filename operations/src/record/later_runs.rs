@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use dsl::program::Effect;
+use dsl::value::Version;
 use engine::claim::Name;
 use engine::component::versioned;
 use engine::event::{Event, Outcome};
@@ -48,6 +49,9 @@ pub struct ChangingRun {
     /// The control plane nodes that it has deleted, usually to replace their machines.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     deleted_servers: Vec<String>,
+    /// The version to which it has brought the whole cluster, if it is an upgrade and is done.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    reached: Option<Version>,
 }
 
 /// The action that a command is about to take on a run.
@@ -100,17 +104,13 @@ impl ChangingRun {
             workers: workers.into_iter().map(str::to_string).collect(),
             has_more_workers,
             deleted_servers,
+            reached: saved.target().filter(|_| has_all_nodes(saved)).cloned(),
         })
     }
 
     /// Returns whether it has changed the version of any component.
     pub(crate) fn has_changed_versions(&self) -> bool {
         self.control_plane || !self.workers.is_empty()
-    }
-
-    /// Returns the workers whose versions it has changed. Returns `None` if it has changed more than these.
-    pub(super) fn only_workers(&self) -> Option<&[String]> {
-        (!self.control_plane && !self.has_more_workers).then_some(self.workers.as_slice())
     }
 
     /// Says which run has changed what.
@@ -171,6 +171,12 @@ impl<'r> LaterRuns<'r> {
         })
     }
 
+    /// Returns the later run that has finished the upgrade of this one. This one is then closed.
+    pub fn finished_by(&self) -> Option<&ChangingRun> {
+        let target = self.saved.target()?;
+        self.all.iter().find(|later| later.reached.as_ref().is_some_and(|reached| reached >= target))
+    }
+
     /// Returns the direction in which `kup resume` moves the run.
     pub fn own_direction(&self) -> Direction<'r> {
         match self.saved.scheduler().node_in_rollback() {
@@ -201,6 +207,15 @@ impl<'r> LaterRuns<'r> {
 
     /// Fails if a later run has overtaken this one.
     pub fn must_allow(&self, direction: Direction<'_>) -> Result<()> {
+        if let Some(later) = self.finished_by() {
+            let message = format!(
+                "run {} is closed, because a later run has finished its work: {}",
+                self.saved.id(),
+                later.text()
+            );
+            let hint = "to go back, `kup doc roll-back` has the playbooks that choose a version";
+            return Err(Error::new(Exit::Blocked, message).hint("nothing was changed").hint(hint));
+        }
         let Some(later) = self.overtaken_by(direction) else { return Ok(()) };
         let message = format!("run {} is overtaken: {}", self.saved.id(), later.text());
         let mut error = Error::new(Exit::Blocked, message).hint("nothing was changed");
@@ -220,6 +235,9 @@ impl<'r> LaterRuns<'r> {
 
     /// Removes the proposals that kup would refuse, and adds those that work.
     pub(crate) fn correct(&self, commands: &mut Vec<Proposal>) {
+        if self.finished_by().is_some() {
+            return commands.clear();
+        }
         commands.retain(|command| match command.remedy() {
             Some(Remedy::Rollback { node }) => self.overtaken_by(Direction::Back(node.as_deref())).is_none(),
             _ => true,
@@ -282,6 +300,9 @@ impl<'r> LaterRuns<'r> {
 
     /// Returns a line for each later run.
     pub fn lines(&self) -> Vec<String> {
+        if let Some(later) = self.finished_by() {
+            return vec![format!("closed: a later run has finished its work: {}", later.text())];
+        }
         let by = self.overtaken_by(self.own_direction());
         let word = |later| if Some(later) == by { "overtaken" } else { "since its start" };
         self.all.iter().map(|later| format!("{}: {}", word(later), later.text())).collect()
@@ -326,6 +347,13 @@ fn start_time(saved: &RunRecord) -> u64 {
     let header = &saved.recorded.header;
     let written = || u64::try_from(header.started.parse::<Timestamp>().ok()?.as_millisecond()).ok();
     header.clock.or_else(written).unwrap_or_default()
+}
+
+/// Returns whether a run is done, and has had all nodes of its cluster.
+fn has_all_nodes(saved: &RunRecord) -> bool {
+    saved.outcome() == Some(Outcome::Done)
+        && saved.exceptions().is_empty()
+        && saved.stored.inventory.only.is_empty()
 }
 
 /// Returns whether a step changes something on which another run can depend.

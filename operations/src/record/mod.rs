@@ -3,12 +3,12 @@
 pub mod cluster_name;
 pub mod control_socket;
 pub mod culprits;
-pub mod earlier_run;
 pub(crate) mod in_secrets;
 pub mod key;
 pub mod later_runs;
 pub(crate) mod new_settings;
 pub mod node_progress;
+pub mod open_runs;
 pub mod place;
 pub mod proposal;
 pub mod run_record;

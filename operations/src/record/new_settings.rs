@@ -98,7 +98,7 @@ fn build(
     playbook: &Playbook,
     given: &IndexMap<String, GivenValue>,
 ) -> Result<Plan, Refusal> {
-    let inventory = &saved.stored.inventory;
+    let inventory = &stdlib::inventory::with_releases(&saved.stored.inventory);
     let values = params::resolve(&playbook.program, given, inventory).map_err(Refusal::Params)?;
     plan::build(&playbook.program, inventory, &values).map_err(|found| {
         Refusal::OtherPlan(found.first().map(|first| first.message.clone()).unwrap_or_default())

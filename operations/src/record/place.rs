@@ -9,8 +9,8 @@ use runtime::journal::{JournalError, RunDir, Store};
 
 use crate::options::sim::has_simulation;
 use crate::record::in_secrets::{self, Elsewhere, Owner};
-use crate::record::key;
 use crate::record::run_record::RunRecord;
+use crate::record::{key, open_runs};
 use crate::{Context, Error, Notice, Result, one_line, shell_word};
 
 /// Where a run is kept.
@@ -161,7 +161,7 @@ impl RunRecord {
         for run in cx.store()?.begun()?.iter().rev().filter(|run| *run != name) {
             // An unreadable run is an error and is not skipped, because it may be the run that the user means.
             let earlier = RunRecord::open(cx, Some(run))?;
-            if !earlier.has_ended() {
+            if open_runs::is_open(cx, &earlier) {
                 let command = earlier.options.complete(&command(run));
                 return Err(Error::usage(format!("the last run has already ended: {name}"))
                     .hint(format!("for an earlier one, give its ID: `{command}`")));

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use dsl::value::{Value, Version};
+use engine::component::versioned;
 use engine::event::{Event, Outcome};
 use engine::exceptions::Exceptions;
 use engine::params::Origin;
@@ -174,6 +176,12 @@ impl RunRecord {
     /// Returns the plan of the run.
     pub fn plan(&self) -> &Plan {
         &self.stored.plan
+    }
+
+    /// Returns the version that the run brings to its cluster, if it is an upgrade.
+    pub fn target(&self) -> Option<&Version> {
+        let Some(Value::Version(target)) = self.plan().params.get("target") else { return None };
+        self.plan().steps.iter().any(|step| versioned(step).next().is_some()).then_some(target)
     }
 
     /// Returns the scheduler in the state that the journal describes.

@@ -359,6 +359,9 @@ impl RunSummary {
             | Event::RunAborted { .. }
             | Event::Measured(_)
             | Event::CommandSent(_)
+            | Event::WorkUndone { .. }
+            | Event::DoneByHand { .. }
+            | Event::NodePostponed { .. }
             | Event::LockTaken { .. }
             | Event::ApprovalGiven { .. }
             | Event::ApprovalRefused { .. }

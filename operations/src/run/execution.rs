@@ -4,8 +4,9 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use engine::claim::Name;
 use engine::event::{Event, Outcome};
-use engine::scheduler::Input;
+use engine::scheduler::{Input, Scheduler};
 use engine::stop::StopCause;
 use runtime::driver::{self, Run, RunError};
 use runtime::journal::Journal;
@@ -19,13 +20,13 @@ use crate::environment::simulation::Simulation;
 use crate::record::control_socket::{self, Control};
 use crate::record::later_runs::ChangingRun;
 use crate::record::place::Place;
-use crate::record::run_record::{RunRecord, system_time};
+use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::rehearsal::Witness;
-use crate::run::cluster_notes;
 use crate::run::followers::Followers;
 use crate::run::launch::Claim;
 use crate::run::notify::Notify;
 use crate::run::operator::{Attendance, Operator};
+use crate::run::{cluster_notes, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// A new or a saved run that is ready to be executed.
@@ -57,6 +58,7 @@ impl Execution<'_> {
     /// the answers that are already known.
     pub(super) async fn run(mut self, lock: Lock, first: Vec<Input>, notify: Notify) -> Result<Exit> {
         let is_rollback = self.is_rollback(&first);
+        let node_in_rollback = self.node_in_rollback(&first);
         let (inputs, receiver) = mpsc::channel(first.len() + 64);
         // This cannot fail, because the new channel has enough capacity.
         first.into_iter().for_each(|input| drop(inputs.try_send(input)));
@@ -107,6 +109,7 @@ impl Execution<'_> {
                         stdlib::leftovers::broken_nodes(&self.saved.stored.inventory, &self.session).await;
                 }
 
+                let goal = self.judge_rollback(outcome, node_in_rollback.as_deref()).await;
                 readers.attendance.ended(&self.saved, outcome, is_rollback);
                 if !broken_nodes.is_empty() {
                     self.cx.report(Notice::Leftovers { lines: &broken_nodes, command: None, is_over: true });
@@ -119,7 +122,11 @@ impl Execution<'_> {
                     let leftovers = stdlib::leftovers::remaining(self.saved.plan(), &self.session).await;
                     self.report_leftovers(&leftovers, false);
                 }
-                Ok(exit)
+                // An automatic rollback keeps its exit code, which already says that the run has failed.
+                match goal {
+                    Err(error) if exit == Exit::Compensated => Err(Error { exit, ..error }),
+                    goal => goal.map(|()| exit),
+                }
             }
             Err(error) => Err(self.error(error, readers.has_begun)),
         };
@@ -129,6 +136,41 @@ impl Execution<'_> {
             control.close().await;
         }
         ended
+    }
+
+    /// Returns the node whose rollback this process starts or continues.
+    fn node_in_rollback(&self, inputs: &[Input]) -> Option<String> {
+        for input in inputs {
+            if let Input::RollbackNode { node, .. } = input {
+                return Some(node.clone());
+            }
+        }
+        self.saved.scheduler().node_in_rollback().map(str::to_string)
+    }
+
+    /// Fails if a rollback has ended, and has not reached its goal.
+    async fn judge_rollback(&self, outcome: Outcome, node: Option<&str>) -> Result<()> {
+        let node = node.filter(|node| self.saved.scheduler().rolled_back_nodes().contains(node));
+        if outcome != Outcome::Compensated && node.is_none() {
+            return Ok(());
+        }
+        rollback_goal::must_be_reached(&self.session.ports, &self.saved, node).await
+    }
+
+    /// Tells the scheduler how old the snapshots of earlier processes are.
+    fn note_pauses(&self, scheduler: &mut Scheduler) {
+        let recorded = &self.saved.recorded;
+        let now = millis(self.session.ports.clock.wall());
+        for (index, (at, event)) in recorded.events.iter().enumerate() {
+            if let Event::StepDone { step, .. } = event
+                && Name::Snapshot.is_in(&self.saved.plan().step(*step).ensures)
+            {
+                // The journals of old versions have no clock times.
+                let age = now.saturating_sub(recorded.time(index).unwrap_or_default());
+                scheduler
+                    .set_paused_since(*step, age.saturating_sub(self.journal.last_at().saturating_sub(*at)));
+            }
+        }
     }
 
     fn report_leftovers(&self, lines: &[String], is_over: bool) {
@@ -160,6 +202,7 @@ impl Execution<'_> {
     ) -> Result<Outcome, RunError> {
         // The scheduler can wait instead of pausing if this process stays, or if a person is there to approve.
         let mut scheduler = self.saved.scheduler().clone();
+        self.note_pauses(&mut scheduler);
         if self.claim == (Claim::Key { stays: true }) {
             scheduler.set_staying();
         }

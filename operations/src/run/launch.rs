@@ -7,6 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
+use runtime::driver;
 use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
 use runtime::port::Ports;
@@ -28,11 +29,11 @@ use crate::record::run_record::{RunRecord, millis, system_time};
 use crate::record::stored_playbook;
 use crate::run::access::RunAccess;
 use crate::run::approval::Codes;
-use crate::run::cluster_notes;
 use crate::run::execution::Execution;
 use crate::run::key::RunKey;
 use crate::run::notify::Notify;
 use crate::run::operator::Operator;
+use crate::run::{cluster_notes, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
@@ -287,8 +288,16 @@ pub fn resume_if_reachable(
     environment.block_on(async {
         let secrets = secrets(&saved.stored.playbook_dir);
         let notify = read_notify(&saved.options, &environment, &secrets).await?;
-        let ports = environment.reconnect(&access.cx, &saved, &inputs, required).await;
+        let ports = environment.reconnect(&access.cx, &mut saved, &inputs, required).await;
         let ports = ports.map_err(|error| access.explain(error))?;
+
+        let goes_forward = match direction(&LaterRuns::of(cx, &saved), &inputs) {
+            Direction::Back(None) => {
+                rollback_goal::must_fit_versions(&ports, &saved).await.map(|()| false)?
+            }
+            Direction::Back(Some(_)) => false,
+            Direction::Forward(_) => true,
+        };
 
         // Take the lock. Only then is it certain whether another run has overtaken this one.
         let on_conflict = claim.on_conflict(&saved.place);
@@ -319,6 +328,13 @@ pub fn resume_if_reachable(
         let playbook_dir = saved.stored.playbook_dir.clone();
         let session =
             with_named_requests(Session { run_id, playbook_dir, ports, inventory, secrets }, &saved);
+
+        // A person may have changed the nodes during the pause.
+        if goes_forward {
+            let found = driver::look_again(saved.scheduler(), &crate::library::actions(), &session).await;
+            let after_takeover = usize::from(lock.taken_from().is_some());
+            inputs.splice(after_takeover..after_takeover, found);
+        }
         let environment = &environment;
         Execution { cx, operator, environment, saved, session, journal, claim }
             .run(lock, inputs, notify)

@@ -5,8 +5,12 @@ use dsl::written::Release;
 use stdlib::release::patches::{DEFAULT_AGE, Patches};
 
 use crate::library::shipped::{self, Shipped};
+use crate::options::RunOptions;
+use crate::options::stored::load_run_options;
 use crate::plan::params::today;
 use crate::record::key;
+use crate::record::run_record::RunRecord;
+use crate::run::open_upgrade;
 use crate::upgrade::cluster_kind::{ClusterKind, KnownCluster};
 use crate::{Context, Error, Result};
 
@@ -80,7 +84,19 @@ impl Target {
         let Some(saved) = name.map(|name| key::open(cx, name)).transpose()?.flatten() else {
             return Ok(None);
         };
-        let name = key::playbook_of(&saved.folder).unwrap_or_default();
+        // For another version, `kup run` reports that the key is taken.
+        Ok(Target::of_run(&saved, &key::playbook_of(&saved.folder).unwrap_or_default(), wanted))
+    }
+
+    /// Does the same for the open upgrade of the cluster.
+    pub fn of_open_upgrade(cx: &Context, args: &RunOptions, wanted: &Release) -> Option<Target> {
+        let saved = open_upgrade::find(cx, args)?;
+        let playbook = load_run_options(&saved.folder)?.file?;
+        Target::of_run(&saved, playbook.to_str()?, wanted)
+    }
+
+    /// Returns the target of a run, if it is the wanted one, and the playbook with this name is a shipped one.
+    fn of_run(saved: &RunRecord, name: &str, wanted: &Release) -> Option<Target> {
         let playbook = shipped::all().find(|playbook| name.strip_prefix("std/") == Some(playbook.name));
         let before = saved.plan().params.get("target").map(ToString::to_string).unwrap_or_default();
         let is_same = match (wanted, before.parse::<Version>()) {
@@ -89,8 +105,7 @@ impl Target {
             (Release::Patch(version), Err(_)) => version.minor().to_string() == before,
             (Release::Minor(minor), Err(_)) => minor.to_string() == before,
         };
-        // For another version, `kup run` reports that the key is taken.
-        Ok(playbook.filter(|_| is_same).map(|playbook| Target::new(playbook.name, before)))
+        playbook.filter(|_| is_same).map(|playbook| Target::new(playbook.name, before))
     }
 
     fn new(playbook: &str, version: String) -> Target {

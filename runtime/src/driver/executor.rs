@@ -146,6 +146,8 @@ impl Executor {
             }
             // These have no text from a node or from a script.
             input @ (Input::DrainedAgain(..)
+            | Input::WorkUndone { .. }
+            | Input::DoneByHand(_)
             | Input::UndoNodeGone(..)
             | Input::ClusterRead(_)
             | Input::WaitsLong(..)
@@ -503,7 +505,11 @@ impl Executor {
         let call = calls.into_iter().next().unwrap_or_default();
         let context = ScriptContext { step: Some(id), attempt, ..ScriptContext::default() };
         let action = self.action(&step.action, &call, context)?;
-        let cx = self.context(call, attempt, step.node.as_deref(), step.long);
+        let session = (!call.postponed.is_empty()).then(|| self.without(&call.postponed).session);
+        let mut cx = self.context(call, attempt, step.node.as_deref(), step.long);
+        if let Some(session) = session {
+            cx.session = session;
+        }
         let timeout = Duration::from_millis(step.timeout);
         Ok(Job { action, cx: Context { gives: step.gives.is_some(), timeout, ..cx } })
     }
@@ -542,6 +548,7 @@ impl Executor {
             accepted,
             claimed_drained: _,
             lane_node: _,
+            postponed: _,
         } = call;
         Context {
             session: self.session_for(node),

@@ -51,7 +51,7 @@ use engine::scheduler::{Input, Operation, Scheduler};
 
 pub use self::downloads::downloads;
 use self::executor::{Calls, Executor};
-pub use self::probe::{expect_work, probe};
+pub use self::probe::{expect_work, look_again, probe};
 pub use self::rebuild::rebuild;
 pub use self::script_action::unsendable;
 pub use self::window::Windows;

@@ -17,6 +17,7 @@ use crate::local_files;
 use crate::session::Session;
 use engine::plan::{self, Plan, ProbeResult, Step, StepId};
 use engine::problem::Failure;
+use engine::scheduler::{Input, Scheduler};
 
 /// The maximum number of concurrent probes.
 const MAX_PROBES: usize = 64;
@@ -28,12 +29,70 @@ const MAX_PENDING: usize = 10_000;
 /// How long a probe is repeated while the API, a mirror or a package lock is not available. Without its answer, the
 /// plan would drain a node that may need no upgrade.
 const RETRY_TIME: Duration = Duration::from_secs(30);
+/// How long a resume waits for the probe of a finished step, in milliseconds. A dead node must not delay the way out.
+const RESUME_LIMIT: u64 = 20_000;
+
 /// The time between two such attempts.
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Probes all steps of a plan that can be probed before the run. This cannot change anything. A probe without
 /// an answer within the step's timeout counts as failed.
 pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> HashMap<StepId, ProbeResult> {
+    let asked = plan.ids().filter(|id| can_be_asked(plan.step(*id))).collect();
+    probe_steps(plan, asked, u64::MAX, actions, session).await
+}
+
+/// Looks for what people have changed during a pause, and returns the inputs that tell the run. A node that does not answer
+/// counts as unchanged: if the run needs this node, its next step fails.
+pub async fn look_again(scheduler: &Scheduler, actions: &Actions, session: &Session) -> Vec<Input> {
+    let finished = scheduler.lasting_steps();
+    let mut lanes = scheduler.lanes_to_upgrade();
+    let ask = async |steps: Vec<StepId>| {
+        if steps.is_empty() {
+            return HashMap::new();
+        }
+        probe_steps(scheduler.plan(), steps, RESUME_LIMIT, actions, session).await
+    };
+
+    // One step shows that a lane still has work, and most lanes do.
+    let mut answers =
+        ask(finished.iter().copied().chain(lanes.iter().map(|(_, steps)| steps[0])).collect()).await;
+    let mut inputs = Vec::new();
+    for step in finished {
+        if let Some(Ok(Check::Needs { current, desired, .. })) = answers.remove(&step)
+            && is_older(&current, &desired)
+        {
+            inputs.push(Input::WorkUndone { step, now: current });
+        }
+    }
+
+    lanes.retain(|(_, steps)| matches!(answers.get(&steps[0]), Some(Ok(Check::Done(_)))));
+    let answers = ask(lanes.iter().flat_map(|(_, steps)| steps).copied().collect()).await;
+    for (lane, steps) in lanes {
+        if steps.iter().all(|step| matches!(answers.get(step), Some(Ok(Check::Done(_))))) {
+            inputs.push(Input::DoneByHand(lane));
+        }
+    }
+    inputs
+}
+
+/// Returns whether both states end with a version, and the first one is older. A server that is only down is not undone.
+fn is_older(current: &str, desired: &str) -> bool {
+    let numbers = |state: &str| -> Option<Vec<u32>> {
+        let version = state.rsplit(' ').next()?.trim_start_matches('v').split(['-', '+']).next()?;
+        version.split('.').map(|number| number.parse().ok()).collect()
+    };
+    numbers(current).zip(numbers(desired)).is_some_and(|(current, desired)| current < desired)
+}
+
+/// Probes some steps, each for at most `limit` milliseconds.
+async fn probe_steps(
+    plan: &Arc<Plan>,
+    asked: Vec<StepId>,
+    limit: u64,
+    actions: &Actions,
+    session: &Session,
+) -> HashMap<StepId, ProbeResult> {
     let secrets = &session.secrets;
     let clock = &*session.ports.clock;
     secrets.reveal_for_plan(plan).await;
@@ -43,7 +102,6 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
 
     // Limit the probes that run at the same time, in all and on each node.
     let overall_permits = Semaphore::new(MAX_PROBES);
-    let asked: Vec<StepId> = plan.ids().filter(|id| can_be_asked(plan.step(*id))).collect();
     let mut node_permits: HashMap<&str, Semaphore> = HashMap::new();
     for node in asked.iter().filter_map(|id| plan.step(*id).node.as_deref()) {
         node_permits.entry(node).or_insert_with(|| Semaphore::new(MAX_PROBES_PER_NODE));
@@ -59,7 +117,7 @@ pub async fn probe(plan: &Arc<Plan>, actions: &Actions, session: &Session) -> Ha
         };
         let _overall_permit = overall_permits.acquire().await.ok();
 
-        let answer = within(clock, step.timeout, probe_with_retries(&executor, id)).await;
+        let answer = within(clock, step.timeout.min(limit), probe_with_retries(&executor, id)).await;
         let answer =
             answer.unwrap_or_else(|| Err(no_answer(step.timeout))).map(|check| secrets.mask_check(check));
         (id, answer.map_err(|failure| secrets.mask_failure(failure)))

@@ -183,6 +183,9 @@ async fn end_work(
         | Event::NodesJoined { .. }
         | Event::SettingsChanged(_)
         | Event::NodeCordoned { .. }
+        | Event::WorkUndone { .. }
+        | Event::DoneByHand { .. }
+        | Event::NodePostponed { .. }
         | Event::ServersLost { .. }
         | Event::ApplicationsNoted(_)
         | Event::NodeTested(_)

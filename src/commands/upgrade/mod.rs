@@ -47,7 +47,8 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
 
     // Choose the playbook and the exact version.
     let wanted = target::parse(&version.to_string_lossy())?;
-    let target = match Target::of_key(&cli.context, command.key.as_deref(), &wanted)? {
+    let of_key = Target::of_key(&cli.context, command.key.as_deref(), &wanted)?;
+    let target = match of_key.or_else(|| Target::of_open_upgrade(&cli.context, &command.args, &wanted)) {
         Some(target) => target,
         None => Target::choose(&read_cluster(&cli.context, &command.args)?, &wanted)?,
     };

@@ -4,7 +4,7 @@
 use std::collections::HashSet;
 
 use engine::plan::{Gate, Lanes, ScopeId, ScopeKind, StepId, Vertex};
-use engine::scheduler::{Mode, StepState};
+use engine::scheduler::{Hold, Mode, StepState};
 use operations::wording::took;
 
 use super::{Cause, Kind, shortened};
@@ -24,9 +24,27 @@ impl Snapshot<'_> {
         let mut causes = self.gates(|gate| self.is_before(*gate, id));
         causes.extend(self.hooks(|open| around.contains(&open.fired.scope)));
         if causes.is_empty() {
+            causes.extend(self.held(id));
+        }
+        if causes.is_empty() {
             causes = self.before(id, &around);
         }
         shortened(causes, SHOWN)
+    }
+
+    /// Describes the hold of a step whose turn has come. Approvals, windows and hooks have their own causes.
+    fn held(&self, id: StepId) -> Option<Cause> {
+        let scheduler = self.saved.scheduler();
+        let text = match scheduler.hold(id)? {
+            Hold::Redo => "earlier steps run again first",
+            Hold::PreviousLane => "its node is prepared, and the previous node is not finished",
+            Hold::OtherDrain => "it has given way to another drain, whose pods need its node",
+            Hold::LateSteps => "a step that prepares it runs first",
+            Hold::Checks => "checks run again first, because their results are too old",
+            Hold::Hook | Hold::Approval(_) | Hold::ApprovalAround | Hold::Window(_) => return None,
+        };
+        let active = self.plan().ids().filter_map(|id| self.step(id)).take(SHOWN).collect();
+        Some(Cause::new(Kind::Turn, format!("`{}` waits: {text}", self.plan().step(id).key), active))
     }
 
     /// Returns whether a step waits for an approval or a maintenance window.
@@ -69,7 +87,9 @@ impl Snapshot<'_> {
 
                 // The search continues before a step that only waits itself.
                 let causes = match before {
-                    Vertex::Step(id) => self.active_or_failed(id),
+                    Vertex::Step(id) => {
+                        self.held(id).map_or_else(|| self.active_or_failed(id), |held| vec![held])
+                    }
                     Vertex::Open(_) | Vertex::Close(_) => Vec::new(),
                 };
                 if causes.is_empty() {

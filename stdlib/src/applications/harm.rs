@@ -166,7 +166,7 @@ impl Watch {
             }
 
             // `record_lasting_shortages` looks at the short workloads again later.
-            if state.pods.workloads[index].ready < state.pods_before(index) {
+            if state.pods.workloads[index].ready < state.most_pods(index) {
                 state.short.insert(index);
             } else {
                 state.short.remove(&index);
@@ -191,7 +191,7 @@ impl Watch {
             let unexplained: Vec<WorkloadId> = {
                 let state = self.state();
                 let lasting = state.lasting_shortages(self.now()).into_iter();
-                lasting.filter(|index| state.expected_pods(*index) < state.pods_before(*index)).collect()
+                lasting.filter(|index| state.expected_pods(*index) < state.most_pods(*index)).collect()
             };
             if self.read_controllers(&unexplained, Moment::Wait).await.is_err() {
                 continue;
@@ -222,6 +222,18 @@ impl State {
         count.ready.max(unaccepted.map_or(0, |first| first.kept(count.wanted)))
     }
 
+    /// Returns how many pods a workload wants, whoever has taken the missing ones.
+    fn pods_wanted(&self, index: WorkloadId) -> u32 {
+        let workload = &self.pods.workloads[index];
+        let is_deleted = workload.controller.as_ref().is_some_and(|(controller, _)| controller.is_deleted);
+        if is_deleted { 0 } else { workload.size() }
+    }
+
+    /// Returns the number of ready pods below which a workload may lack some.
+    fn most_pods(&self, index: WorkloadId) -> u32 {
+        self.pods_before(index).max(self.pods_wanted(index))
+    }
+
     /// Returns how many pods of a workload kup expects at most. Pods that have ended without a drain and without a successor
     /// were scaled away, unless the controller has said otherwise since.
     fn expected_pods(&self, index: WorkloadId) -> u32 {
@@ -243,11 +255,20 @@ impl State {
     /// Returns the reading of a workload if the journal needs it. `is_lasting` says that its pods have not changed for a while.
     fn new_reading(&mut self, index: WorkloadId, is_lasting: bool) -> Option<Reading> {
         let before = self.pods_before(index).min(self.expected_pods(index));
+        let wanted = self.pods_wanted(index).min(self.expected_pods(index));
         let workload = &mut self.pods.workloads[index];
         let ready = workload.ready;
         let last = workload.reading.unwrap_or(Reading::Ok);
 
         let reading = match last {
+            // No drain of this run has taken these pods, so they do not count for its lowest number.
+            _ if ready >= before && ready < wanted => {
+                if is_lasting || matches!(last, Reading::Short { .. }) {
+                    Reading::Short { ready, before: wanted }
+                } else {
+                    Reading::Ok
+                }
+            }
             _ if ready >= before => Reading::Ok,
             Reading::Low { ready: known, .. } | Reading::Short { ready: known, .. } if known == ready => last,
             _ if workload.lowest.is_none_or(|lowest| ready <= lowest) => {

@@ -190,7 +190,7 @@ impl State {
     fn note_changed(&mut self, node: &str, now: Duration) {
         let note = self.notes.nodes.get(node);
         self.expected.remove(node);
-        self.pods.reserve(node, note.is_some_and(|note| !note.is_back));
+        self.pods.reserve(node, note.is_some_and(|note| !note.is_back && !note.has_failed));
         match note {
             Some(note) if note.is_back => drop(self.back_since.entry(node.to_string()).or_insert(now)),
             Some(note) => {

@@ -204,8 +204,13 @@ pub async fn cluster(kube: &kube::Client) -> Result<Inventory> {
     Ok(read_api(kube).await?.inventory)
 }
 
+/// Returns a stored inventory with the table of releases, which a plan needs and a run does not store.
+pub fn with_releases(stored: &Inventory) -> Inventory {
+    Inventory { releases: RELEASES.upgrade_releases(), ..stored.clone() }
+}
+
 /// Reads the current versions of a cluster: those that the API shows, and those of the API servers that are units.
-pub(crate) async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory> {
+pub async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory> {
     let mut now = cluster(&api::client(ports)?).await?;
     for server in known.nodes.values().filter(|node| node.programs.contains_key(SERVER)) {
         let node = now.nodes.entry(server.name.clone()).or_insert_with(|| server.clone());

@@ -69,6 +69,19 @@ pub(crate) async fn lacks(
     target: &Version,
     options: &Options,
 ) -> Result<Option<String>> {
+    match node_lacks(cx, host, target, options).await? {
+        None => old_proxy(&api::client(&cx.ports)?, &host.name, target, options).await,
+        lacks => Ok(lacks),
+    }
+}
+
+/// Does the same as [`lacks`], without the objects of the cluster.
+pub(super) async fn node_lacks(
+    cx: &Context,
+    host: &Host,
+    target: &Version,
+    options: &Options,
+) -> Result<Option<String>> {
     let kube = api::client(&cx.ports)?;
     if let Some(lacks) = pods_lack(&kube, &host.name, target, options).await? {
         return Ok(Some(lacks));
@@ -108,7 +121,16 @@ async fn pods_lack(
     if components.iter().any(|component| !component.ready) {
         return Ok(Some("etcd is not Ready".to_string()));
     }
-    // kubeadm upgrades the add-ons last, together with the last control plane node.
+    Ok(None)
+}
+
+/// Returns the version of kube-proxy if it is old. kubeadm upgrades it last, together with the last control plane node.
+async fn old_proxy(
+    kube: &kube::Client,
+    node: &str,
+    target: &Version,
+    options: &Options,
+) -> Result<Option<String>> {
     if !options.skips(PROXY_PHASE)
         && is_last(kube, node, target).await?
         && let Some(image) = api::proxy_image(kube).await?
@@ -277,7 +299,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
     let message = format!("{}; the etcd member of {name} does not answer", failure.message);
     let patches = options::patches(cx).ok().flatten();
     let mut set = vec![("old", name.as_str()), ("gone", "true")];
-    set.extend(patches.as_deref().map(|folder| ("patches", folder)));
+    set.extend(patches.map(|folder| ("patches", folder)));
     let text = format!("bring {name} back, then resume the run; if its machine is lost, replace it: ");
     let hint = Advice::new(&text, Remedy::run("std/node-replace", &set), "");
     // The member of a lost node does not come back by itself.

@@ -30,7 +30,12 @@ impl Action for KubeadmApply {
             return Ok(done(text));
         };
         if !options.emulate {
-            return Ok(needs_with(now, target.to_string(), Value::Version(configured)));
+            // If only kube-proxy is old, the kubelet needs no restart, and so the node no drain.
+            let spares_node =
+                configured == target && upgrade::node_lacks(cx, &host, &target, &options).await?.is_none();
+            let before =
+                if spares_node { engine::check::outside_of_node() } else { Value::Version(configured) };
+            return Ok(needs_with(now, target.to_string(), before));
         }
         let kept = CLUSTER.read(&kube).await?;
         let reflected = kept.annotation.map_or(Value::None, Value::Text);

@@ -190,6 +190,16 @@ pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<Stri
     lines
 }
 
+/// Describes the leftovers that the API shows, each after its node. This needs no ssh.
+pub async fn seen_in_api(session: &Session) -> Vec<(String, String)> {
+    let mut survey = Survey::default();
+    for (node, leftover) in in_api::find_all(session).await.into_iter().flatten().flatten() {
+        survey.add(&node, leftover);
+    }
+    survey.found.sort_keys();
+    survey.found.iter().map(|(node, leftovers)| (node.clone(), describe(leftovers))).collect()
+}
+
 /// Describes the nodes that were Ready `before` a run, and are not after its rollback. An undo only looks at its own node, and
 /// leaves it cordoned if it is broken.
 pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> {

@@ -7,7 +7,7 @@ use std::ops::Range;
 use dsl::program::{Effect, Kind};
 
 use crate::event::Event;
-use crate::plan::{Gate, Plan, ScopeId, Step, StepId, Vertex};
+use crate::plan::{Gate, Plan, ScopeId, Step, StepId};
 use crate::problem::{Awaited, Reason};
 use crate::scheduler::Scheduler;
 
@@ -99,15 +99,7 @@ impl Scheduler {
     }
 
     /// Returns whether a step must wait because its lane may only prepare its node so far.
-    pub(super) fn must_await_previous_lane(&mut self, step: StepId) -> bool {
-        let must_wait = self.is_ahead(step);
-        if must_wait {
-            self.run.awaiting_lane.push(Vertex::Step(step));
-        }
-        must_wait
-    }
-
-    fn is_ahead(&self, step: StepId) -> bool {
+    pub(super) fn is_ahead(&self, step: StepId) -> bool {
         let plan = &self.plan;
         for lane in plan.around(plan.step(step).scope) {
             let Some(steps) = self.lane_steps.get(&lane) else { continue };
@@ -136,10 +128,5 @@ impl Scheduler {
     fn is_past_preparation(&self, lane: ScopeId) -> bool {
         let Some(steps) = self.lane_steps.get(&lane) else { return false };
         steps.rest.clone().any(|id| self.state.step(StepId(id)).attempt > 0)
-    }
-
-    /// Lets the steps look again that have waited for the end of a lane.
-    pub(super) fn lane_closed(&mut self) {
-        self.run.ready.extend(self.run.awaiting_lane.drain(..));
     }
 }

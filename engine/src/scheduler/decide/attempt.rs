@@ -104,8 +104,12 @@ impl Scheduler {
                 let work = FoundWork { current, desired, undo_state };
                 if self.plan.step(step).was_done() {
                     self.found_unplanned_work(step, attempt, work);
-                } else if !self.must_await_window_to_change(step) && !self.must_await_deferred(step, attempt)
-                {
+                } else if self.awaits_window_to_change(step) {
+                    self.end_attempt_for_window(step);
+                } else if let Some(first) = self.missing_preparations(step) {
+                    self.clear_timeout(step);
+                    self.emit(Event::PreparationNeeded { step, attempt, first });
+                } else {
                     self.start_lawful_work(step, attempt, work);
                 }
             }
@@ -115,8 +119,8 @@ impl Scheduler {
     /// Starts the work that a probe has found.
     pub(super) fn start_work(&mut self, step: StepId, attempt: u32, work: FoundWork) {
         // The window may have closed while a law held the step.
-        if self.must_await_window_to_change(step) {
-            return;
+        if self.awaits_window_to_change(step) {
+            return self.end_attempt_for_window(step);
         }
         let FoundWork { current, desired, undo_state } = work;
         let before = undo_state.clone();
@@ -204,6 +208,9 @@ impl Scheduler {
         }
 
         if !may_retry {
+            if let Some(worker) = self.worker_to_postpone(step, &failure) {
+                return self.check_without(worker, step, attempt, failure);
+            }
             self.step_failed(step, attempt, failure);
             return self.undo_failed_step(step);
         }

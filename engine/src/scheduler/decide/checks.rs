@@ -2,9 +2,10 @@
 //! for an approval, or because it is paused. The results of its checks are outdated after that, so they are
 //! repeated before the next change.
 
+use super::hold::Hold;
 use crate::applications::NOT_RECOVERED;
 use crate::event::Event;
-use crate::plan::{StepId, Vertex};
+use crate::plan::StepId;
 use crate::problem::Accepted;
 use crate::scheduler::{Scheduler, StepState};
 
@@ -27,34 +28,31 @@ impl Scheduler {
         self.plan.accepted.iter().chain(&self.state.accepted).find(|accepted| accepted.finding == finding)
     }
 
-    /// Returns whether a step must wait for checks, and repeats those whose result is too old.
-    pub(super) fn must_await_checks(&mut self, step: StepId) -> bool {
-        if !self.plan.step(step).changes() || self.state.step(step).state != StepState::Waiting {
-            return false;
-        }
+    /// Returns whether a step must wait until checks are repeated.
+    pub(super) fn awaits_checks(&self, step: StepId) -> bool {
+        let is_next_change =
+            self.plan.step(step).changes() && self.state.step(step).state == StepState::Waiting;
+        is_next_change && (self.is_repeating_checks() || self.old_checks().next().is_some())
+    }
 
+    /// Returns the checks whose results are too old. Those in a failed lane do not block other lanes.
+    fn old_checks(&self) -> impl Iterator<Item = StepId> {
         let oldest = self.now.saturating_sub(MAX_AGE);
-        let is_old = |(_, passed): &&(StepId, Option<u64>)| passed.is_none_or(|passed| passed < oldest);
-        let old: Vec<StepId> =
-            self.state.passed_checks.iter().take_while(is_old).map(|(check, _)| *check).collect();
-        for check in old {
-            // Checks in a failed lane are not repeated, and they do not block other lanes.
-            if !self.is_out_of_service(self.plan.step(check).scope) {
-                self.start_attempt(check);
-            }
-        }
+        let is_old = move |(_, passed): &&(StepId, Option<u64>)| passed.is_none_or(|passed| passed < oldest);
+        let old = self.state.passed_checks.iter().take_while(is_old).map(|(check, _)| *check);
+        old.filter(|check| !self.is_out_of_service(self.plan.step(*check).scope))
+    }
 
-        let must_wait = self.is_repeating_checks();
-        if must_wait {
-            self.run.awaiting_checks.push(Vertex::Step(step));
+    pub(super) fn repeat_old_checks(&mut self) {
+        for check in Vec::from_iter(self.old_checks()) {
+            self.start_attempt(check);
         }
-        must_wait
     }
 
     /// Queues the changes that waited for checks.
     pub(super) fn requeue_after_checks(&mut self) {
-        if !self.run.awaiting_checks.is_empty() && !self.is_repeating_checks() {
-            self.run.ready.extend(self.run.awaiting_checks.drain(..));
+        if self.run.parked.contains_key(&Hold::Checks) && !self.is_repeating_checks() {
+            self.unpark_all(Hold::Checks);
         }
     }
 

@@ -11,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 use petgraph::algo::tarjan_scc;
 use petgraph::graph::DiGraph;
 
+use super::hold::Hold;
 use crate::event::Event;
 use crate::law;
 use crate::plan::{StepId, Undo, Vertex, service};
@@ -30,8 +31,6 @@ pub(super) struct Deadlocks {
     pub(super) blocked: BTreeMap<StepId, (u64, Vec<String>)>,
     /// The earliest time of the next search.
     next_search: u64,
-    /// The drains that have given way, and cannot start yet.
-    held: Vec<StepId>,
 }
 
 impl Scheduler {
@@ -153,24 +152,17 @@ impl Scheduler {
         self.set_timeout(first, self.plan.step(self.drain_of(first)).timeout);
     }
 
-    /// Returns whether a drain has given way and must still wait. It is queued again when it can start.
-    pub(super) fn must_give_way(&mut self, step: StepId) -> bool {
-        let must_wait = self.gives_way(step);
-        if must_wait && !self.run.deadlocks.held.contains(&step) {
-            self.run.deadlocks.held.push(step);
-        }
-        must_wait
-    }
-
     /// Returns a drain that has given way and can start again.
     pub(super) fn next_after_deadlock(&mut self) -> Option<Vertex> {
-        let place = self.run.deadlocks.held.iter().position(|step| !self.gives_way(*step))?;
-        Some(Vertex::Step(self.run.deadlocks.held.remove(place)))
+        self.unpark_first(
+            Hold::OtherDrain,
+            |all, vertex| matches!(vertex, Vertex::Step(id) if all.gives_way(id)),
+        )
     }
 
     /// Returns whether the step to which a drain has given way still has its turn. Its pods may have no other node, so the
     /// turn lasts until its lane ends.
-    fn gives_way(&self, step: StepId) -> bool {
+    pub(super) fn gives_way(&self, step: StepId) -> bool {
         let Some(first) = self.state.step(step).gave_way_to else { return false };
         let scope = self.plan.step(first).scope;
         let own_scope = self.plan.step(step).scope;

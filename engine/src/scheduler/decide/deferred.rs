@@ -2,7 +2,6 @@
 //! change that needs them. So a second run of an upgrade saves no snapshot, although an update of packages could follow.
 
 use crate::claim::Name;
-use crate::event::Event;
 use crate::plan::{StepId, service};
 use crate::scheduler::Scheduler;
 
@@ -76,15 +75,15 @@ impl Scheduler {
         needed
     }
 
-    /// Returns whether a step that has found work must wait for a skipped preparation. If so, its attempt ends.
-    pub(super) fn must_await_deferred(&mut self, step: StepId, attempt: u32) -> bool {
-        let needed = self.deferred_for(step);
+    /// Returns the preparations to start for a step that has found work. The list is empty if they have begun for another
+    /// step, and `None` if the step needs none.
+    pub(super) fn missing_preparations(&self, step: StepId) -> Option<Vec<StepId>> {
+        let mut needed = self.deferred_for(step);
+        needed.extend(self.old_snapshot(step));
         if needed.is_empty() {
-            return false;
+            return None;
         }
-        self.clear_timeout(step);
-        let first = needed.into_iter().filter(|id| !self.state.is_late(*id)).collect();
-        self.emit(Event::PreparationNeeded { step, attempt, first });
-        true
+        needed.retain(|id| !self.state.is_late(*id));
+        Some(needed)
     }
 }

@@ -3,8 +3,12 @@
 
 use std::collections::BTreeSet;
 
+use dsl::program::OnFailure;
+
 use super::lifecycle::AfterStop;
+use crate::event::Event;
 use crate::plan::{ScopeId, StepId, service};
+use crate::problem::Failure;
 use crate::scheduler::Scheduler;
 use crate::scheduler::state::POSTPONER;
 use crate::stop::{Stop, StopCause};
@@ -75,6 +79,29 @@ impl Scheduler {
             let then = std::mem::take(&mut self.run.after_stop);
             self.stop_for(stop, then);
         }
+    }
+
+    /// Returns the worker that makes a repeated check fail because it does not answer, if the playbook allows this failure. Such
+    /// a check runs when the window opens, and one worker must not cost the others their window.
+    pub(super) fn worker_to_postpone(&self, check: StepId, failure: &Failure) -> Option<String> {
+        let OnFailure::Continue(allowed) = self.plan.on_failure else { return None };
+        let node = &failure.culprit.as_ref().filter(|culprit| culprit.is_down)?.name;
+        let is_worker = self.guard.as_ref().is_some_and(|guard| !guard.is_server(node));
+        let is_allowed =
+            self.state.postponed.contains(node) || self.state.failures(&self.plan) < allowed as usize;
+        let is_of_cluster = self.state.repeated_checks.contains(&check) && self.plan.subject(check).is_none();
+        let is_new = !self.run.checked_without.contains(&(check, node.clone()));
+        (self.is_going() && is_worker && is_allowed && is_of_cluster && is_new).then(|| node.clone())
+    }
+
+    /// Postpones that worker, and gives the check another attempt.
+    pub(super) fn check_without(&mut self, node: String, step: StepId, attempt: u32, failure: Failure) {
+        self.emit(Event::AttemptFailed { step, attempt, failure, until: self.now });
+        if !self.state.postponed.contains(&node) {
+            self.emit(Event::NodePostponed { node: node.clone() });
+        }
+        self.run.checked_without.insert((step, node));
+        self.start_attempt(step);
     }
 
     /// Skips the downloads of a worker after one of them has failed, so that the next stage can start. The steps that upgrade

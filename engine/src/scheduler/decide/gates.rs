@@ -6,9 +6,10 @@
 //!
 //! The scheduler does not know the time of day, so the driver reports when a window opens or closes.
 
+use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
-use crate::plan::{Gate, ScopeId, StepId, Vertex};
+use crate::plan::{Gate, StepId, Vertex};
 use crate::scheduler::Scheduler;
 
 /// Whether a maintenance window is open, and until when.
@@ -19,68 +20,64 @@ pub(in crate::scheduler) struct WindowState {
 }
 
 impl Scheduler {
-    /// Returns whether the gate must wait for an approval, and requests it if necessary.
-    pub(super) fn must_await_approval(&mut self, gate: Gate) -> bool {
-        self.approvals.contains_key(&gate)
-            && !self.is_deferred(gate)
-            && !self.repeats_approval(gate)
-            && self.request_approval(gate)
+    /// Returns whether a gate needs its own approval now.
+    pub(super) fn lacks_approval(&self, gate: Gate) -> bool {
+        self.is_unapproved(gate) && !self.is_deferred(gate) && !self.repeats_approval(gate)
     }
 
-    /// Returns whether a `when` branch must wait for the approval of a scope around it, and requests it if necessary.
-    pub(super) fn must_await_deferred_approval(&mut self, when: ScopeId) -> bool {
-        let gates = self.deferred_approvals.get(&when).cloned().unwrap_or_default();
-        self.must_await_late_approvals(gates, Vertex::Open(when))
-    }
-
-    /// Returns whether unplanned work must wait for the approval of a scope around it, which has opened without one.
-    pub(super) fn must_await_approvals_around(&mut self, step: StepId) -> bool {
-        if !self.state.unplanned.contains(&step) {
-            return false;
-        }
-        let mut gates: Vec<Gate> = self.plan.around(self.plan.step(step).scope).map(Gate::Scope).collect();
-        gates.reverse();
-        self.must_await_late_approvals(gates, Vertex::Step(step))
-    }
-
-    /// Requests the approvals of open scopes for a vertex in them. Returns whether it must wait.
-    fn must_await_late_approvals(&mut self, gates: impl IntoIterator<Item = Gate>, vertex: Vertex) -> bool {
-        let mut must_wait = false;
-        for gate in gates {
-            // The approval of an `each` comes after its canaries, and this lane can be one of them.
-            let is_canary = matches!(gate, Gate::Scope(each)
-                if self.plan.lanes(each).is_some_and(|lanes| self.state.scope(each).missing_canaries(lanes) > 0));
-            must_wait |= !is_canary && self.request_approval(gate);
-        }
-
-        if must_wait {
-            self.run.awaiting_approval.push(vertex);
-        }
-        must_wait
+    fn is_unapproved(&self, gate: Gate) -> bool {
+        self.approvals.contains_key(&gate) && !self.state.approved.contains(&gate)
     }
 
     fn is_deferred(&self, gate: Gate) -> bool {
         self.deferred_approvals.values().any(|gates| gates.contains(&gate))
     }
 
-    /// Requests the approval of a gate once. Returns false if it is given or not needed.
-    fn request_approval(&mut self, gate: Gate) -> bool {
-        if self.state.approved.contains(&gate) {
-            return false;
+    /// Returns the open scopes whose approval a `when` branch or unplanned work needs.
+    pub(super) fn missing_approvals_around(&self, vertex: Vertex) -> Vec<Gate> {
+        let mut gates: Vec<Gate> = Vec::new();
+        match vertex {
+            Vertex::Open(when) => gates.extend(self.deferred_approvals.get(&when).into_iter().flatten()),
+            Vertex::Step(step) if self.state.unplanned.contains(&step) => {
+                gates.extend(self.plan.around(self.plan.step(step).scope).map(Gate::Scope));
+                gates.reverse();
+            }
+            Vertex::Step(_) | Vertex::Close(_) => {}
         }
-        let Some(question) = self.approvals.get(&gate) else { return false };
 
-        if !self.state.open_approvals.contains(&gate) {
-            self.emit(Event::ApprovalAsked { gate, question: question.clone() });
+        // The approval of an `each` comes after its canaries, and this lane can be one of them.
+        let is_canary = |gate: Gate| {
+            matches!(gate, Gate::Scope(each)
+                if self.plan.lanes(each).is_some_and(|lanes| self.state.scope(each).missing_canaries(lanes) > 0))
+        };
+        gates.retain(|gate| self.is_unapproved(*gate) && !is_canary(*gate));
+        gates
+    }
+
+    /// Requests these approvals. A branch asks its own question at the same time.
+    pub(super) fn request_approvals_around(&mut self, vertex: Vertex) {
+        for gate in self.missing_approvals_around(vertex) {
+            self.request_approval(gate);
         }
-        true
+        if let Vertex::Open(when) = vertex
+            && self.lacks_approval(Gate::Scope(when))
+        {
+            self.request_approval(Gate::Scope(when));
+        }
+    }
+
+    /// Requests the approval of a gate once.
+    pub(super) fn request_approval(&mut self, gate: Gate) {
+        if !self.state.open_approvals.contains(&gate) {
+            self.emit(Event::ApprovalAsked { gate, question: self.question(gate).to_string() });
+        }
     }
 
     /// Handles an approval.
     pub(super) fn approved(&mut self, gate: Gate, by: String, when: String, why: String) {
         self.emit(Event::ApprovalGiven { gate, by, when, why });
         if self.is_going() {
-            self.run.ready.extend(self.run.awaiting_approval.drain(..));
+            self.unpark_all(Hold::ApprovalAround);
             self.queue_gate(gate);
         }
     }
@@ -134,32 +131,26 @@ impl Scheduler {
     }
 
     /// Returns whether a scope must wait for its maintenance window before it opens.
-    pub(super) fn must_await_window(&mut self, gate: Gate) -> bool {
+    pub(super) fn needs_closed_window(&self, gate: Gate) -> bool {
         self.windows.contains_key(&gate) && self.is_window_closed(gate)
     }
 
-    /// Returns the same, but does not record that the gate waits.
-    pub(super) fn needs_closed_window(&self, gate: Gate) -> bool {
-        let is_open = |window: &String| self.window_states.get(window).is_some_and(|state| state.open);
-        self.windows.get(&gate).is_some_and(|window| !is_open(window))
-    }
-
     /// Returns whether a step must wait for its maintenance window before its probe.
-    pub(super) fn must_await_window_to_start(&mut self, step: StepId) -> bool {
+    pub(super) fn awaits_window_to_start(&self, step: StepId) -> bool {
         let gate = Gate::Step(step);
         let expects_work = self.windows.contains_key(&gate) || self.state.awaited_windows.contains_key(&gate);
-        expects_work && self.is_first_change(step) && self.is_window_closed(gate)
+        expects_work && self.awaits_window_to_change(step)
     }
 
-    /// Returns whether a step that has found work must wait for its maintenance window. If so, its attempt ends.
-    pub(super) fn must_await_window_to_change(&mut self, step: StepId) -> bool {
-        let must_wait = !self.plan.windows.is_empty()
-            && self.is_first_change(step)
-            && self.is_window_closed(Gate::Step(step));
-        if must_wait {
-            self.clear_timeout(step);
-        }
-        must_wait
+    /// Returns whether a step that has found work must wait for its maintenance window.
+    pub(super) fn awaits_window_to_change(&self, step: StepId) -> bool {
+        !self.plan.windows.is_empty() && self.is_first_change(step) && self.is_window_closed(Gate::Step(step))
+    }
+
+    /// Ends the attempt of such a step.
+    pub(super) fn end_attempt_for_window(&mut self, step: StepId) {
+        self.park(Vertex::Step(step), Hold::Window(Gate::Step(step)));
+        self.clear_timeout(step);
     }
 
     /// Returns whether the work of a step begins something new. A step or a node that has begun is always completed.
@@ -174,20 +165,20 @@ impl Scheduler {
         step.can_change() && !has_begun
     }
 
-    /// Returns whether the nearest window of a gate is closed, and records that the gate waits. A window counts as closed
-    /// until the driver has reported its state.
-    fn is_window_closed(&mut self, gate: Gate) -> bool {
-        let Some(window) = self.plan.window_at(gate) else { return false };
-        let opens = match self.window_states.get(window) {
-            Some(state) if state.open => return false,
-            Some(state) => state.until.clone(),
-            None => "at an unknown time".to_string(),
-        };
+    /// Returns whether the nearest window of a gate is closed. It counts as closed until the driver has reported its state.
+    fn is_window_closed(&self, gate: Gate) -> bool {
+        let window = self.plan.window_at(gate);
+        window.is_some_and(|window| self.window_states.get(window).is_none_or(|state| !state.open))
+    }
 
+    /// Records that a gate waits for its window.
+    pub(super) fn await_window(&mut self, gate: Gate) {
+        let Some(window) = self.plan.window_at(gate) else { return };
+        let opens =
+            self.window_states.get(window).map_or("at an unknown time", |state| &state.until).to_string();
         if self.state.awaited_windows.get(&gate) != Some(&opens) {
             self.emit(Event::WindowAwaited { gate, window: window.clone(), opens });
         }
-        true
     }
 
     /// Returns whether some work waits for a maintenance window and can start when it opens.

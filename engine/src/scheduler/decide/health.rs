@@ -15,7 +15,7 @@ pub const HEALTH_TIMEOUT: u64 = 2 * 60 * 1000;
 impl Scheduler {
     /// Returns how the driver judges the node before it undoes a step, if this uncordons the node in a rollback.
     pub(super) fn health_before_undo(&self, drain: StepId) -> Option<Health> {
-        if !self.rolls_back(drain) {
+        if !self.must_be_healthy(drain) {
             return None;
         }
 
@@ -29,13 +29,19 @@ impl Scheduler {
         }
     }
 
-    /// Returns the test after a drain, if the node has failed it, or if the rollback has repeated a restart. Such a node looks
-    /// healthy, so only this test shows whether it works as before.
+    /// Returns whether the undo of a drain can follow changes of its node.
+    fn must_be_healthy(&self, drain: StepId) -> bool {
+        self.rolls_back(drain) || self.run.returned.contains(&drain)
+    }
+
+    /// Returns the test after a drain, if the node has failed it, if the rollback has repeated a restart, or if changes stay.
+    /// Such a node looks healthy, so only this test shows whether it works as before.
     fn test_before_undo(&self, node: &str, drain: StepId) -> Option<StepId> {
         let has_failed = self.state.node_tests.before.get(node).is_some_and(|before| before.has_failed);
         let is_repeated =
             |id: StepId| !self.plan.step(id).undo_after.is_empty() && self.state.step(id).undo_attempt > 0;
-        if !has_failed && !self.plan.steps_beside(drain).any(is_repeated) {
+        let keeps_changes = self.run.returned.contains(&drain);
+        if !has_failed && !keeps_changes && !self.plan.steps_beside(drain).any(is_repeated) {
             return None;
         }
         let test = self
@@ -53,7 +59,7 @@ impl Scheduler {
     /// itself returns the node, so kup has the rights for it. A node that the run has not changed needs none.
     pub(super) fn wait_before_undo(&self, drain: StepId) -> Option<StepId> {
         let plan = &self.plan;
-        if !self.rolls_back(drain) {
+        if !self.must_be_healthy(drain) {
             return None;
         }
         let node = service::kept_out(plan.step(drain))?;

@@ -9,6 +9,7 @@
 use dsl::program::{HookEvent, HookSubject};
 use dsl::value::Value;
 
+use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::{Event, Fired, HookEnd, Outcome};
 use crate::plan::{Hook, Plan, ScopeId, ScopeKind, StepId, Vertex};
@@ -174,7 +175,7 @@ impl Scheduler {
 
         self.emit(Event::HookEnded { fired, end: end.clone() });
         let HookEnd::Stopped(why) = end else {
-            return self.run.ready.extend(self.run.awaiting_hooks.drain(..));
+            return self.unpark_all(Hold::Hook);
         };
 
         let name = format!("`on {}`", self.plan.hooks[fired.hook as usize].text);
@@ -194,23 +195,18 @@ impl Scheduler {
         }
     }
 
-    /// Returns whether a vertex must wait for a hook. If so, it is kept until the hook has ended.
-    pub(super) fn must_await_hook(&mut self, vertex: Vertex) -> bool {
+    /// Returns whether a vertex must wait for a hook.
+    pub(super) fn awaits_hook(&self, vertex: Vertex) -> bool {
         let scope = match vertex {
             Vertex::Open(id) => self.plan.scope(id).parent,
             Vertex::Close(id) => Some(id),
             Vertex::Step(id) => Some(self.plan.step(id).scope),
         };
-        let must_wait = scope.is_some_and(|scope| self.state.scope(scope).blocking_hooks > 0);
-        if must_wait {
-            self.run.awaiting_hooks.push(vertex);
-        }
-        must_wait
+        scope.is_some_and(|scope| self.state.scope(scope).blocking_hooks > 0)
     }
 
-    /// Returns whether the end of the run must be delayed. The hooks for the end of the run start first, and
-    /// all running hooks may finish.
-    pub(super) fn must_await_hooks(&mut self, outcome: Outcome) -> bool {
+    /// Starts the hooks for the end of the run. Returns whether this end must wait, because all running hooks may finish.
+    pub(super) fn start_last_hooks(&mut self, outcome: Outcome) -> bool {
         if self.plan.hooks.is_empty() || self.run.interrupts > 1 {
             return false;
         }

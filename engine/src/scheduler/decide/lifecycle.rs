@@ -176,6 +176,9 @@ impl Scheduler {
         if self.continue_node_rollback() || self.restore_servers() {
             return;
         }
+        if matches!(self.run.after_stop, AfterStop::Pause(_)) && self.return_needed_node() {
+            return;
+        }
         match std::mem::take(&mut self.run.after_stop) {
             AfterStop::Nothing => self.pause("stopped".to_string()),
             AfterStop::Pause(reason) => self.pause(reason),
@@ -200,7 +203,7 @@ impl Scheduler {
 
     /// Ends the run, as soon as its last hooks have ended.
     pub(super) fn finish(&mut self, outcome: Outcome) {
-        if self.must_await_hooks(outcome) {
+        if self.start_last_hooks(outcome) {
             return;
         }
         self.emit(Event::RunFinished { outcome });

@@ -13,12 +13,15 @@ mod drains;
 mod failures;
 mod gates;
 mod health;
+mod hold;
 mod hooks;
 mod laws;
 mod lifecycle;
 mod next;
 mod node_rollback;
 mod operator;
+mod outage;
+mod outdated;
 mod redo;
 mod restore;
 mod stopping;
@@ -36,6 +39,8 @@ use self::drains::Drains;
 use self::failures::Finishing;
 pub(super) use self::gates::WindowState;
 pub use self::health::HEALTH_TIMEOUT;
+pub use self::hold::Hold;
+use self::hold::Parked;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
 use self::restore::Restores;
@@ -56,16 +61,7 @@ pub(super) struct ActiveRun {
     pub(super) timers: Timers,
     /// Vertices that can start, in the order in which they became free.
     ready: VecDeque<Vertex>,
-    /// Vertices that are free but wait for a hook.
-    awaiting_hooks: Vec<Vertex>,
-    /// Changes that wait until the checks before them have been repeated.
-    awaiting_checks: Vec<Vertex>,
-    /// `when` branches and unplanned work that wait for the approval of a scope around them.
-    awaiting_approval: Vec<Vertex>,
-    /// Vertices that wait for steps that run again.
-    awaiting_redo: Vec<Vertex>,
-    /// Steps of a prepared node that wait for the end of the previous lane.
-    awaiting_lane: Vec<Vertex>,
+    parked: Parked,
     cluster: ClusterWatch,
     drains: Drains,
     deadlocks: Deadlocks,
@@ -80,6 +76,10 @@ pub(super) struct ActiveRun {
     /// Whether this queue has the steps of the node that goes back.
     has_queued_node: bool,
     restores: Restores,
+    /// The drains that the run has undone, or has tried to, because applications were down without their nodes.
+    returned: HashSet<StepId>,
+    /// The checks that have got another attempt without a worker, each with this worker.
+    checked_without: HashSet<(StepId, String)>,
     /// How urgent the stop is: the number of signals, or 1 after `kup pause` alone.
     interrupts: u32,
     /// The number of signals.
@@ -126,6 +126,8 @@ impl Scheduler {
             Input::Retry { step, by, why } => self.retry(step, by, why),
             Input::Accept(accepted) => self.accept(accepted),
             Input::ChangeSettings(settings) => self.change_settings(settings),
+            Input::WorkUndone { step, now } => self.work_undone(step, now),
+            Input::DoneByHand(lane) => self.lane_done_by_hand(lane),
             Input::Abort { by, why } => self.abort(by, why),
             Input::LockTaken { by, from, why } => {
                 if self.state.started {
@@ -187,7 +189,11 @@ impl Scheduler {
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
             Mode::Going if self.is_done() => self.finish(Outcome::Done),
-            Mode::Going if !self.waits() => self.pause(self.why_nothing_can_start()),
+            Mode::Going if !self.waits() => {
+                if !self.return_needed_node() {
+                    self.pause(self.why_nothing_can_start());
+                }
+            }
             Mode::Stopping if running == 0 && !self.awaits_undo() && !self.awaits_failure_hooks() => {
                 self.stopped();
             }

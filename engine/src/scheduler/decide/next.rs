@@ -1,6 +1,7 @@
 //! Decides what starts next: the vertices whose predecessors are all done, and the lanes of each `each`.
 
 use super::deferred::DEFERRED;
+use super::hold::Hold;
 use super::lifecycle::AfterStop;
 use crate::event::Event;
 use crate::plan::{Branch, Gate, ScopeId, ScopeKind, StepId, Vertex, Work};
@@ -14,19 +15,21 @@ impl Scheduler {
             Vertex::Open(id) | Vertex::Close(id) => id,
             Vertex::Step(id) => self.plan.step(id).scope,
         };
-        if self.is_held_back(scope) || self.must_await_hook(vertex) {
+        if self.is_held_back(scope) {
             return;
+        }
+        if let Some(hold) = self.hold_of_vertex(vertex) {
+            return self.park(vertex, hold);
         }
 
         match vertex {
-            _ if self.must_await_redo(vertex) => {}
             Vertex::Open(id) => self.open(id),
             Vertex::Step(id) => self.start_step(id),
             Vertex::Close(id) if self.state.scope(id).closed => {}
             Vertex::Close(id) => {
                 self.emit(Event::ScopeClosed { scope: id });
                 if let Some(each) = self.plan.each_of(id) {
-                    self.lane_closed();
+                    self.unpark_all(Hold::PreviousLane);
                     self.open_lanes(each);
                 }
             }
@@ -49,15 +52,13 @@ impl Scheduler {
             return;
         }
 
-        // The approval of an `each` comes after its canaries. The approval is requested before the run waits
-        // for a maintenance window, so that a person can answer by day for work that starts at night.
+        // The approval of an `each` comes after its canaries.
         let is_each = matches!(kind, ScopeKind::Each(_));
-        if !is_each && self.skipped_by_when(id).is_none() {
-            let is_deferred = self.must_await_deferred_approval(id);
-            let gate = Gate::Scope(id);
-            if self.must_await_approval(gate) || is_deferred || self.must_await_window(gate) {
-                return;
-            }
+        if !is_each
+            && self.skipped_by_when(id).is_none()
+            && let Some(hold) = self.hold_of_scope(id)
+        {
+            return self.park(Vertex::Open(id), hold);
         }
 
         self.emit(Event::ScopeOpened { scope: id });
@@ -118,15 +119,8 @@ impl Scheduler {
             return self.emit(Event::StepSkipped { step: id, reason });
         }
 
-        if self.must_await_previous_lane(id)
-            || self.must_give_way(id)
-            || self.must_await_approval(Gate::Step(id))
-            || self.must_await_approvals_around(id)
-            || self.must_await_late_steps(id)
-            || self.must_await_window_to_start(id)
-            || self.must_await_checks(id)
-        {
-            return;
+        if let Some(hold) = self.hold_of_attempt(id) {
+            return self.park(Vertex::Step(id), hold);
         }
 
         match &self.plan.step(id).work {
@@ -165,8 +159,11 @@ impl Scheduler {
     pub(super) fn open_lanes(&mut self, id: ScopeId) {
         let plan = self.plan.clone();
         let ScopeKind::Each(lanes) = &plan.scope(id).kind else { return };
-        if self.is_out_of_service(id) || self.is_held_back(id) || self.must_await_redo(Vertex::Open(id)) {
+        if self.is_out_of_service(id) || self.is_held_back(id) {
             return;
+        }
+        if self.awaits_redo(Vertex::Open(id)) {
+            return self.park(Vertex::Open(id), Hold::Redo);
         }
 
         // Lanes whose steps are all skipped open at once.
@@ -193,12 +190,15 @@ impl Scheduler {
             }
 
             // The approval of an `each` comes after its canaries.
-            if !self.has_place(id) || (are_canaries_done && self.must_await_approval(Gate::Scope(id))) {
+            if !self.has_place(id) {
                 return;
             }
+            if are_canaries_done && self.lacks_approval(Gate::Scope(id)) {
+                return self.park(Vertex::Open(id), Hold::Approval(Gate::Scope(id)));
+            }
             let Some(lane) = self.next_lane(id, lanes) else { return };
-            if self.must_await_lane(id, lanes, lane) {
-                return;
+            if let Some(hold) = self.hold_of_scope(lane) {
+                return self.park_lane(id, lanes, lane, hold);
             }
             self.emit(Event::ScopeOpened { scope: lane });
         }

@@ -1,25 +1,15 @@
 //! The order of the steps that run again after their node has gone back. They run one at a time, before the later steps of their
 //! lane. A lane that had ended waits until the open lanes have ended, and then runs alone.
 
+use super::hold::Hold;
 use crate::plan::{ScopeId, StepId, Vertex};
 use crate::scheduler::{Scheduler, StepState};
 
 impl Scheduler {
-    /// Returns whether a vertex must wait for steps that run again. If so, it is kept. For an `each` that is open,
-    /// `Open` stands for its next lanes.
-    pub(super) fn must_await_redo(&mut self, vertex: Vertex) -> bool {
-        let must_wait = self.awaits_redo(vertex);
-        if must_wait && !self.run.awaiting_redo.contains(&vertex) {
-            self.run.awaiting_redo.push(vertex);
-        }
-        must_wait
-    }
-
     /// Returns a vertex that has waited, and can start now.
     pub(super) fn next_after_redo(&mut self) -> Option<Vertex> {
         loop {
-            let place = self.run.awaiting_redo.iter().position(|vertex| !self.awaits_redo(*vertex))?;
-            match self.run.awaiting_redo.remove(place) {
+            match self.unpark_first(Hold::Redo, Scheduler::awaits_redo)? {
                 Vertex::Open(each) if self.state.scope(each).opened => self.open_lanes(each),
                 vertex => return Some(vertex),
             }
@@ -29,7 +19,8 @@ impl Scheduler {
         }
     }
 
-    fn awaits_redo(&self, vertex: Vertex) -> bool {
+    /// Returns whether a vertex must wait for steps that run again. For an `each` that is open, `Open` stands for its next lanes.
+    pub(super) fn awaits_redo(&self, vertex: Vertex) -> bool {
         let plan = &self.plan;
         if self.state.redo.is_empty() {
             return false;

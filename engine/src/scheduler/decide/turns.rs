@@ -1,8 +1,9 @@
 //! Chooses the next lane of an `each`: the first one whose pool has room, and whose window is open. With `order by TASK(node) last`, the run asks again
 //! before each lane, because the answers change. They are not in the journal, so a resumed run asks again, too.
 
+use super::hold::Hold;
 use super::lifecycle::AfterStop;
-use crate::plan::{Gate, Lanes, Pools, ScopeId};
+use crate::plan::{Gate, Lanes, Pools, ScopeId, Vertex};
 use crate::problem::Failure;
 use crate::scheduler::state::Queue;
 use crate::scheduler::{Operation, Scheduler};
@@ -143,18 +144,17 @@ impl Scheduler {
         lanes.pools.has_own_windows && self.needs_closed_window(Gate::Scope(lane))
     }
 
-    /// Returns whether the next lane must wait at its gate. The lanes with other windows then wait too, so that the first window
-    /// that opens lets the run continue.
-    pub(super) fn must_await_lane(&mut self, id: ScopeId, lanes: &Lanes, lane: ScopeId) -> bool {
-        if !self.must_await_approval(Gate::Scope(lane)) && !self.must_await_window(Gate::Scope(lane)) {
-            return false;
-        }
+    /// Lets the next lane wait at its gate. The lanes with other windows then wait too, so that the first window that opens lets
+    /// the run continue.
+    pub(super) fn park_lane(&mut self, id: ScopeId, lanes: &Lanes, lane: ScopeId, hold: Hold) {
+        self.park(Vertex::Open(lane), hold);
         for other in self.first_lanes(id, lanes) {
-            if self.lets_others_pass(lanes, other) && !self.must_await_approval(Gate::Scope(other)) {
-                self.must_await_window(Gate::Scope(other));
+            if self.lets_others_pass(lanes, other)
+                && let Some(hold) = self.hold_of_scope(other)
+            {
+                self.park(Vertex::Open(other), hold);
             }
         }
-        true
     }
 
     /// Returns the first lanes that could open instead of `first`, and this one. No `order by` puts them after it.

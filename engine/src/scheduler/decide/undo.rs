@@ -343,7 +343,9 @@ impl Scheduler {
         match self.state.step(id).state {
             StepState::Done => self.state.step(id).changed,
             StepState::Undoing | StepState::UndoFailed => true,
-            StepState::Waiting | StepState::Undone => false,
+            // It runs again, because a person has undone a part of its work.
+            StepState::Waiting => self.state.step(id).changed && self.has_found_work(id),
+            StepState::Undone => false,
             // A skipped step may have started before a user skipped it.
             StepState::Running { .. }
             | StepState::BackingOff { .. }

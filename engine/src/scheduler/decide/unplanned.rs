@@ -57,10 +57,13 @@ impl Scheduler {
         self.emit(event);
     }
 
-    /// Adds unplanned work or new settings to the plan. Does nothing for other events.
+    /// Adds unplanned work, the work of a person or new settings to the plan. Does nothing for other events.
     pub(in crate::scheduler) fn revise_plan(&mut self, event: &Event) {
         if let Event::SettingsChanged(settings) = event {
             settings.edits.apply(Arc::make_mut(&mut self.plan));
+        }
+        if let Event::DoneByHand { scope } = event {
+            self.expect_no_work(*scope);
         }
         if !matches!(event, Event::UnplannedWork { .. }) {
             return;
@@ -131,7 +134,7 @@ impl Scheduler {
     }
 
     /// Returns whether a step with unplanned work must wait for a preparation that runs after its turn.
-    pub(super) fn must_await_late_steps(&self, id: StepId) -> bool {
+    pub(super) fn awaits_late_steps(&self, id: StepId) -> bool {
         let state = &self.state;
         if !state.unplanned.contains(&id) || state.step(id).state != StepState::Waiting {
             return false;

@@ -146,6 +146,9 @@ impl Metrics {
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
             | Event::NodeCordoned { .. }
+            | Event::WorkUndone { .. }
+            | Event::DoneByHand { .. }
+            | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)

@@ -193,6 +193,9 @@ impl Spans {
             | Event::NodesJoined { .. }
             | Event::SettingsChanged(_)
             | Event::NodeCordoned { .. }
+            | Event::WorkUndone { .. }
+            | Event::DoneByHand { .. }
+            | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)

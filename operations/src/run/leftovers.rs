@@ -1,0 +1,73 @@
+//! What runs have left on the cluster of a run, for `kup status`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::port::Ports;
+use runtime::real::{self, SshOptions};
+use runtime::session::Session;
+
+use crate::environment::{Environment, secrets};
+use crate::options::sim::first_run;
+use crate::record::open_runs;
+use crate::record::run_record::RunRecord;
+use crate::run::access::RunAccess;
+use crate::{Context, one_line};
+
+/// How long a command that only shows a run waits for its cluster.
+const PATIENCE: Duration = Duration::from_secs(3);
+
+/// Describes the leftovers that the API shows, without the nodes that the run itself keeps out of service. Returns none if the
+/// API does not answer in time, or if a process works on the run.
+pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Vec<String> {
+    if saved.is_alive() || saved.stored.inventory.cluster.is_empty() {
+        return Vec::new();
+    }
+    let found = if saved.is_simulated() { of_simulation(cx, saved) } else { of_real_cluster(cx, saved) };
+
+    let own = engine::law::OutOfService::of(saved.plan(), &saved.recorded.events);
+    let mut lines = Vec::new();
+    for (node, text) in found.unwrap_or_default() {
+        if !own.contains(&node) && !saved.summary().cordoned.contains(&node) {
+            lines.push(one_line(&if node.is_empty() { text } else { format!("{node}: {text}") }));
+        }
+    }
+    lines
+}
+
+fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
+    let connection = RunAccess::choose(cx, saved).cx.global.connection();
+    if !saved.cluster().is_selected_by(&connection) {
+        return None;
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
+    let asked = async {
+        let cluster = real::connect(&connection).await.ok()?;
+        Some(look(real::ports(Some(cluster), SshOptions::default()), saved).await)
+    };
+    let found = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
+    // A credential plugin can still be running.
+    runtime.shutdown_background();
+    found.ok()?
+}
+
+/// kup has to repeat all runs of a simulated cluster, so it looks only if another one can have left something.
+fn of_simulation(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
+    let runs = open_runs::not_over(cx, first_run(&saved.folder).as_deref());
+    runs.iter().find(|other| other.id() != saved.id())?;
+    let environment = Environment::of(saved).ok()?;
+    environment.block_on(async { Ok(look(environment.connect_to_look(cx, saved).await?, saved).await) }).ok()
+}
+
+async fn look(ports: Ports, saved: &RunRecord) -> Vec<(String, String)> {
+    let playbook_dir = saved.stored.playbook_dir.clone();
+    let inventory = Arc::new(saved.stored.inventory.clone());
+    let session = Session {
+        run_id: saved.id().to_string(),
+        secrets: secrets(&playbook_dir),
+        playbook_dir,
+        ports,
+        inventory,
+    };
+    stdlib::leftovers::seen_in_api(&session).await
+}

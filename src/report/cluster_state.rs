@@ -1,0 +1,41 @@
+//! What `kup status` says about the cluster of a run: its other open runs, and what runs have left on it.
+
+use engine::problem::Remedy;
+use operations::record::open_runs;
+use operations::record::proposal::Proposal;
+use operations::record::run_record::RunRecord;
+use operations::run::leftovers;
+use operations::{Context, one_line};
+
+/// The other open runs and the leftovers.
+pub(crate) struct ClusterState {
+    pub(super) open_runs: Vec<RunRecord>,
+    pub(super) leftovers: Vec<String>,
+}
+
+impl ClusterState {
+    pub(crate) fn of(cx: &Context, saved: &RunRecord) -> ClusterState {
+        ClusterState { open_runs: open_runs::beside(cx, saved), leftovers: leftovers::of_cluster(cx, saved) }
+    }
+
+    /// Returns a line for each of them.
+    pub(crate) fn lines(&self, saved: &RunRecord) -> Vec<String> {
+        let mut lines = Vec::new();
+        for open in &self.open_runs {
+            let command = open.command("status");
+            lines.push(one_line(&format!(
+                "open: run {} ({}); see `{command}`",
+                open.id(),
+                open.description()
+            )));
+        }
+        lines.extend(self.leftovers.iter().map(|leftover| format!("left behind: {leftover}")));
+
+        // An open run returns its own nodes.
+        if !self.leftovers.is_empty() && self.open_runs.is_empty() {
+            let command = Proposal::new(Remedy::run("std/release", &[]), "").line(saved);
+            lines.push(format!("`{command}` returns this to service"));
+        }
+        lines
+    }
+}
