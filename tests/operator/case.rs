@@ -2,8 +2,8 @@
 
 use fastrand::Rng;
 
-const OLD: &str = "v1.36.8";
-const NEW: &str = "v1.37.3";
+pub(super) const OLD: &str = "v1.36.8";
+pub(super) const NEW: &str = "v1.37.3";
 
 /// A database that starts slowly, and a web service, both without a budget. Only kup keeps their last pod.
 const APPLICATIONS: &str = r#"workload = [
@@ -21,6 +21,9 @@ const WITH_A_SINGLE_POD: &str = r#"workload = [
 
 /// The faults of a bad night. Each stops an upgrade after its point of no return.
 const OF_A_BAD_NIGHT: [u8; 10] = [23, 23, 23, 25, 29, 52, 52, 52, 56, 68];
+
+/// The faults of a tired night. Each can hit a cluster of one node.
+const OF_A_TIRED_NIGHT: [u8; 8] = [6, 21, 23, 23, 23, 36, 52, 69];
 
 /// The faults that can stop a run which has begun. Each comes as often as three of the others.
 const DURING_A_RUN: [u8; 22] =
@@ -49,6 +52,8 @@ pub(super) enum Night {
     Usual,
     /// An upgrade breaks a node, kup is often killed, and the operator is impatient.
     Bad,
+    /// An upgrade of any kind and size stops. The operator is tired: it repeats its command, works by hand, and does not always repair.
+    Tired,
 }
 
 /// The version that the kubelets of some nodes have after a run.
@@ -91,6 +96,7 @@ impl Case {
         match night {
             Night::Usual => Case::usual(seed, dice),
             Night::Bad => Case::bad(seed, dice),
+            Night::Tired => Case::tired(seed, dice),
         }
     }
 
@@ -135,6 +141,31 @@ impl Case {
         let nodes = if servers.len() > 1 && code != 29 && dice.bool() { &servers } else { &workers };
         let faults = vec![Fault { code, node: nodes[dice.usize(..nodes.len())].clone() }];
         Case { night: Night::Bad, shape, playbook, faults, servers, workers, seed }
+    }
+
+    fn tired(seed: u64, dice: &mut Rng) -> Case {
+        let (servers, workers) =
+            [(1, 0), (1, 0), (1, 1), (1, 1), (1, 2), (1, 2), (1, 2), (3, 1)][dice.usize(..8)];
+        let (version, playbook, setting, of_shape) = match dice.u8(..8) {
+            0 => ("v1.35.12", "kubeadm-hops", "", ""),
+            1 => (OLD, "kubeadm-minor", " --set way_back=10m", ""),
+            2 => (OLD, "kubeadm-minor", " --set container_runtime=auto", "containerd = \"2.1.4\"\n"),
+            3 => (OLD, "kubeadm-minor", " --set etcd_patch=3.6.11", ""),
+            _ => (OLD, "kubeadm-minor", "", ""),
+        };
+        let playbook = format!("{playbook} --set target={NEW}{setting}");
+        let pool = if workers > 0 { format!("{{ name = \"w\", count = {workers} }}") } else { String::new() };
+        let shape = format!(
+            "version = \"{version}\"\ncontrol_plane = {servers}\n{of_shape}pool = [{pool}]\n\
+             workload = [{{ name = \"web\", namespace = \"shop\", replicas = 1, startup = \"10s\" }}]\n"
+        );
+
+        let (servers, workers) = (names("cp", servers), names("w", workers));
+        let code = OF_A_TIRED_NIGHT[dice.usize(..OF_A_TIRED_NIGHT.len())];
+        let is_on_server = workers.is_empty() || OF_SERVERS.contains(&code) || dice.u8(..3) == 0;
+        let nodes = if is_on_server { &servers } else { &workers };
+        let faults = vec![Fault { code, node: nodes[dice.usize(..nodes.len())].clone() }];
+        Case { night: Night::Tired, shape, playbook, faults, servers, workers, seed }
     }
 
     /// Returns all nodes.

@@ -67,6 +67,7 @@ impl Operator {
             return Err(format!("kup has evicted the last ready pod {pod}"));
         }
 
+        let is_repeated = self.has_entered("std/rollback-control-plane") || !self.by_hand.is_empty();
         for difference in &end.differences {
             // A rollback need not look at a host that has lost its power, if the run has not changed it.
             let is_off =
@@ -74,7 +75,7 @@ impl Operator {
             if is_off && screen.state() == "compensated" && !difference.contains(" has the ") {
                 continue;
             }
-            if difference.starts_with("done-twice:") && self.has_entered("std/rollback-control-plane") {
+            if difference.starts_with("done-twice:") && is_repeated {
                 continue;
             }
             if !self.is_named(difference, screen) {

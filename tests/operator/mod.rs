@@ -15,9 +15,9 @@ use std::sync::Mutex;
 
 use fastrand::Rng;
 
-use self::case::{Case, Goal, Night};
+use self::case::{Case, Goal, NEW, Night, OLD};
 use self::screen::Screen;
-use crate::support::{Kup, side_by_side, tier};
+use crate::support::{Kup, by_hand, side_by_side, tier};
 
 /// The number of commands after which the operator stops trying things, and repairs and continues.
 const CURIOSITY: usize = 5;
@@ -39,16 +39,25 @@ enum Idea {
     Other,
     /// It asks for a rollback, and enters the playbook that the refusal names.
     GoBack,
+    /// It enters its first command again.
+    Again,
+    /// It upgrades or downgrades a worker by hand, and continues.
+    ByHand,
+    /// It continues three days later.
+    Wait,
+    /// It enters the first printed command without a repair.
+    NoRepair,
 }
 
 /// Returns the ideas among which the dice choose.
 fn ideas(night: Night) -> [Idea; 10] {
-    use Idea::{Abort, Accept, Continue, GoBack, LoseJournal, Other};
+    use Idea::{Abort, Accept, Again, ByHand, Continue, GoBack, LoseJournal, NoRepair, Other, Wait};
     match night {
         Night::Usual => {
             [Continue, Continue, Continue, Continue, Abort, LoseJournal, Accept, Other, Other, Other]
         }
         Night::Bad => [Continue, Abort, Abort, Abort, LoseJournal, GoBack, GoBack, Other, Other, Other],
+        Night::Tired => [Continue, Again, Again, Again, ByHand, ByHand, Wait, NoRepair, NoRepair, Other],
     }
 }
 
@@ -70,6 +79,8 @@ struct Operator {
     commands: usize,
     /// The runs in the order of their starts.
     runs: Vec<String>,
+    /// The runs that stand for the commands of the operator on nodes.
+    by_hand: Vec<String>,
     /// The goals of the runs that change versions.
     goals: BTreeMap<String, Goal>,
     repaired: Vec<String>,
@@ -95,6 +106,7 @@ impl Operator {
             story,
             commands: 0,
             runs: vec![],
+            by_hand: vec![],
             goals: BTreeMap::new(),
             repaired: vec![],
             left_behind: BTreeMap::new(),
@@ -185,7 +197,11 @@ impl Operator {
         }
 
         let run = match verb {
-            "run" => self.new_run(&choice.command),
+            // The same command continues an open upgrade.
+            "run" => self.new_run(&choice.command).or_else(|| {
+                let is_continued = |run: &&String| ran.stderr.contains(&format!("has started run {run}"));
+                self.runs.iter().find(is_continued).filter(|_| !is_blocked).cloned()
+            }),
             _ => words.iter().find(|word| self.runs.contains(word)).cloned(),
         };
         // `kup skip` only records a decision, and a crash leaves no screen.
@@ -201,12 +217,36 @@ impl Operator {
 
     /// Returns the run that a command has begun, if it has.
     fn new_run(&mut self, command: &str) -> Option<String> {
-        let folders = std::fs::read_dir(self.kup.state().join("runs")).ok()?;
-        let mut names = folders.map(|folder| folder.unwrap().file_name().into_string().unwrap());
-        let run = names.find(|name| !self.runs.contains(name))?;
+        let run = self.unknown_run()?;
         self.runs.push(run.clone());
         self.goals.extend(self.case.goal(command).map(|goal| (run.clone(), goal)));
         Some(run)
+    }
+
+    fn unknown_run(&self) -> Option<String> {
+        let folders = std::fs::read_dir(self.kup.state().join("runs")).ok()?;
+        let mut names = folders.map(|folder| folder.unwrap().file_name().into_string().unwrap());
+        names.find(|name| !self.runs.contains(name) && !self.by_hand.contains(name))
+    }
+
+    /// Enters commands on a node. After that, a stop can come again.
+    fn work_by_hand(&mut self, node: &str, lines: &[String]) {
+        let has_worked = by_hand::enter(&self.kup, &format!("run:{}", self.runs[0]), node, lines);
+        self.story.push(format!("# by hand on {node}, with success {has_worked}: {}", lines.join("; ")));
+        self.by_hand.extend(self.unknown_run());
+        self.visits.clear();
+    }
+
+    /// Gives a worker the old version, or the new one if all API servers have it.
+    fn change_a_worker(&mut self, screen: &Screen) {
+        let Some(worker) = self.dice.choice(&self.case.workers).cloned() else { return };
+        let mut nodes = screen.status["nodes"].as_array().into_iter().flatten();
+        let is_new =
+            nodes.all(|node| node["node"].as_str().unwrap().starts_with('w') || node["version"] == NEW);
+        if is_new {
+            let version = if self.dice.bool() { NEW } else { OLD };
+            self.work_by_hand(&worker, &by_hand::change_worker(version));
+        }
     }
 
     fn journal(&self, run: &str) -> String {
@@ -282,6 +322,16 @@ impl Operator {
                     return printed("go back", &command);
                 }
             }
+            Idea::Again if screen.state() == "paused" => {
+                if self.dice.bool() {
+                    self.repair(screen);
+                }
+                let command = format!("kup run std/{} --sim run:{}", self.case.playbook, self.runs[0]);
+                return Ok(Some(Choice { name: "same command", command, is_printed: false }));
+            }
+            Idea::ByHand if screen.state() == "paused" => self.change_a_worker(screen),
+            Idea::Wait if screen.state() == "paused" => self.work_by_hand("cp1", &["sleep 72h".to_string()]),
+            Idea::NoRepair => return printed("first command, no repair", first),
             Idea::Other if next.len() > 1 => {
                 let other = &next[self.dice.usize(1..next.len())];
                 // kup proposes a replacement only for the case that the machine is lost.
@@ -463,6 +513,11 @@ fn the_printed_commands_lead_to_a_healthy_cluster() {
 #[test]
 fn an_impatient_operator_gets_through_a_bad_night() {
     try_seeds(Night::Bad, &tier::seeds(20));
+}
+
+#[test]
+fn a_tired_operator_repeats_commands_and_works_by_hand() {
+    try_seeds(Night::Tired, &tier::seeds(30));
 }
 
 #[test]
