@@ -36,10 +36,13 @@ def sent(trial: Any) -> set[Kind]:
 
 
 def commands(trial: Any) -> None:
-    """std/kubeadm-minor, whose plan must list each kind of command that the run then sends, and no other"""
+    """std/kubeadm-minor, whose plan must list each kind of command that the run then sends, and no other change"""
     before = listed(trial, "std/kubeadm-minor")
     trial.upgrade("std/kubeadm-minor")
     after = sent(trial)
     print(f"{len(before)} kinds of commands are listed, and {len(after)} were sent")
     assert not after - before, f"the plan does not list {sorted(after - before)}"
-    assert not before - after, f"the run did not send {sorted(before - after)}"
+    # The nodes of the lab can have the new images already, and those of a rehearsal do not.
+    has_pulled = any(event["type"] == "work_found" and event["action"] == "download images" for event in trial.events)
+    missing = {(place, name) for place, name in before - after if has_pulled or name != "kup-pull"}
+    assert not missing, f"the run did not send {sorted(missing)}"
