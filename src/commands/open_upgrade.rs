@@ -1,4 +1,4 @@
-//! What `kup run`, `kup upgrade` and `kup plan` do if their cluster has an open upgrade.
+//! `kup run`, `kup upgrade` and `kup plan` on a cluster that has an open upgrade.
 
 use operations::plan::request::RunRequest;
 use operations::record::run_record::RunRecord;

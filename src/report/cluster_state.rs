@@ -1,4 +1,4 @@
-//! What `kup status` says about the cluster of a run: its other open runs, and what runs have left on it.
+//! The cluster of a run in `kup status`: its other open runs, and its leftovers.
 
 use engine::problem::Remedy;
 use operations::record::open_runs;

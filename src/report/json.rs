@@ -108,7 +108,7 @@ struct PlanLine {
     better_order: Option<BetterOrder>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     attachments: Vec<AttachmentLine>,
-    /// What kup does beyond the Kubernetes documentation.
+    /// The steps beyond the Kubernetes documentation.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     extras: Vec<String>,
     /// The commands of its rehearsal, for each kind of node.
@@ -162,7 +162,7 @@ struct Blocker {
     text: String,
     message: String,
     hint: String,
-    /// What the hint proposes.
+    /// The proposals of the hint.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     remedies: Vec<engine::problem::Remedy>,
     /// The individual findings of the check.

@@ -79,7 +79,7 @@ pub(super) struct StatusLine {
     /// The other runs on the cluster that have not ended.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     open_runs: Vec<String>,
-    /// What other runs have left on the cluster.
+    /// The leftovers of other runs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     leftovers: Vec<String>,
     /// The measurements of the run. Runs of older versions have none.

@@ -1,4 +1,4 @@
-//! What a person does on a simulated node. The simulator knows only runs, so these commands are a playbook that lifts all laws.
+//! The commands of a person on a simulated node. The simulator knows only runs, so these commands are a playbook that lifts all laws.
 
 use super::Kup;
 

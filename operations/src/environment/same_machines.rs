@@ -1,5 +1,6 @@
 //! Checks that a saved run still reaches the cluster and the machines on which it began.
 
+use engine::inventory::Node;
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
 use stdlib::inventory::ChangedNode;
@@ -43,20 +44,26 @@ pub(super) async fn follow_addresses(cx: &Context, ports: &Ports, saved: &mut Ru
     let Ok(now) = stdlib::inventory::cluster(kube).await else { return };
 
     for node in saved.stored.inventory.nodes.values_mut() {
-        let Some(live) = now.nodes.get(&node.name) else { continue };
-        for (old, new) in
-            [(&mut node.internal_ip, &live.internal_ip), (&mut node.external_ip, &live.external_ip)]
-        {
-            if let (Some(old), Some(new)) = (old, new)
-                && old != new
-                && node.ssh.contains(old.as_str())
-            {
-                cx.report(Notice::NewAddress { node: &node.name, address: new });
-                node.ssh = node.ssh.replacen(old.as_str(), new, 1);
-                old.clone_from(new);
-            }
+        if let Some(address) = now.nodes.get(&node.name).and_then(|live| move_node(node, live)) {
+            cx.report(Notice::NewAddress { node: &node.name, address });
         }
     }
+}
+
+/// Replaces the old address in the destination of a node. Returns the new one, if it has changed.
+fn move_node<'l>(node: &mut Node, live: &'l Node) -> Option<&'l str> {
+    for (old, new) in [(&mut node.internal_ip, &live.internal_ip), (&mut node.external_ip, &live.external_ip)]
+    {
+        if let (Some(old), Some(new)) = (old, new)
+            && old != new
+            && node.ssh.contains(old.as_str())
+        {
+            node.ssh = node.ssh.replacen(old.as_str(), new, 1);
+            old.clone_from(new);
+            return Some(new);
+        }
+    }
+    None
 }
 
 /// Fails if the machines are not those of the run. A node may have been replaced by another one with the same
@@ -91,4 +98,19 @@ pub(super) async fn must_be_same_machines(ports: &Ports, saved: &RunRecord, undo
     let resume = saved.options.complete(&format!("kup resume {run}{without}"));
     let advice = "if a machine was replaced, leave it out here and let a new run upgrade it";
     Err(error.hint(format!("{advice}: {resume}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_destination_with_the_old_address_gets_the_new_one() {
+        let live = Node { internal_ip: Some("10.0.0.9".into()), ..Node::default() };
+        for (ssh, expected) in [("ops@10.0.0.5", "ops@10.0.0.9"), ("ops@w1", "ops@w1")] {
+            let mut node = Node { ssh: ssh.into(), internal_ip: Some("10.0.0.5".into()), ..Node::default() };
+            assert_eq!(move_node(&mut node, &live).is_some(), ssh != expected);
+            assert_eq!(node.ssh, expected);
+        }
+    }
 }

@@ -8,9 +8,9 @@ use crate::record::run_record::RunRecord;
 /// A command with its purpose.
 #[derive(Clone, Debug)]
 pub struct Proposal {
-    /// What the user does.
+    /// The command that the user enters.
     pub command: Command,
-    /// What it is for, such as `continue without w2`.
+    /// Its purpose, such as `continue without w2`.
     pub purpose: String,
 }
 

@@ -1,4 +1,4 @@
-//! What runs have left on the cluster of a run, for `kup status`.
+//! The leftovers on the cluster of a run, for `kup status`.
 
 use std::sync::Arc;
 use std::time::Duration;

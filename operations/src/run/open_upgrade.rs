@@ -14,7 +14,7 @@ use crate::record::run_record::RunRecord;
 use crate::record::{key, open_runs};
 use crate::run::cluster_notes;
 
-/// What a repeated command adds to its run.
+/// The options that a repeated command adds to its run.
 pub struct Additions {
     /// New values, as `NAME=VALUE`.
     pub set: Vec<String>,

@@ -1,4 +1,4 @@
-//! What kup proposes and asks before a run does not depend on the sentences of its advice.
+//! The proposals and the questions before a run do not depend on the sentences of its advice.
 
 use engine::problem::{Advice, Failure};
 
