@@ -275,7 +275,7 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
         questions,
         windows,
         verdict: verdict.word().to_string(),
-        warnings: verdict.warnings.clone(),
+        warnings: verdict.with_chosen_losses(planned),
         estimate: planned.times.as_ref().map(EstimateLine::from),
         forecast: Reviewed::of(planned).map(|forecast| forecast.to_string()),
         applications: planned.drains.applications.clone(),

@@ -161,7 +161,8 @@ fn the_advice_to_delete_emptydirs_earns_no_warning() {
 
     let job = format!("plan {MINOR} --sim c.toml --set emptydir=delete");
     let plan = kup.run(&format!("{job} --json")).exits(0).json().remove(0);
-    assert!(plan["warnings"].as_array().is_none_or(|all| all.iter().all(|one| one["topic"] != "data_loss")));
+    assert_eq!(plan["verdict"], "ready");
+    assert_eq!(plan["warnings"][0]["topic"], "data_loss", "released scripts look for it");
     let request = kup.run(&format!("{job} --markdown")).exits(0).prints("default/cache").stdout;
     assert!(request.contains("medium") && !request.contains("**high"), "{request}");
 }

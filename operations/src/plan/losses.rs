@@ -9,6 +9,13 @@ use crate::wording::count;
 
 const WAIT: &str = "`--set job_wait=1h` lets each drain wait for the end of such pods, and `job_selector` chooses them by their labels";
 
+/// Returns the warnings that released versions had for the losses which the user has chosen.
+pub(super) fn chosen(losses: &Losses, plan: &Plan) -> Vec<Reason> {
+    let chosen = losses.with(Decision::Allowed).into_iter().filter(|loss| loss.is_chosen_in(plan));
+    let (data, work): (Vec<&Loss>, Vec<&Loss>) = chosen.partition(|loss| loss.kind == LossKind::EmptyDirs);
+    emptydirs(&data).into_iter().chain(lost_work(&work)).collect()
+}
+
 /// Returns the warnings about the losses that the drains do not refuse, and about which the user has not decided.
 pub(super) fn warnings(losses: &Losses, plan: &Plan) -> Vec<Reason> {
     let allowed = losses.with(Decision::Allowed).into_iter().filter(|loss| !loss.is_chosen_in(plan));

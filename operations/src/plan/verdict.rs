@@ -124,6 +124,14 @@ impl Verdict {
         self.warnings.iter().filter(|warning| warning.topic == topic).collect()
     }
 
+    /// Returns the warnings for programs. These have always found each loss of data here, also one that the user has chosen.
+    pub fn with_chosen_losses(&self, planned: &Planned) -> Vec<Reason> {
+        let mut all = self.warnings.clone();
+        all.extend(losses::chosen(&planned.drains.losses, &planned.plan));
+        all.sort_by_key(|warning| warning.topic);
+        all
+    }
+
     /// Returns the verdict for programs.
     pub fn word(&self) -> &'static str {
         match (self.blockers.is_empty(), self.warnings.is_empty()) {
