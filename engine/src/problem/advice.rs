@@ -10,18 +10,20 @@ use crate::text::like_text;
 pub struct Advice {
     text: Box<str>,
     remedies: Box<[Remedy]>,
+    /// Whether it is from a journal that has only the sentence. kup then writes it again in the same form.
+    is_old: bool,
 }
 
 impl Advice {
     /// Creates advice whose sentence has the line of a remedy between two texts.
     pub fn new(before: &str, remedy: Remedy, after: &str) -> Advice {
         let text = format!("{before}`{}`{after}", remedy.line(""));
-        Advice { text: text.into(), remedies: [remedy].into() }
+        Advice::with_remedies(&text, vec![remedy])
     }
 
     /// Creates advice whose sentence names its remedies in its own words.
     pub fn with_remedies(text: &str, remedies: Vec<Remedy>) -> Advice {
-        Advice { text: text.into(), remedies: remedies.into() }
+        Advice { text: text.into(), remedies: remedies.into(), is_old: false }
     }
 
     /// Reads a hint that has only a sentence: one from the journal of an older kup, or from a table of a user.
@@ -69,19 +71,19 @@ impl Advice {
 
     /// Returns the same remedies with another sentence.
     pub fn reworded(&self, text: impl Into<String>) -> Advice {
-        Advice { text: text.into().into(), remedies: self.remedies.clone() }
+        Advice::with_remedies(&text.into(), self.remedies.to_vec())
     }
 
     /// Changes the sentence and the values of the remedies, for example to mask secrets.
     pub fn map(&self, change: impl Fn(&str) -> String) -> Advice {
         let remedies = self.remedies.iter().map(|remedy| remedy.clone().map(&change)).collect();
-        Advice { text: change(&self.text).into(), remedies }
+        Advice::with_remedies(&change(&self.text), remedies)
     }
 }
 
 impl From<String> for Advice {
     fn from(text: String) -> Advice {
-        Advice { text: text.into(), remedies: Box::default() }
+        Advice { text: text.into(), ..Advice::default() }
     }
 }
 
@@ -113,13 +115,16 @@ pub(super) mod as_hint {
     }
 
     pub(in crate::problem) fn serialize<S: Serializer>(advice: &Advice, to: S) -> Result<S::Ok, S::Error> {
-        let remedies = (*advice != Advice::default()).then(|| advice.remedies.to_vec());
+        let remedies = (!advice.is_old && *advice != Advice::default()).then(|| advice.remedies.to_vec());
         Stored { hint: advice.to_string(), remedies }.serialize(to)
     }
 
     pub(in crate::problem) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Advice, D::Error> {
         let Stored { hint, remedies } = Stored::deserialize(from)?;
-        Ok(remedies.map_or_else(|| Advice::parse(&hint), |remedies| Advice::with_remedies(&hint, remedies)))
+        Ok(match remedies {
+            Some(remedies) => Advice::with_remedies(&hint, remedies),
+            None => Advice { is_old: !hint.is_empty(), ..Advice::parse(&hint) },
+        })
     }
 }
 
