@@ -39,7 +39,11 @@ impl Scheduler {
         if !is_next || !self.state.is_free(self.plan.step(step).vertex) {
             return None;
         }
-        self.hold_of_vertex(Vertex::Step(step)).or_else(|| self.hold_of_attempt(step))
+
+        // A step that waits for its window goes on waiting if another step begins its node.
+        let gate = Gate::Step(step);
+        let window = self.state.awaited_windows.contains_key(&gate).then_some(Hold::Window(gate));
+        self.hold_of_vertex(Vertex::Step(step)).or_else(|| self.hold_of_attempt(step)).or(window)
     }
 
     /// Returns the hold that also applies if the vertex is only skipped.

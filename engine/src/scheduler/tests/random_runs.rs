@@ -222,13 +222,19 @@ impl World {
     /// Checks that a step whose turn has come waits only if it has a hold. After a failure, the run starts fewer steps.
     fn check_holds(&self) {
         let state = self.scheduler.state();
-        let has_failed = self.plan.ids().any(|id| state.step(id).failed) || self.plan.scope_ids().any(|id| state.scope(id).failed);
+        let has_failed = self.plan.ids().any(|id| state.step(id).failed)
+            || self.plan.scope_ids().any(|id| state.scope(id).failed);
         if !self.scheduler.is_active() || state.mode != Mode::Going || has_failed || self.disturbed {
             return;
         }
         for id in self.plan.ids() {
-            let is_next = state.step(id).state == StepState::Waiting && state.is_free(self.plan.step(id).vertex);
-            assert!(!is_next || self.scheduler.hold(id).is_some(), "`{}` waits for nothing", self.plan.step(id).key);
+            let is_next =
+                state.step(id).state == StepState::Waiting && state.is_free(self.plan.step(id).vertex);
+            assert!(
+                !is_next || self.scheduler.hold(id).is_some(),
+                "`{}` waits for nothing",
+                self.plan.step(id).key
+            );
         }
     }
 
