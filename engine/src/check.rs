@@ -28,7 +28,8 @@ pub fn outside_of_node() -> Value {
     Value::Word(OUTSIDE_OF_NODE.into())
 }
 
-pub(crate) fn is_outside_of_node(undo_state: &Value) -> bool {
+/// Returns whether an undo state is that of [`outside_of_node`].
+pub fn is_outside_of_node(undo_state: &Value) -> bool {
     matches!(undo_state, Value::Word(word) if word == OUTSIDE_OF_NODE)
 }
 

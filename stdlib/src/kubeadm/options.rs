@@ -60,7 +60,7 @@ pub(crate) struct Options {
     /// Whether the API servers get the flags for a restart without failed requests.
     pub(crate) smooth: bool,
     skipped: Vec<String>,
-    /// The phases that kup skips if kubeadm can, because they would overwrite the work of an installer.
+    /// The phases that kup skips if kubeadm can, for example because they would overwrite the work of an installer.
     pub(crate) spared: Vec<String>,
     ignored: Vec<String>,
 }

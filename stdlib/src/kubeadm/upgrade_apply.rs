@@ -10,6 +10,9 @@ use crate::verb::*;
 const CONFIGURATION: &str = "configuration";
 const REFLECTED: &str = "reflected";
 
+/// The phases that write the files of the kubelet, even without a change. The kubelet would then need a restart, and so a drain.
+const KUBELET_PHASES: [&str; 2] = ["kubelet-config", "post-upgrade"];
+
 pub(crate) struct KubeadmApply;
 
 #[async_trait]
@@ -30,9 +33,7 @@ impl Action for KubeadmApply {
             return Ok(done(text));
         };
         if !options.emulate {
-            // If only kube-proxy is old, the kubelet needs no restart, and so the node no drain.
-            let spares_node =
-                configured == target && upgrade::node_lacks(cx, &host, &target, &options).await?.is_none();
+            let spares_node = configured == target && has_upgraded_node(cx, &host, &target, &options).await?;
             let before =
                 if spares_node { engine::check::outside_of_node() } else { Value::Version(configured) };
             return Ok(needs_with(now, target.to_string(), before));
@@ -44,12 +45,16 @@ impl Action for KubeadmApply {
         Ok(needs_with(now, target.to_string(), before))
     }
 
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
         let target = args::version(cx, "to")?;
         let host = Host::of(cx)?;
         upgrade::fits(&host, &target).await?;
         let mut options = Options::of(cx)?;
         upgrade::prepare(cx, &host, &target, &mut options).await?;
+        if engine::check::is_outside_of_node(before) {
+            options.spared.extend(KUBELET_PHASES.map(String::from));
+        }
+
         let mut words = vec![target.to_string(), "--yes".to_string()];
         // `check version skew` has asked for `candidates=allow`. This option also covers alpha and beta versions.
         words.extend(target.is_prerelease().then(|| "--allow-experimental-upgrades".to_string()));
@@ -77,6 +82,15 @@ impl Action for KubeadmApply {
     async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
         download_images::list(cx, &args::version(cx, "to")?).await
     }
+}
+
+/// Returns whether the static pods and the kubelet of a node are upgraded, so that only kube-proxy can be old.
+async fn has_upgraded_node(cx: &Context, host: &Host, target: &Version, options: &Options) -> Result<bool> {
+    if upgrade::node_lacks(cx, host, target, options).await?.is_some() {
+        return Ok(false);
+    }
+    let kubelet = api::live_node(&api::client(&cx.ports)?, &host.name).await?.kubelet_version;
+    Ok(kubelet.parse().is_ok_and(|version: Version| version == *target))
 }
 
 #[cfg(test)]

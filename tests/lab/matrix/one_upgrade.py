@@ -42,12 +42,37 @@ def same_command(trial: Any) -> None:
     repair_and_resume(trial, node)
 
 
+def install_by_hand(trial: Any, node: str, package: str) -> None:
+    """Installs the new version of a package, as the Kubernetes documentation says."""
+    old, new = (version.rsplit(".", 1)[0] for version in (trial.old, trial.new))
+    trial.cluster.on(node, f"sed -i s/{old}/{new}/ /etc/apt/sources.list.d/kubernetes.list && apt-get update")
+    trial.cluster.on(node, f"apt-get install -y --allow-change-held-packages '{package}={trial.new[1:]}-*'")
+    trial.cluster.on(node, f"apt-mark hold {package}")
+
+
+def old_proxy(trial: Any) -> None:
+    """a person has upgraded a single node without kube-proxy, and `kup upgrade` does the rest without a drain"""
+    cluster, node = trial.cluster, trial.cluster.planes[0]
+    install_by_hand(trial, node, "kubeadm")
+    cluster.on(node, f"kubeadm upgrade apply {trial.new} --yes --skip-phases=addon/kube-proxy")
+    install_by_hand(trial, node, "kubelet")
+    install_by_hand(trial, node, "kubectl")
+    cluster.on(node, "sleep 5 && systemctl daemon-reload && systemctl restart kubelet && sleep 60")
+
+    process = "systemctl show kubelet -p MainPID"
+    before = cluster.on(node, process)
+    assert trial.kup("upgrade", trial.new, "--yes") == 0, "kup does not finish the upgrade"
+    assert cluster.on(node, process) == before, "kup has restarted the kubelet"
+    assert "NodeNotSchedulable" not in cluster.kubectl("get", "events", "-A"), f"kup has cordoned {node}"
+    assert trial.new in cluster.kubectl("get", "daemonset/kube-proxy", "-n", "kube-system", "-o", "wide"), "kube-proxy is old"
+    trial.passed.append("std/kubeadm-minor")
+    trial.expect(trial.new)
+
+
 def begun_by_hand(trial: Any) -> None:
     """a person has interrupted `kubeadm upgrade apply`, and `kup upgrade` finishes the upgrade"""
     cluster, node = trial.cluster, trial.cluster.planes[0]
-    old, new = (version.rsplit(".", 1)[0] for version in (trial.old, trial.new))
-    cluster.on(node, f"sed -i s/{old}/{new}/ /etc/apt/sources.list.d/kubernetes.list && apt-get update")
-    cluster.on(node, f"apt-get install -y --allow-change-held-packages 'kubeadm={trial.new[1:]}-*' && apt-mark hold kubeadm")
+    install_by_hand(trial, node, "kubeadm")
 
     # The interrupt comes after the new API server, and before the new scheduler.
     cluster.on(node, f"systemd-run --unit by-hand kubeadm upgrade apply {trial.new} --yes")

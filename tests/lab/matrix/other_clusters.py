@@ -27,7 +27,7 @@ CLUSTERS = {
     "first-try": {"LAYOUT": "tutorial", "CPS": "cp1", "WORKERS": "w1 w2"},
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     **{row: {"CPS": "cp1", "WORKERS": "w1"} for row in ["ubuntu-runtime", "own-repository"]},
-    **{row: {"CPS": "cp1", "WORKERS": ""} for row in ["private-registry", "single-node-runtime", "bad-single-node"]},
+    **{row: {"CPS": "cp1", "WORKERS": ""} for row in ["private-registry", "single-node-runtime", "bad-single-node", "old-proxy"]},
     **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu", "runbook"]},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"

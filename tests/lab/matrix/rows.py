@@ -21,7 +21,7 @@ from gpu import gpu
 from leader_moves import leader_moves
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
-from one_upgrade import bad_single_node, begun_by_hand, same_command
+from one_upgrade import bad_single_node, begun_by_hand, old_proxy, same_command
 from other_clusters import broken_failover, ipv6, single_node, tutorial, two_servers
 from own_steps import own_steps
 from package_sources import own_repository, private_registry, single_node_runtime, ubuntu_runtime
@@ -280,5 +280,5 @@ ROWS = {
     + [single_node, two_servers, ipv6, broken_failover, tutorial, first_try, own_steps, leader_moves]
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands]
-    + [bad_single_node, same_command, begun_by_hand]
+    + [bad_single_node, same_command, begun_by_hand, old_proxy]
 }
