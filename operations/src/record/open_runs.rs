@@ -14,12 +14,13 @@ use crate::record::run_record::RunRecord;
 const LAST_RECORD: i64 = 256;
 
 /// Returns the runs that are not over, the last one first. `simulation` is the first run of a simulated cluster. Without it,
-/// this returns the runs of all real clusters.
-pub(crate) fn not_over(cx: &Context, simulation: Option<&str>) -> Vec<RunRecord> {
+/// this returns the runs of all real clusters. The run `except` is not read.
+pub(crate) fn not_over(cx: &Context, simulation: Option<&str>, except: Option<&str>) -> Vec<RunRecord> {
     let Ok(store) = cx.store() else { return Vec::new() };
     let mut found = Vec::new();
     for run in store.begun().unwrap_or_default().iter().rev() {
-        if let Some(folder) = store.get(run)
+        if except != Some(run.as_str())
+            && let Some(folder) = store.get(run)
             && first_run(&folder).as_deref() == simulation
             && !ends_as_over(&folder)
             && let Ok(saved) = RunRecord::load(cx, folder)
@@ -55,10 +56,8 @@ pub fn beside(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
     if cluster.is_empty() {
         return Vec::new();
     }
-    let mut others = not_over(cx, first_run(&saved.folder).as_deref());
-    others.retain(|other| {
-        other.id() != saved.id() && other.stored.inventory.cluster == *cluster && is_open(cx, other)
-    });
+    let mut others = not_over(cx, first_run(&saved.folder).as_deref(), Some(saved.id()));
+    others.retain(|other| other.stored.inventory.cluster == *cluster && is_open(cx, other));
     others
 }
 

@@ -53,8 +53,9 @@ fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, Strin
 
 /// kup has to repeat all runs of a simulated cluster, so it looks only if another one can have left something.
 fn of_simulation(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
-    let runs = open_runs::not_over(cx, first_run(&saved.folder).as_deref());
-    runs.iter().find(|other| other.id() != saved.id())?;
+    if open_runs::not_over(cx, first_run(&saved.folder).as_deref(), Some(saved.id())).is_empty() {
+        return None;
+    }
     let environment = Environment::of(saved).ok()?;
     environment.block_on(async { Ok(look(environment.connect_to_look(cx, saved).await?, saved).await) }).ok()
 }

@@ -31,7 +31,7 @@ pub fn find(cx: &Context, args: &RunOptions) -> Option<RunRecord> {
     if let Some(sim) = &args.sim {
         simulation = Some(first_run(&RunRecord::open(cx, Some(sim.strip_prefix(OF_RUN)?)).ok()?.folder)?);
     }
-    let mut runs = open_runs::not_over(cx, simulation.as_deref());
+    let mut runs = open_runs::not_over(cx, simulation.as_deref(), None);
     runs.retain(|saved| {
         saved.target().is_some() && saved.state().can_go_forward() && !saved.has_other_process()
     });
