@@ -304,7 +304,7 @@ pub enum Event {
         nodes: Vec<String>,
     },
     /// Before the run continues, kup has found that a finished step has work again. The run repeats it.
-    /// `{"type":"work_undone","step":"workers/w1/install","now":"v1.36.8"}`
+    /// `{"type":"work_undone","step":"workers/w1/install-kubelet","now":"v1.36.8"}`
     WorkUndone {
         /// The step.
         step: StepId,

@@ -203,6 +203,7 @@ mod tests {
                 step("preflight/check-machines", "check machines", "check machines to=v1.34.4", None),
                 step("workers/w2/drain", "drain", "drain", Some("w2")),
                 step("workers/w1/reboot", "reboot", "reboot", Some("w1")),
+                step("workers/w1/install-kubelet", "install", "install kubelet version=v1.37.3", Some("w1")),
             ],
             "scopes": [
                 scope("workers/each", json!({"each": {"lanes": [], "windows": [1], "canary": 1, "soak": 0}})),

@@ -215,6 +215,7 @@ stage workers {
     empty
     reboot always=true
     run command "kubectl uncordon ${node}" on=local
+    uncordon
   }
 }
 on failure { continue failures=1 }

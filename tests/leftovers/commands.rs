@@ -63,6 +63,8 @@ fn a_run_with_an_accepted_finding_names_the_cordon_of_an_earlier_run() {
     let kup = Kup::new();
     let run = "run std/kubeadm-and-os --set target=v1.34.2 --yes";
     kup.run(&format!("{run} --sim 1+2@v1.33.4 --fault F23@w1")).exits(3);
+    // Otherwise the same command continues the first run.
+    kup.enter("abort --why 'a new plan' --yes").exits(0);
     let left = "left behind: w1: cordoned by run";
 
     let second = kup.run(&format!("{run} {} --accept node-not-ready@w1 --why known", same_cluster(&kup)));

@@ -199,7 +199,7 @@ mod tests {
     #[test]
     fn an_accepted_check_keeps_its_warnings() {
         let failure = Failure::of(vec![finding("swap", &["w1"], "swap is on")]);
-        let failure = failure.with_output("warning: w2: old kernel\nnote: one CoreDNS");
+        let failure = Failure { warnings: [Finding::plain("w2: old kernel")].into(), ..failure };
         let accepted =
             Accepted { finding: "swap@w1".into(), by: "ana".into(), why: "a test".into(), found: false };
 

@@ -350,7 +350,8 @@ fn a_pod_that_finds_no_other_node_blocks_the_others() {
     assert_eq!(table.blocked(), expected(no_node));
     let mut table = Table::new();
     table.nodes[1]["spec"]["unschedulable"] = json!(true);
-    assert_eq!(table.blocked(), expected("all other nodes that may run it are out of service"));
+    let (why, _) = expected("all other nodes that may run it are out of service");
+    assert_eq!(table.blocked(), (why, "kubectl uncordon w2".to_string()));
     let mut table = Table::new();
     table.nodes[1]["status"]["allocatable"]["pods"] = json!("1");
     assert_eq!(table.blocked(), expected("every other node has its maximum number of pods"));

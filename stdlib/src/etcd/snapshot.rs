@@ -363,7 +363,7 @@ mod tests {
         assert!(!sent.contains("fetch"));
         let full = restorable(Fixture::default(), "200000000", r#"{"revision":92,"totalKey":6}"#);
         let failure = perform(&SaveEtcd::Snapshot, &full.step(&[into(), tested()])).await.unwrap_err();
-        assert!(failure.hint.ends_with("tested=false"), "{failure:?}");
+        assert!(failure.hint.values().eq([("tested", "false")]), "{failure:?}");
         assert!(!full.sent().contains("snapshot restore"));
     }
 

@@ -277,7 +277,7 @@ mod tests {
         let latest = [("release", Value::Text("latest".into()))];
         let text = upgraded(amazon, &[]).await;
         assert!(
-            text.contains("warning: n1 is locked") && text.ends_with("release=2023.12.20261012"),
+            text.contains("warning: n1 is locked") && text.ends_with("`--set release=2023.12.20261012`"),
             "{text}"
         );
         assert_eq!(upgraded("Rocky Linux 9.5", &latest).await, "no package of n1 waits for an update");
@@ -297,7 +297,7 @@ mod tests {
         node.os = "Amazon Linux 2023.8.20250915".to_string();
         let Ok(Check::Needs { desired, .. }) = OsUpgrade.check(&cx).await else { panic!("an update waits") };
         assert!(
-            desired.contains("n1 is locked") && desired.ends_with("release=2023.12.20261012"),
+            desired.contains("n1 is locked") && desired.ends_with("`--set release=2023.12.20261012`"),
             "{desired}"
         );
     }

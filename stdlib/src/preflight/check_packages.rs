@@ -339,7 +339,7 @@ mod tests {
         let fixture = apt("").file(keyring, OVER);
         let text = check(&fixture, PackageManager::Apt, "v1.34.4").await;
         let ended = format!("no: n1: the signing key in {keyring} ended on 2024-11-02");
-        assert_eq!(text, format!("{ended}; hint: fetch the key anew: key=fetch"));
+        assert_eq!(text, format!("{ended}; hint: fetch the key again: `--set key=fetch`"));
         let fetch = ("key", Value::Word("fetch".into()));
         let text = check_with(&fixture, PackageManager::Apt, "v1.34.4", &[fetch]).await;
         assert_eq!(text, "v1.34.4 is in the repository of 1 node");
