@@ -13,10 +13,27 @@ const WEB: &str = r#"name = "web", replicas = 2"#;
 /// Adds a Service with a load balancer and Cluster Autoscaler, and gives w1 to Karpenter.
 fn add_all(world: &mut World) {
     let metadata = json!({ "namespace": "shop", "name": "web" });
-    world.store.create(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": { "type": "LoadBalancer" } }));
+    let spec = json!({ "type": "LoadBalancer", "selector": { "app": "web" } });
+    world.store.create(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }));
+    set_address(world, "web", json!([{ "ip": "192.0.2.10" }]));
     let metadata = json!({ "namespace": "kube-system", "name": "cluster-autoscaler-status" });
     world.store.create(json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata }));
     patch(world, "nodes", "w1", json!({ "metadata": { "labels": { "karpenter.sh/nodepool": "w" } } }));
+}
+
+fn set_address(world: &mut World, service: &str, ingress: Value) {
+    let status = json!({ "status": { "loadBalancer": { "ingress": ingress } } });
+    patch(world, "services", &format!("shop/{service}"), status);
+}
+
+/// Counts the seconds in which w1 is out of the load balancers, and still has its pod of an application.
+fn seconds_with_pod(trial: &Trial, app: &'static str) -> impl Fn() -> usize + use<> {
+    let mut has_stayed = true;
+    let seen = trial.follow(move |world| {
+        has_stayed &= pods(world, app).iter().any(|pod| pod["spec"]["nodeName"] == "w1");
+        (has_stayed && marks(world).contains(&NO_TRAFFIC)).then(|| world.clock.now().as_secs())
+    });
+    move || lock(&seen).iter().flatten().count()
 }
 
 fn marks(world: &mut World) -> Vec<&'static str> {
@@ -29,18 +46,39 @@ fn marks(world: &mut World) -> Vec<&'static str> {
 async fn a_node_leaves_the_load_balancers_before_its_pods_do() {
     let trial = Trial::prepared(&shape(2, &[WEB]), &[], add_all).await;
     let seen = trial.follow(marks);
-    let has_pod = |world: &World| pods(world, "web").iter().any(|pod| pod["spec"]["nodeName"] == "w1");
-    let mut first = true;
-    let waits = trial.follow(move |world| {
-        first &= has_pod(world);
-        (first && !marks(world).is_empty()).then(|| world.clock.now().as_secs())
-    });
+    let seconds = seconds_with_pod(&trial, "web");
     assert_eq!(trial.begin().await, Outcome::Done);
     assert_eq!(
         *lock(&seen),
         [vec![], vec![NO_TRAFFIC, NO_SCALE_DOWN, NO_DISRUPTION, "kup.dev/marks"], vec![]]
     );
-    assert!(lock(&waits).iter().flatten().count() >= 15, "{waits:?}");
+    assert!(seconds() >= 15, "{}", seconds());
+}
+
+#[tokio::test(start_paused = true)]
+async fn other_pods_leave_at_once_and_the_end_of_the_drain_still_waits() {
+    let trial = Trial::prepared(&shape(2, &[r#"name = "worker", replicas = 2"#]), &[], add_all).await;
+    let seconds = seconds_with_pod(&trial, "worker");
+    let without_traffic = trial.follow(|world| {
+        let is_drained = !pods(world, "worker").iter().any(|pod| pod["spec"]["nodeName"] == "w1");
+        (is_drained && is_cordoned(world, "w1")).then(|| world.clock.now().as_secs())
+    });
+    assert_eq!(trial.begin().await, Outcome::Done);
+
+    assert!(seconds() <= 2, "{}", seconds());
+    assert!(lock(&without_traffic).iter().flatten().count() >= 15);
+    assert!(trial.journal().contains("the load balancers need time to stop sending traffic to w1"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_drain_waits_for_a_load_balancer_without_an_address() {
+    let prepare = |world: &mut World| {
+        add_all(world);
+        set_address(world, "web", Value::Null);
+    };
+    let trial = Trial::prepared(&shape(2, &[WEB]), &[], prepare).await;
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert!(!trial.journal().contains("the load balancers need time"));
 }
 
 #[tokio::test(start_paused = true)]
@@ -88,6 +126,8 @@ fn add_ingress(world: &mut World, nodes: &[&str]) {
     let metadata = json!({ "namespace": "shop", "name": "ingress" });
     let spec = json!({ "type": "LoadBalancer", "externalTrafficPolicy": "Local" });
     world.store.create(json!({ "apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec }));
+
+    set_address(world, "ingress", json!([{ "ip": "192.0.2.11" }]));
 
     let labels = json!({ "kubernetes.io/service-name": "ingress" });
     let metadata = json!({ "namespace": "shop", "name": "ingress", "labels": labels });

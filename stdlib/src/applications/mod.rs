@@ -44,6 +44,7 @@ pub(crate) use self::pods::SETTLE;
 use self::pods::{Pods, WorkloadId};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
+use crate::node::drain::volumes::Attachments;
 use crate::verb::*;
 
 /// How far the time of the watch is ahead of the run's clock. That clock begins with the process, and most pods are older.
@@ -63,6 +64,8 @@ pub(crate) struct Watch {
     state: Mutex<State>,
     /// The objects that kup reads once for all lanes. A lane keeps the lock while it reads, so that no other one sends the same requests.
     shared: tokio::sync::Mutex<turn::Shared>,
+    /// The attached volumes, which all drains share.
+    pub(crate) attachments: tokio::sync::Mutex<Attachments>,
     /// See [`decide_alone`].
     decisions: tokio::sync::Mutex<()>,
 }
@@ -119,6 +122,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
         is_at_work: watch::Sender::new(false),
         state: Mutex::new(state),
         shared: tokio::sync::Mutex::default(),
+        attachments: tokio::sync::Mutex::default(),
         decisions: tokio::sync::Mutex::default(),
     }))
 }

@@ -102,9 +102,24 @@ impl Watch {
         Ok(Balancers { services, advertisements: Some(advertisements) })
     }
 
+    /// Returns the Services that get traffic from a load balancer.
+    pub(crate) async fn balancers_with_address(&self) -> Result<Vec<Json>> {
+        let mut shared = self.shared.lock().await;
+        if shared.marks.balancers.is_none() {
+            shared.marks.balancers = Some(self.read_balancers().await?);
+        }
+        let all = shared.marks.balancers.iter().flat_map(|all| &all.services);
+        Ok(all.filter(|service| balancers::has_address(service)).cloned().collect())
+    }
+
     /// Returns the groups of all Services, or `None` if kup lacks a right to find them.
     /// A group has the nodes that can take the traffic of a Service.
     pub(super) async fn groups(&self, all: &Balancers) -> Result<Option<Vec<Group>>> {
+        let local: Vec<&Json> = all.services.iter().filter(|service| balancers::is_local(service)).collect();
+        let Some(mut endpoints) = balancers::endpoint_nodes(&self.kube, &local).await? else {
+            return Ok(None);
+        };
+
         let mut groups = Vec::new();
         for service in &all.services {
             let name = balancers::name(service);
@@ -116,13 +131,7 @@ impl Watch {
             }
 
             // All nodes serve a Service, unless its traffic policy is `Local`: then only those with its endpoints do.
-            let mut nodes = None;
-            if balancers::is_local(service) {
-                nodes = balancers::endpoint_nodes(&self.kube, service).await?;
-                if nodes.is_none() {
-                    return Ok(None);
-                }
-            }
+            let nodes = balancers::is_local(service).then(|| endpoints.remove(&name).unwrap_or_default());
             let group = Group { service: name, nodes };
 
             // Each advertisement can serve another network, so none of them replaces another one.

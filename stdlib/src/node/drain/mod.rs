@@ -8,20 +8,17 @@
 //! If kup runs in a pod on the node, this pod is evicted last, and only if another node can run it. That pauses the run. The pod
 //! that replaces it continues the run, and finds the node empty.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use engine::problem::Awaited;
-use futures::StreamExt;
 use indexmap::IndexMap;
-use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod, Volume};
-use k8s_openapi::api::storage::v1::VolumeAttachment;
+use k8s_openapi::api::core::v1::{Pod, Volume};
 use runtime::pod;
 
-use crate::api::{Source, Spec};
+use crate::api::Source;
 use crate::applications::Watch;
 use crate::scheduling::cordon::{self, CordonOwner};
-use crate::scheduling::{marks, may_take};
+use crate::scheduling::may_take;
 use crate::verb::*;
 use eviction::EvictionResult;
 use filters::SortedPods;
@@ -30,6 +27,7 @@ use pods::{DrainedPod, daemon_sets, pods_on};
 use rounds::Turn;
 use work::{DrainState, PodToEvict};
 
+mod balancer_wait;
 mod budget;
 mod contents;
 pub(crate) mod eviction;
@@ -43,6 +41,7 @@ pub(crate) mod pods;
 pub(crate) mod remaining;
 mod rounds;
 pub(crate) mod surge;
+pub(crate) mod volumes;
 mod work;
 
 /// How often the node is polled.
@@ -51,15 +50,8 @@ const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while the drain waits for Jobs, which can take hours.
 const JOB_POLL_INTERVAL: Duration = Duration::from_secs(5);
 
-/// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
-/// forces this after six minutes, so a longer wait would not help.
-const DETACH_TIMEOUT: Duration = Duration::from_secs(7 * 60);
-
 /// How long after its grace period a pod counts as stuck.
 const SLACK: Duration = Duration::from_secs(10);
-
-/// How many volume claims are read at the same time.
-const CLAIMS_AT_ONCE: usize = 8;
 
 pub(crate) struct Drain;
 
@@ -162,31 +154,22 @@ async fn begin_drain(
     }
     if let Some(reason) = losses?.awaited() {
         // An autoscaler must not remove the node meanwhile.
-        add_marks(cx, kube, node, work).await?;
+        balancer_wait::add_marks(cx, kube, node, work).await?;
         work.awaits_jobs = Some(since);
         return Ok(Some(reason.awaiting(Awaited::Applications)));
     }
 
-    let mut volumes = volumes(kube, &sorted).await?;
-    add_marks(cx, kube, node, work).await?;
+    let mut volumes = volumes::of_evicted_pods(kube, &sorted).await?;
+    balancer_wait::add_marks(cx, kube, node, work).await?;
     if let Some(watch) = Watch::of(cx).filter(|_| work.awaits_jobs.is_some()) {
         watch.forget_finished(node);
     }
 
     volumes.append(&mut work.volumes);
-    let new = DrainState::new(sorted.evict, volumes);
+    let new = DrainState::new(sorted.evict.clone(), volumes);
     *work = DrainState { total: work.total + new.total, leaves_balancers: work.leaves_balancers, ..new };
+    balancer_wait::delay_pods(cx, node, work, &sorted.evict).await?;
     Ok(None)
-}
-
-/// Marks a node for load balancers and autoscalers.
-async fn add_marks(cx: &Context, kube: &kube::Client, node: &str, work: &mut DrainState) -> Result<()> {
-    if let Some(watch) = Watch::of(cx)
-        && marks::add(kube, node, &watch.marks_of(node)).await?
-    {
-        work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
-    }
-    Ok(())
 }
 
 /// Evicts the pods that are due. Returns what the drain waits for, or `None` when the node is empty. `own` is the UID of the
@@ -205,9 +188,11 @@ async fn step(
     }
 
     let now = cx.ports.clock.wall();
-    if work.leaves_balancers.is_some_and(|until| now < until) {
-        return Ok(Some(format!("the load balancers need time to stop sending traffic to {node}").into()));
+    let for_balancers = balancer_wait::reason(work, node, now);
+    if for_balancers.is_some() && work.pods.is_empty() {
+        return Ok(for_balancers);
     }
+
     let listed = async {
         match cx.is_large_run() && work.is_new() {
             // `start` has listed them, and each eviction says if its pod is gone.
@@ -237,6 +222,9 @@ async fn step(
     }
     evict_round(cx, kube, node, work, &pods, own, now).await?;
     if object.as_ref().is_some_and(|node| kubelet::awaits_repair(cx, node)) {
+        if for_balancers.is_some() {
+            return Ok(for_balancers);
+        }
         work.pods.retain(|victim| victim.is_kept(&pods));
         work.total = work.total.saturating_sub(work.pods.len());
         return Ok(None);
@@ -305,6 +293,10 @@ async fn finish(
     pods: &[DrainedPod],
     now: Duration,
 ) -> Result<Problem> {
+    if let Some(reason) = balancer_wait::reason(work, node, now) {
+        return Ok(Some(reason));
+    }
+
     let is_new = |pod: &DrainedPod| {
         let stays = pod.is_static || pod.owner.as_ref().is_some_and(|owner| owner.kind == "DaemonSet");
         !stays && !pod.is_finished && !pod.tolerates_cordon
@@ -313,7 +305,7 @@ async fn finish(
     let why = match api::find_live_node(kube, node).await? {
         Some(object) if !object.is_unschedulable => format!("someone has uncordoned {node}"),
         Some(_) if pods.iter().any(is_new) => format!("{node} has a new pod"),
-        Some(_) | None => return wait_for_volumes(kube, node, work, now).await,
+        Some(_) | None => return volumes::wait(cx, kube, node, work, now).await,
     };
     let awaited = begin_drain(cx, kube, node, work).await?;
     Ok(awaited.or_else(|| Some(format!("{why}, so its drain begins again").into())))
@@ -453,77 +445,12 @@ fn overdue(pod: &DrainedPod, now: Duration) -> bool {
     end.is_some_and(|end| end + i128::from(SLACK.as_secs()) < i128::from(now.as_secs()))
 }
 
-/// The parts of a VolumeAttachment that a drain needs.
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Attachment {
-    node_name: Option<String>,
-    source: Option<AttachedVolume>,
-}
-
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AttachedVolume {
-    persistent_volume_name: Option<String>,
-}
-
-/// Waits until the volumes of the evicted pods are detached, but not forever. Until then, no other
-/// node can start a pod that needs one of them.
-async fn wait_for_volumes(
-    kube: &kube::Client,
-    node: &str,
-    work: &mut DrainState,
-    now: Duration,
-) -> Result<Problem> {
-    if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
-        return Ok(None);
-    }
-    let all = api::parts::<VolumeAttachment, Spec<Attachment>>("list the attached volumes", kube).await?;
-    let here =
-        all.into_iter().filter_map(|one| one.spec).filter(|one| one.node_name.as_deref() == Some(node));
-    let volumes = here.filter_map(|one| one.source?.persistent_volume_name);
-    let held: Vec<String> = volumes.filter(|volume| work.volumes.contains(volume)).collect();
-    Ok(match held.as_slice() {
-        [] => {
-            work.volumes.clear();
-            None
-        }
-        [one] => Some(format!("volume {one} is still attached").into()),
-        many => Some(format!("{} volumes are still attached", many.len()).into()),
-    })
-}
-
 /// Lists the pods of a node and sorts them.
 pub(crate) async fn sort_pods(kube: &kube::Client, node: &str, source: Source) -> Result<SortedPods> {
     let (pods, daemon_sets) = futures::try_join!(pods_on(kube, node, source), daemon_sets(kube))?;
     let mut pods = Arc::unwrap_or_clone(pods);
     kubevirt::describe(kube, &mut pods).await?;
     Ok(SortedPods::new(pods, daemon_sets))
-}
-
-/// Returns the persistent volumes that only the pods to evict use. Reading claims needs a right
-/// that kubectl's drain does not need. Without this right, the drain does not wait for volumes.
-async fn volumes(kube: &kube::Client, sorted: &SortedPods) -> Result<Vec<String>> {
-    let stay: BTreeSet<_> = sorted.stay.iter().flat_map(claims).collect();
-    let leave: BTreeSet<_> =
-        sorted.evict.iter().flat_map(claims).filter(|claim| !stay.contains(claim)).collect();
-    let reads = leave.into_iter().map(|(namespace, name)| async move {
-        let what = format!("read claim {namespace}/{name}");
-        api::find_in::<PersistentVolumeClaim>(&what, kube, &namespace, &name).await
-    });
-    let mut answers = futures::stream::iter(reads).buffered(CLAIMS_AT_ONCE);
-    let mut volumes = Vec::new();
-    while let Some(answer) = answers.next().await {
-        match answer {
-            Ok(claim) => volumes.extend(claim.and_then(|claim| claim.spec?.volume_name)),
-            Err(failure) if failure.class == Class::Final => {
-                tracing::warn!("{}", failure.message);
-                return Ok(Vec::new());
-            }
-            Err(failure) => return Err(failure),
-        }
-    }
-    Ok(volumes)
 }
 
 /// Returns the namespace and name of each volume claim of a pod. The claim of a generic ephemeral

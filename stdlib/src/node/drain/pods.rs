@@ -28,6 +28,7 @@ thread_local! {
 #[serde(from = "Object")]
 pub(crate) struct DrainedPod {
     pub(crate) target: Target,
+    pub(super) labels: BTreeMap<String, String>,
     /// Its controller.
     pub(crate) owner: Option<OwnerReference>,
     /// Whether it is the mirror of a static pod.
@@ -109,6 +110,7 @@ impl From<&Pod> for DrainedPod {
                 name: meta.name.clone().unwrap_or_default(),
                 uid: meta.uid.clone().unwrap_or_default(),
             },
+            labels: meta.labels.clone().unwrap_or_default(),
             owner: api::controller(meta).cloned(),
             is_static: api::is_static(pod),
             is_finished: api::is_finished(pod),
@@ -202,6 +204,7 @@ impl From<Object> for DrainedPod {
                 name: metadata.name.unwrap_or_default(),
                 uid: metadata.uid.unwrap_or_default(),
             },
+            labels: metadata.labels.unwrap_or_default(),
             has_only_scratch: owner.as_ref().is_some_and(budget_operators::has_only_scratch),
             owner,
             is_static: annotations.contains_key(api::MIRROR),

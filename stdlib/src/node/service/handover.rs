@@ -85,9 +85,10 @@ async fn stranded_service(cx: &Context, addresses: &[String], takers: &[String])
             continue;
         }
 
-        let nodes = balancers::endpoint_nodes(kube, &service).await?.unwrap_or_default();
-        if !takers.iter().any(|taker| nodes.contains(taker)) {
-            return Ok(Some(failure::printable(&balancers::name(&service))));
+        let name = balancers::name(&service);
+        let endpoints = balancers::endpoint_nodes(kube, &[&service]).await?.unwrap_or_default();
+        if !endpoints.get(&name).is_some_and(|nodes| takers.iter().any(|taker| nodes.contains(taker))) {
+            return Ok(Some(failure::printable(&name)));
         }
     }
     Ok(None)

@@ -1,0 +1,52 @@
+//! The wait of a drain for the load balancers of Services. kube-proxy passes their traffic on while the pods leave. So only the pods
+//! behind such a Service wait, and the end of the drain.
+
+use super::pods::DrainedPod;
+use super::work::DrainState;
+use crate::applications::Watch;
+use crate::scheduling::{balancers, marks};
+use crate::verb::*;
+
+/// Marks a node for load balancers and autoscalers. The wait begins if the node has left a load balancer that has an address.
+pub(super) async fn add_marks(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+) -> Result<()> {
+    let Some(watch) = Watch::of(cx) else { return Ok(()) };
+    let marks = watch.marks_of(node);
+
+    // The request comes first: after a failure, a second try would find the label, and would not wait.
+    let has_traffic = marks.contains(api::NO_TRAFFIC) && !watch.balancers_with_address().await?.is_empty();
+    if marks::add(kube, node, &marks).await? && has_traffic {
+        work.leaves_balancers = Some(cx.ports.clock.wall() + args::duration(cx, "balancer_wait")?);
+    }
+    Ok(())
+}
+
+/// Delays the eviction of the pods behind a load balancer until the wait is over. `pods` are those of `work`, in the same order.
+pub(super) async fn delay_pods(
+    cx: &Context,
+    node: &str,
+    work: &mut DrainState,
+    pods: &[DrainedPod],
+) -> Result<()> {
+    let (Some(watch), Some(until)) = (Watch::of(cx), work.leaves_balancers) else { return Ok(()) };
+    let Some(why) = reason(work, node, cx.ports.clock.wall()) else { return Ok(()) };
+
+    let services = watch.balancers_with_address().await?;
+    for (victim, pod) in work.pods.iter_mut().zip(pods) {
+        if services.iter().any(|service| balancers::may_reach(service, &pod.target.namespace, &pod.labels)) {
+            victim.retry = until;
+            victim.why = why.clone();
+        }
+    }
+    Ok(())
+}
+
+/// Returns why a drain cannot end while the wait lasts.
+pub(super) fn reason(work: &DrainState, node: &str, now: Duration) -> Problem {
+    let lasts = work.leaves_balancers.is_some_and(|until| now < until);
+    lasts.then(|| format!("the load balancers need time to stop sending traffic to {node}").into())
+}

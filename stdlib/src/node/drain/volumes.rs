@@ -1,0 +1,113 @@
+//! The wait of a drain for the volumes of its evicted pods. Until they are detached, no other node can start a pod that needs one.
+
+use std::collections::{BTreeSet, HashMap};
+
+use futures::StreamExt;
+use k8s_openapi::api::core::v1::PersistentVolumeClaim;
+use k8s_openapi::api::storage::v1::VolumeAttachment;
+
+use super::filters::SortedPods;
+use super::work::DrainState;
+use super::{POLL_INTERVAL, claims};
+use crate::api::Spec;
+use crate::applications::Watch;
+use crate::verb::*;
+
+/// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
+/// forces this after six minutes, so a longer wait would not help.
+const DETACH_TIMEOUT: Duration = Duration::from_secs(7 * 60);
+
+/// How many volume claims are read at the same time.
+const CLAIMS_AT_ONCE: usize = 8;
+
+/// The attached volumes of the cluster. The API cannot select those of one node, so all drains of a run share one list.
+#[derive(Default)]
+pub(crate) struct Attachments {
+    by_node: HashMap<String, Vec<String>>,
+    listed_at: Option<Duration>,
+}
+
+/// The parts of a VolumeAttachment that a drain needs.
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Attachment {
+    node_name: Option<String>,
+    source: Option<AttachedVolume>,
+}
+
+#[derive(Clone, Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct AttachedVolume {
+    persistent_volume_name: Option<String>,
+}
+
+impl Attachments {
+    /// Returns the volumes of a node. An old answer only makes a drain wait a moment longer, because a cordoned node gets no new ones.
+    async fn of(&mut self, cx: &Context, kube: &kube::Client, node: &str) -> Result<Vec<String>> {
+        // A large cluster has a long list, so kup asks less often.
+        let max_age = POLL_INTERVAL.max(Duration::from_millis(5 * cx.inventory.nodes.len() as u64));
+        if self.listed_at.is_none_or(|at| cx.ports.clock.now() >= at + max_age) {
+            let all =
+                api::parts::<VolumeAttachment, Spec<Attachment>>("list the attached volumes", kube).await?;
+            self.by_node.clear();
+            for attachment in all.into_iter().filter_map(|one| one.spec) {
+                let volume = attachment.source.and_then(|source| source.persistent_volume_name);
+                self.by_node.entry(attachment.node_name.unwrap_or_default()).or_default().extend(volume);
+            }
+            self.listed_at = Some(cx.ports.clock.now());
+        }
+        Ok(self.by_node.get(node).cloned().unwrap_or_default())
+    }
+}
+
+/// Waits until the volumes of the evicted pods are detached, but not forever.
+pub(super) async fn wait(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+    now: Duration,
+) -> Result<Problem> {
+    if work.volumes.is_empty() || now.saturating_sub(*work.gone.get_or_insert(now)) > DETACH_TIMEOUT {
+        return Ok(None);
+    }
+
+    let mut held = match Watch::of(cx) {
+        Some(watch) => watch.attachments.lock().await.of(cx, kube, node).await?,
+        None => Attachments::default().of(cx, kube, node).await?,
+    };
+    held.retain(|volume| work.volumes.contains(volume));
+    Ok(match held.as_slice() {
+        [] => {
+            work.volumes.clear();
+            None
+        }
+        [one] => Some(format!("volume {one} is still attached").into()),
+        many => Some(format!("{} volumes are still attached", many.len()).into()),
+    })
+}
+
+/// Returns the persistent volumes that only the pods to evict use. Reading claims needs a right
+/// that kubectl's drain does not need. Without this right, the drain does not wait for volumes.
+pub(super) async fn of_evicted_pods(kube: &kube::Client, sorted: &SortedPods) -> Result<Vec<String>> {
+    let stay: BTreeSet<_> = sorted.stay.iter().flat_map(claims).collect();
+    let leave: BTreeSet<_> =
+        sorted.evict.iter().flat_map(claims).filter(|claim| !stay.contains(claim)).collect();
+    let reads = leave.into_iter().map(|(namespace, name)| async move {
+        let what = format!("read claim {namespace}/{name}");
+        api::find_in::<PersistentVolumeClaim>(&what, kube, &namespace, &name).await
+    });
+    let mut answers = futures::stream::iter(reads).buffered(CLAIMS_AT_ONCE);
+    let mut volumes = Vec::new();
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(claim) => volumes.extend(claim.and_then(|claim| claim.spec?.volume_name)),
+            Err(failure) if failure.class == Class::Final => {
+                tracing::warn!("{}", failure.message);
+                return Ok(Vec::new());
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(volumes)
+}
