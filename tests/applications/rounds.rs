@@ -52,3 +52,13 @@ async fn a_drain_begins_again_if_a_pod_has_come_while_someone_had_uncordoned_the
     assert!(trial.journal().contains("w1 has a new pod, so its drain begins again"));
     assert!(trial.world(|world| pods(world, "late").is_empty()));
 }
+
+#[tokio::test(start_paused = true)]
+async fn pods_that_no_other_node_may_run_leave_together() {
+    let trial = Trial::new(&shape(1, &[r#"name = "web", replicas = 4"#])).await;
+    let with_pods = trial.follow(|world| {
+        (is_cordoned(world, "w1") && ready(world, "web") > 0).then(|| world.clock.now().as_secs())
+    });
+    assert_eq!(trial.begin().await, Outcome::Done);
+    assert!(lock(&with_pods).iter().flatten().count() <= 2, "{with_pods:?}");
+}

@@ -5,7 +5,7 @@ use engine::applications::{Baseline, Count, Noted};
 use engine::plan::{self, Plan};
 
 use super::controller::{parts, title};
-use super::pods::{Pod, Role, WorkloadId};
+use super::pods::{Pod, Role, Workload, WorkloadId};
 use super::waiting::{Look, Obstacle};
 use super::{State, Watch};
 use crate::finding::NOT_RECOVERED;
@@ -59,6 +59,11 @@ impl State {
         }
         if let Some(node) = self.notes.unawaited.get(name) {
             return Some(format!("`health` is `warn` on {node}"));
+        }
+
+        let displaced = self.pods.workloads.get(name).map_or(0, Workload::displaced);
+        if displaced > 0 && now.ready + displaced >= now.wanted {
+            return Some("its other pods have a negative priority, and find no node".to_string());
         }
 
         let mut need = before;

@@ -86,6 +86,8 @@ struct State {
     back_since: HashMap<String, Duration>,
     /// The wait of each node.
     waits: HashMap<String, Wait>,
+    /// By drained node, the workloads that have all their ready pods there, and that no other node may run.
+    pinned: HashMap<String, Vec<String>>,
     /// The workloads that lack pods, until the journal has their number.
     short: BTreeSet<WorkloadId>,
     /// What kup cannot watch, and whether a step has said so.

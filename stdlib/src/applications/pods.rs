@@ -134,6 +134,10 @@ pub(super) struct Workload {
     pub(super) has_budget: bool,
     /// How many pods this budget lets be missing, unless an operator manages it.
     pub(super) spare: Option<u32>,
+    /// Whether its pods have a negative priority, so that the scheduler gives their room to others.
+    gives_way: bool,
+    /// The labels that its nodes must have.
+    pub(super) node_selector: BTreeMap<String, String>,
     /// Whether its pods must be near other pods.
     pub(super) needs_neighbours: bool,
     /// How long its startup probes let a pod start, and the time until it counts. This limit still applies when the pod is Ready.
@@ -175,6 +179,11 @@ impl Workload {
     pub(super) fn is_awaited(&self) -> bool {
         !self.has_ignored_pods
             && self.controller.as_ref().is_none_or(|(controller, _)| !controller.is_ignored)
+    }
+
+    /// Returns how many of its pods have given way to others, and find no node. They hold no run.
+    pub(super) fn displaced(&self) -> u32 {
+        if self.gives_way { self.homeless } else { 0 }
     }
 
     /// Returns how many pods its controller wants, if kup knows this.
@@ -528,6 +537,9 @@ impl Pods {
         if workload.api_version.is_empty() {
             workload.role = role;
             workload.needs_neighbours = spec.needs_neighbours();
+            workload.gives_way = spec.priority.is_some_and(|priority| priority < 0);
+            let selector = spec.node_selector.and_then(|text| serde_json::from_str(text.get()).ok());
+            workload.node_selector = selector.unwrap_or_default();
             workload.api_version = found.api_version.to_string();
             workload.labels = labels;
         }
@@ -587,6 +599,9 @@ struct Spec<'a> {
     #[serde(borrow)]
     node_name: Cow<'a, str>,
     restart_policy: Option<String>,
+    priority: Option<i32>,
+    #[serde(borrow)]
+    node_selector: Option<&'a RawValue>,
     #[serde(borrow)]
     affinity: Option<&'a RawValue>,
 }

@@ -85,7 +85,9 @@ impl State {
         }
 
         let surges = workload.living == 1 && deployment.is_some_and(|own| own.surges(surge_setting));
+        let pinned = self.pods.node_of(pod).and_then(|node| self.pinned.get(node));
         let facts = PodFacts {
+            is_pinned: pinned.is_some_and(|all| all.iter().any(|name| name == self.pods.name(index))),
             is_steady: pod.is_steady(workload.settle(), now),
             surges,
             is_replaced: pod.is_replaced,
@@ -257,6 +259,21 @@ impl Watch {
         if self.settings.only_warns_at(node) { Vec::new() } else { names }
     }
 
+    /// Returns whether the node selector of a workload fits a worker of the inventory other than `node`.
+    pub(crate) fn selects_other_worker(&self, workload: &str, node: &str) -> bool {
+        let state = self.state();
+        let selector = &state.pods.workloads[workload].node_selector;
+        self.session.inventory.nodes.values().any(|other| {
+            let is_worker = other.name != node && !other.control_plane && !other.outside_cluster;
+            is_worker && selector.iter().all(|(key, value)| other.labels.get(key) == Some(value))
+        })
+    }
+
+    /// Records the workloads of a node that no other node may run.
+    pub(crate) fn note_pinned(&self, node: &str, workloads: Vec<String>) {
+        self.state().pinned.insert(node.to_string(), workloads);
+    }
+
     /// Returns whether a rollback of the whole run has started.
     pub(crate) fn goes_back(&self) -> bool {
         self.state().notes.goes_back
@@ -316,6 +333,28 @@ mod tests {
         let controller = Controller::new(&json!({ "spec": { "replicas": 2 } }));
         state.pods.workloads[index].controller = Some((controller, START));
         (state, index)
+    }
+
+    #[test]
+    fn a_pod_with_a_negative_priority_that_finds_no_node_is_not_needed() {
+        for (priority, need) in [(-10, 1), (0, 2)] {
+            let mut state = State::default();
+            let mut show = |uid: &str, condition: Json| {
+                let owner = json!({ "apiVersion": "apps/v1", "kind": "StatefulSet", "name": "spare", "uid": "set", "controller": true });
+                let metadata =
+                    json!({ "namespace": "shop", "name": uid, "uid": uid, "ownerReferences": [owner] });
+                let pod = json!({ "metadata": metadata, "spec": { "priority": priority }, "status": { "conditions": [condition] } });
+                let text = pod.to_string();
+                state.pods.apply(&serde_json::from_str(&text).unwrap(), false, (START, START));
+            };
+            show("spare-0", json!({ "type": "Ready", "status": "True" }));
+            show("spare-1", json!({ "type": "PodScheduled", "status": "False" }));
+            let index = state.pods.id_of("shop/StatefulSet/spare").unwrap();
+            state.pods.workloads[index].ready_at_start = 2;
+
+            assert_eq!(state.need(index), need);
+            assert_eq!(state.counts(index, START).keeps_last_pod(), priority == 0);
+        }
     }
 
     #[test]

@@ -46,6 +46,8 @@ pub(crate) struct PodFacts {
     pub(crate) surges: bool,
     /// Whether kup has asked for this new pod already.
     pub(crate) is_replaced: bool,
+    /// Whether its node had all ready pods of the workload, and no other node may run them.
+    pub(crate) is_pinned: bool,
 }
 
 /// The state of the pods that a workload lacks.
@@ -133,10 +135,10 @@ impl Counts {
             return Decision::Surge;
         }
 
-        // The pod can leave if the workload needs no protection, or keeps enough steady pods without it.
+        // The pod can leave if no wait can save the workload, if it needs no protection, or if it keeps enough steady pods.
         let others = self.steady.saturating_sub(u32::from(pod.is_steady));
         let is_kept = self.keeps_last_pod() || (pod.is_replaced && !self.may_stop);
-        if (self.need < 2 && !is_kept) || others >= self.floor() {
+        if pod.is_pinned || (self.need < 2 && !is_kept) || others >= self.floor() {
             return Decision::Evict;
         }
 

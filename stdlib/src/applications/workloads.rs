@@ -76,7 +76,13 @@ impl State {
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
     pub(super) fn need(&self, index: WorkloadId) -> u32 {
-        if self.is_protected(index) { self.count(index).ready } else { 0 }
+        if !self.is_protected(index) {
+            return 0;
+        }
+        let workload = &self.pods.workloads[index];
+        let count = self.count(index);
+        // The pods that it lacked before can be the same ones.
+        count.ready.min(count.wanted.max(count.ready).saturating_sub(workload.displaced()))
     }
 
     /// Returns whether the rules apply to a workload.
@@ -91,15 +97,14 @@ impl State {
         let workload = &self.pods.workloads[index];
         let (_, kind, _) = parts(self.pods.name(index));
         let count = self.count(index);
-        let is_protected = self.is_protected(index);
         Counts {
-            size: workload.size(),
-            need: if is_protected { count.ready } else { 0 },
+            size: workload.size().saturating_sub(workload.displaced()),
+            need: self.need(index),
             available: workload.available(),
             steady: workload.steady(now),
             has_budget: workload.has_budget,
             has_equal_pods: has_equal_pods(kind),
-            is_protected,
+            is_protected: self.is_protected(index),
             may_stop: count.may_stop,
         }
     }

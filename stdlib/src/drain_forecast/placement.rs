@@ -1,5 +1,6 @@
 //! Finds nodes for pods as the scheduler does: by taints, node selectors, affinity, topology spread, volumes, host ports and
-//! free resources. It does not consider preemption, `minDomains` and resource claims.
+//! free resources. A pod with a negative priority gives way to all others, so its room counts as free. Other preemption,
+//! `minDomains` and resource claims are left out.
 //! <https://kubernetes.io/docs/concepts/scheduling-eviction/>
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -171,7 +172,8 @@ impl Placement {
         pod: &PodSpec,
         volumes: &[&NodeSelector],
     ) -> Demand {
-        let resources = self.resources_of(pod);
+        let gives_way = pod.priority.is_some_and(|priority| priority < 0);
+        let resources = if gives_way { Vec::new() } else { self.resources_of(pod) };
         let node_set = self.node_set(pod, volumes, true);
         let mut rules = self.affinity_rules(namespace, pod);
         self.add_spread_rules(&mut rules, namespace, labels, pod);

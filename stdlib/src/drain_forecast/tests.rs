@@ -765,3 +765,18 @@ fn a_budget_that_cannot_count_its_pods_blocks_them() {
         }
     }
 }
+
+#[test]
+fn the_room_of_a_pod_with_a_negative_priority_is_free() {
+    let has_room = |priority: i32| {
+        let mut table = Table::new();
+        let mut placeholder = pod("spare-1", "w2");
+        placeholder["spec"]["priority"] = json!(priority);
+        table.pods.push(placeholder);
+        table.nodes[1]["status"]["allocatable"]["pods"] = json!("2");
+
+        let cluster = table.cluster();
+        cluster.placement.fits(&cluster.pods[0].demand, cluster.placement.node("w2").unwrap())
+    };
+    assert!(has_room(-10) && !has_room(0));
+}

@@ -364,8 +364,14 @@ impl Timeline {
         let app = self.cluster.pods[pod].app;
         let state = &self.apps[app];
         let surges = self.cluster.surges(pod, drain.options.surge);
-        let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_replaced: false };
-        self.counts(app).round(facts, || Missing {
+        let counts = self.counts(app);
+        let here = self.cluster.pods[pod].node.and_then(|node| state.taken.get(&node));
+        let is_pinned = !counts.has_budget
+            && here.is_some_and(|ready| *ready as u32 >= counts.need.max(2))
+            && self.cluster.placement.is_pinned(&self.cluster.pods[pod].demand);
+
+        let facts = PodFacts { is_steady: self.is_steady(pod), surges, is_replaced: false, is_pinned };
+        counts.round(facts, || Missing {
             is_ending: state.ending > 0,
             is_starting: self.is_starting(app),
             is_homeless: state.homeless > 0,

@@ -88,6 +88,7 @@ impl Action for Drain {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
         rounds::ensure_room(cx, &kube, name).await?;
+        rounds::note_pinned_workloads(cx, &kube, name).await?;
 
         let mut work = DrainState::default();
         if let Some(reason) = begin_drain(cx, &kube, name, &mut work).await? {

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use engine::problem::Awaited;
+use k8s_openapi::api::core::v1::{Node, PodSpec};
 
 use super::pods::DrainedPod;
 use super::work::{DrainState, PodToEvict};
@@ -12,7 +13,7 @@ use crate::applications::rounds::Round;
 use crate::applications::{Watch, title};
 use crate::checks::MOST_NAMED;
 use crate::scheduling::cordon::CORDONED;
-use crate::scheduling::{is_selected, is_tolerated};
+use crate::scheduling::{is_about, is_selected, is_tolerated};
 use crate::verb::*;
 
 /// Why a pod stays that [`postpone`] has returned.
@@ -60,6 +61,42 @@ pub(super) async fn ensure_room(cx: &Context, kube: &kube::Client, node: &str) -
         }
     }
     Ok(())
+}
+
+/// Tells the watch which workloads can only run on a node. Their pods leave together, because no new one can start meanwhile.
+pub(super) async fn note_pinned_workloads(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
+    let Some(watch) = Watch::of(cx) else { return Ok(()) };
+    let mut workloads = watch.workloads_only_on(node);
+    workloads.retain(|workload| !watch.selects_other_worker(workload, node));
+
+    // The inventory has no taints, and a node can have joined since the plan.
+    if !workloads.is_empty() {
+        let (nodes, pods) = futures::try_join!(api::nodes(kube), api::pods_of(kube, node, Source::Etcd))?;
+        for pod in pods.iter() {
+            let (Some(uid), Some(spec)) = (&pod.metadata.uid, &pod.spec) else { continue };
+            // The taint of a worker can be gone in a moment, for example after its reboot.
+            let may_run = |other: &Node| {
+                let name = api::name(&other.metadata);
+                let is_control_plane = cx.inventory.nodes.get(name).is_some_and(|known| known.control_plane);
+                name != node && is_selected(other, spec) && !(is_control_plane && is_reserved(other, spec))
+            };
+            if nodes.iter().any(may_run) {
+                let movable = watch.workload_name(uid);
+                workloads.retain(|workload| Some(workload) != movable.as_ref());
+            }
+        }
+    }
+    watch.note_pinned(node, workloads);
+    Ok(())
+}
+
+/// Returns whether a node has the taint of the control plane, and a pod does not tolerate it.
+fn is_reserved(node: &Node, pod: &PodSpec) -> bool {
+    const TAINT: &str = "node-role.kubernetes.io/control-plane";
+    let mut taints = node.spec.iter().flat_map(|spec| spec.taints.iter().flatten());
+    let mut tolerations = pod.tolerations.iter().flatten();
+    taints.any(|taint| taint.key == TAINT && taint.effect == "NoSchedule")
+        && !tolerations.any(|toleration| is_about(toleration, TAINT, "NoSchedule"))
 }
 
 /// Returns whether there are some nodes, and the run has left out all of them.
