@@ -44,7 +44,7 @@ pub(crate) use self::pods::SETTLE;
 use self::pods::{Pods, WorkloadId};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
-use crate::node::drain::volumes::Attachments;
+use crate::scheduling::attachments::Attachments;
 use crate::verb::*;
 
 /// How far the time of the watch is ahead of the run's clock. That clock begins with the process, and most pods are older.

@@ -12,6 +12,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 
 use crate::api;
 
+pub(crate) mod attachments;
 pub(crate) mod balancers;
 pub(crate) mod budget_index;
 pub(crate) mod budget_operators;

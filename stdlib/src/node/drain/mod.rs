@@ -41,7 +41,7 @@ pub(crate) mod pods;
 pub(crate) mod remaining;
 mod rounds;
 pub(crate) mod surge;
-pub(crate) mod volumes;
+mod volumes;
 mod work;
 
 /// How often the node is polled.

@@ -1,16 +1,15 @@
 //! The wait of a drain for the volumes of its evicted pods. Until they are detached, no other node can start a pod that needs one.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 
 use futures::StreamExt;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
-use k8s_openapi::api::storage::v1::VolumeAttachment;
 
+use super::claims;
 use super::filters::SortedPods;
 use super::work::DrainState;
-use super::{POLL_INTERVAL, claims};
-use crate::api::Spec;
 use crate::applications::Watch;
+use crate::scheduling::attachments::Attachments;
 use crate::verb::*;
 
 /// How long to wait until the volumes of evicted pods are detached. The attach-detach controller
@@ -19,46 +18,6 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(7 * 60);
 
 /// How many volume claims are read at the same time.
 const CLAIMS_AT_ONCE: usize = 8;
-
-/// The attached volumes of the cluster. The API cannot select those of one node, so all drains of a run share one list.
-#[derive(Default)]
-pub(crate) struct Attachments {
-    by_node: HashMap<String, Vec<String>>,
-    listed_at: Option<Duration>,
-}
-
-/// The parts of a VolumeAttachment that a drain needs.
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Attachment {
-    node_name: Option<String>,
-    source: Option<AttachedVolume>,
-}
-
-#[derive(Clone, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct AttachedVolume {
-    persistent_volume_name: Option<String>,
-}
-
-impl Attachments {
-    /// Returns the volumes of a node. An old answer only makes a drain wait a moment longer, because a cordoned node gets no new ones.
-    async fn of(&mut self, cx: &Context, kube: &kube::Client, node: &str) -> Result<Vec<String>> {
-        // A large cluster has a long list, so kup asks less often.
-        let max_age = POLL_INTERVAL.max(Duration::from_millis(5 * cx.inventory.nodes.len() as u64));
-        if self.listed_at.is_none_or(|at| cx.ports.clock.now() >= at + max_age) {
-            let all =
-                api::parts::<VolumeAttachment, Spec<Attachment>>("list the attached volumes", kube).await?;
-            self.by_node.clear();
-            for attachment in all.into_iter().filter_map(|one| one.spec) {
-                let volume = attachment.source.and_then(|source| source.persistent_volume_name);
-                self.by_node.entry(attachment.node_name.unwrap_or_default()).or_default().extend(volume);
-            }
-            self.listed_at = Some(cx.ports.clock.now());
-        }
-        Ok(self.by_node.get(node).cloned().unwrap_or_default())
-    }
-}
 
 /// Waits until the volumes of the evicted pods are detached, but not forever.
 pub(super) async fn wait(
