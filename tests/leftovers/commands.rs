@@ -73,7 +73,8 @@ fn a_run_with_an_accepted_finding_names_the_cordon_of_an_earlier_run() {
 
     let mut commands = second.stderr.lines().filter_map(|line| line.strip_prefix("next: kup "));
     let rollback = commands.find(|line| line.starts_with("rollback ") && !line.contains("--node")).unwrap();
-    kup.enter(&format!("{rollback} --yes")).exits(0).says(left).says("next: kup run std/release");
+    // The rollback misses its goal, because the kubelet of w1 is still broken.
+    kup.enter(&format!("{rollback} --yes")).exits(6).says(left).says("next: kup run std/release");
 }
 
 #[test]

@@ -173,6 +173,12 @@ impl Case {
         self.servers.iter().chain(&self.workers)
     }
 
+    /// Returns whether more than one node may run a pod, which is `NAMESPACE/NAME`. Only CoreDNS runs beside workers on a server.
+    pub(super) fn has_second_node_for(&self, pod: &str) -> bool {
+        let uses_servers = pod.starts_with("kube-system/") || self.workers.is_empty();
+        if uses_servers { self.nodes().count() > 1 } else { self.workers.len() > 1 }
+    }
+
     /// Returns what the command of a new run asks for, if it changes versions.
     pub(super) fn goal(&self, command: &str) -> Option<Goal> {
         let words: Vec<&str> = command.split(' ').collect();

@@ -63,7 +63,8 @@ impl Operator {
         let end = end::inspect(&self.kup, first, &self.repaired, done.and_then(|run| self.goals.get(run)));
 
         // A person who accepts the state of a workload can give up its last pod.
-        if let Some(pod) = end.last_pods.first().filter(|_| !self.has_entered("--accept not-recovered")) {
+        let avoidable = end.last_pods.iter().find(|pod| self.case.has_second_node_for(pod));
+        if let Some(pod) = avoidable.filter(|_| !self.has_entered("--accept not-recovered")) {
             return Err(format!("kup has evicted the last ready pod {pod}"));
         }
 
