@@ -349,8 +349,9 @@ pub enum Event {
     /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
     /// "untested":["the network of pods: the node has no nsenter"]}`
     NodeTested(Box<Tested>),
-    /// kup has sent a command that may change a host, or a write to the API. `port` is `ssh`, `local` or `api`. `result` is `ok`,
-    /// `failed`, `unknown` without an answer, or `started` if the command continues in a `unit`. `RUN` stands for the ID of the run.
+    /// kup has sent a `command` that may change a host, or a write to the API. `RUN` in it stands for the ID of the run. `port` is
+    /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` without an answer, or
+    /// `started` if the command continues in a `unit`. `code` is the exit code, or the status of the API.
     /// `{"type":"command_sent","port":"ssh","node":"w1","command":"apt-mark hold kubelet","root":true,"result":"ok","code":0}`
     /// `{"type":"command_sent","port":"api","node":"w1","command":"PATCH /api/v1/nodes/w1","result":"ok","code":200}`
     CommandSent(Box<Sent>),

@@ -208,6 +208,7 @@ mod tests {
             "scopes": [
                 scope("workers/each", json!({"each": {"lanes": [], "windows": [1], "canary": 1, "soak": 0}})),
                 scope("workers/w1", json!({"lane": {"of": "w1", "is_node": true}})),
+                scope("workers/w3", json!({"lane": {"of": "w3", "is_node": true}})),
                 scope("workers/w1/when", json!({"when": {"cond": when, "text": "todo.wanted", "is": true}})),
             ],
             "vertices": [],

@@ -151,6 +151,7 @@ mod tests {
     #[tokio::test]
     async fn not_done_if_the_last_node_did_not_upgrade_the_addons() {
         let fixture = cluster("v1.34.4", "v1.34.4");
+        fixture.cluster.node("n1", "v1.34.4", true);
         fixture.cluster.put(
             "/apis/apps/v1/namespaces/kube-system/daemonsets/kube-proxy",
             json!({ "metadata": { "name": "kube-proxy" }, "spec": { "selector": {}, "template": { "spec": {
