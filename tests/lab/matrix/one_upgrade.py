@@ -5,7 +5,15 @@ from typing import Any
 
 from cluster import HERE
 from control_plane import PAUSED
-from way_out import enter, expect_pause_at, kubelet_of, node_object, refuse_new_kubelet, repair_and_resume, start_upgrade
+from way_out import (
+    enter,
+    expect_pause_at,
+    kubelet_of,
+    node_object,
+    refuse_new_kubelet,
+    repair_and_resume,
+    start_upgrade,
+)
 
 
 def bad_single_node(trial: Any) -> None:
