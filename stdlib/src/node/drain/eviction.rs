@@ -81,7 +81,13 @@ fn judge(target: &Target, status: &Status) -> EvictionResult {
         // A webhook may refuse an eviction while its operator moves the pod, as in Strimzi and KubeVirt. It can choose any code.
         _ if status.message.starts_with("admission webhook ") => later(&status.message),
         404 => EvictionResult::Gone,
-        409 if status.message.contains("UID in precondition") => EvictionResult::Gone,
+        // The API server has two texts for a pod that was created again.
+        409 if ["UID in precondition", "UID in the precondition"]
+            .iter()
+            .any(|text| status.message.contains(text)) =>
+        {
+            EvictionResult::Gone
+        }
         // Disruption budgets and the API's rate limit both return 429, but only a budget is named as the cause.
         429 => match cause("DisruptionBudget") {
             Some(cause) => budget(target, &cause.message, wait),
@@ -236,6 +242,8 @@ mod tests {
     fn waits_for_temporary_errors() {
         assert_eq!(answer(json!({ "code": 404 })), EvictionResult::Gone);
         let other = "Precondition failed: UID in precondition: u-1, UID in object meta: u-2";
+        assert_eq!(answer(json!({ "code": 409, "message": other })), EvictionResult::Gone);
+        let other = "Operation cannot be fulfilled on Pod \"db-0\": the UID in the precondition (u-1) does not match the UID in record (u-2).";
         assert_eq!(answer(json!({ "code": 409, "message": other })), EvictionResult::Gone);
         let ending = json!({ "code": 403, "message": "x", "details": { "causes": [{ "reason": "NamespaceTerminating" }] } });
         assert!(matches!(answer(ending), EvictionResult::Later(..)));
