@@ -527,4 +527,5 @@ fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
         7544, 8800, 10441, 10465, 10604, 11822, 18357,
     ];
     try_seeds(Night::Usual, &tier::sample(seeds, 3));
+    try_seeds(Night::Bad, &[215]);
 }

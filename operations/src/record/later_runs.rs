@@ -193,6 +193,10 @@ impl<'r> LaterRuns<'r> {
         match direction {
             Direction::Forward(without) => {
                 let mut names = versioned_by(saved, plan.ids().filter(|id| plan.step(*id).changes()));
+                // A run that had nothing to change still reports these versions as reached.
+                if names.is_empty() {
+                    names = versioned_by(saved, plan.ids().filter(|id| plan.step(*id).was_done()));
+                }
                 let left_out = [&saved.state().excluded_nodes, without].concat();
                 names.retain(|name| !left_out.iter().any(|node| node == name));
                 names
