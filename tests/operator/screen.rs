@@ -100,12 +100,13 @@ impl Screen {
         self.text.contains("no node fits")
     }
 
-    /// Returns whether a drain spares a StatefulSet whose other pod is on a dead node. Only the repair of that node replaces it.
+    /// Returns whether a drain or a budget spares a StatefulSet whose other pod is on a dead node. Only the repair of that node replaces it.
     pub(super) fn keeps_a_pod_for_a_dead_node(&self) -> bool {
         let is_drain = |line: &str| line.contains('✗') && line.split(' ').any(|word| word == "drain");
         let mut lines = self.text.lines();
-        lines.any(|line| is_drain(line) && line.contains("waiting for StatefulSet"))
-            && self.text.contains(", which does not answer")
+        let is_spared =
+            |line: &str| line.contains("waiting for StatefulSet") || line.contains("<- PDB shop/db");
+        lines.any(|line| is_drain(line) && is_spared(line)) && self.text.contains(", which does not answer")
     }
 
     /// Returns the kind of this stop, for the counts.
