@@ -33,6 +33,9 @@ pub struct Settings {
     /// Whether the next node is prepared while applications recover. A run of kup 0.4.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub prepares_ahead: bool,
+    /// Whether the next node may begin while applications recover. A run of kup 0.5.0 keeps the order of its steps.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub overlaps: bool,
     /// The values that attachments give to some nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub of_nodes: BTreeMap<String, NodeSettings>,
@@ -96,6 +99,7 @@ impl Settings {
             harm: duration("harm"),
             api_harm: duration("api_harm"),
             prepares_ahead: true,
+            overlaps: true,
             of_nodes: BTreeMap::new(),
         }
     }
@@ -168,6 +172,9 @@ pub struct NodeNote {
     /// Whether a step of the user has failed since the drain began. No further pod leaves the node until the lane continues.
     #[serde(skip)]
     pub has_failed: bool,
+    /// Whether its wait for applications has let the next node begin.
+    #[serde(skip)]
+    pub has_let_next_begin: bool,
 }
 
 /// New notes, as the journal has them.
@@ -276,6 +283,11 @@ impl Notes {
             Event::WorkFound { step, .. } => {
                 let node = plan.subject(*step)?;
                 std::mem::take(&mut self.nodes.get_mut(node)?.has_failed).then_some(node)
+            }
+            Event::StepWaiting { step, reason, .. } if reason.lets_next_begin => {
+                let node = plan.step(*step).recovered_node()?;
+                self.nodes.get_mut(node)?.has_let_next_begin = true;
+                Some(node)
             }
             Event::RunResumed { .. } => {
                 self.down.clear();

@@ -133,7 +133,8 @@ pub enum Event {
         step: StepId,
         /// The number of the attempt.
         attempt: u32,
-        /// The reason. `causes` has the causes at its end as a list, if there are any.
+        /// The reason. `causes` has the causes at its end as a list, if there are any. `lets_next_begin` is true if the step only
+        /// waits for pods that need time to start.
         #[serde(flatten)]
         reason: Reason,
     },

@@ -30,6 +30,8 @@ pub struct Reason {
     pub culprit: Option<Box<Culprit>>,
     /// The advice, if only a user can end the wait. The failure after the wait gets it.
     pub advice: Option<Box<Advice>>,
+    /// Whether the step only waits for pods that need time to start, so that the next node may begin.
+    pub lets_next_begin: bool,
 }
 
 /// The things that a step can wait for, and on which kup acts.
@@ -101,6 +103,7 @@ impl Reason {
         let parts = self.parts().into_iter().enumerate().map(|(index, part)| change(index, part));
         Reason {
             awaited: self.awaited,
+            lets_next_begin: self.lets_next_begin,
             culprit: self.culprit.clone(),
             advice: self.advice.clone(),
             ..parts.collect()
@@ -298,14 +301,22 @@ mod old {
         culprit: Option<Box<Culprit>>,
         #[serde(flatten, with = "as_hint")]
         advice: Advice,
+        #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+        lets_next_begin: bool,
     }
 
     impl From<Reason> for StoredReason {
         fn from(reason: Reason) -> StoredReason {
             let culprit = reason.culprit.clone();
             let advice = reason.advice.as_deref().cloned().unwrap_or_default();
-            let plain =
-                StoredReason { reason: reason.to_string(), causes: None, awaited: None, culprit, advice };
+            let plain = StoredReason {
+                reason: reason.to_string(),
+                causes: None,
+                awaited: None,
+                culprit,
+                advice,
+                lets_next_begin: reason.lets_next_begin,
+            };
             match Reason::from(plain.clone()) == reason {
                 true => plain,
                 false => StoredReason { causes: Some(reason.causes), awaited: reason.awaited, ..plain },
@@ -314,13 +325,14 @@ mod old {
     }
 
     impl From<StoredReason> for Reason {
-        fn from(StoredReason { reason, causes, awaited, culprit, advice }: StoredReason) -> Reason {
+        fn from(stored: StoredReason) -> Reason {
+            let StoredReason { reason, causes, awaited, culprit, advice, lets_next_begin } = stored;
             let advice = (advice != Advice::default()).then(|| Box::new(advice));
             if let Some(causes) = causes {
-                return Reason { sentence: reason, causes, awaited, culprit, advice };
+                return Reason { sentence: reason, causes, awaited, culprit, advice, lets_next_begin };
             }
             let awaited = reason.starts_with("another drain").then_some(Awaited::AnotherDrain);
-            Reason { awaited, culprit, advice, ..reason.split(BECAUSE).collect() }
+            Reason { awaited, culprit, advice, lets_next_begin, ..reason.split(BECAUSE).collect() }
         }
     }
 

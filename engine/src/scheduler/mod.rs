@@ -73,6 +73,8 @@ pub struct Scheduler {
     eaches_with_choice: HashSet<ScopeId>,
     /// The steps of each lane, if the run prepares nodes ahead.
     lane_steps: HashMap<ScopeId, LaneSteps>,
+    /// The wait for applications at the end of each lane that can lend its place.
+    last_waits: HashMap<ScopeId, StepId>,
     /// The steps that only let time pass.
     soaks: Vec<StepId>,
     /// For snapshots of earlier processes: their attempt, and how long the run has been paused since, in milliseconds.
@@ -84,10 +86,12 @@ pub struct Scheduler {
 impl Scheduler {
     /// Creates the scheduler of a run that has not started.
     pub fn new(plan: Arc<Plan>, seed: u64) -> Scheduler {
+        let approvals = plan.needed_approvals();
         Scheduler {
             seed,
             state: State::new(&plan),
-            approvals: plan.needed_approvals(),
+            last_waits: decide::last_waits(&plan, &approvals),
+            approvals,
             deferred_approvals: plan.deferred_approvals(),
             windows: plan.needed_windows(),
             drains: law::drains(&plan),

@@ -133,7 +133,7 @@ impl Scheduler {
         }
 
         let record = self.state.scope(each);
-        let has_choice = record.lanes_opened > record.lanes_closed && record.missing_canaries(lanes) == 0;
+        let has_choice = self.kept_places(each) > 0 && record.missing_canaries(lanes) == 0;
         let candidates = if has_choice { self.equal_lanes(each, lanes, first) } else { Vec::new() };
 
         match self.run.choices.get(&each).copied() {

@@ -207,9 +207,8 @@ impl Scheduler {
     /// Returns whether an `each` can open another lane now.
     pub(super) fn has_place(&self, id: ScopeId) -> bool {
         let ScopeKind::Each(lanes) = &self.plan.scope(id).kind else { return false };
-        let record = self.state.scope(id);
-        let open = record.lanes_opened - record.lanes_closed;
-        open.saturating_sub(self.failed_in_spare_places(id, lanes.lanes.iter())) < record.batch_size(lanes)
+        let taken = self.kept_places(id).saturating_sub(self.failed_in_spare_places(id, lanes.lanes.iter()));
+        taken < self.state.scope(id).batch_size(lanes)
     }
 
     /// Returns how many of these lanes have failed, and take no place in the batch of their `each`.

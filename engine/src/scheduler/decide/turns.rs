@@ -80,7 +80,9 @@ impl Scheduler {
                 in_pool[pool] += queue.open.len();
                 // A batch that the user has set for a pool is strict.
                 if !lanes.pools.has_own_windows {
-                    in_pool[pool] -= self.failed_in_spare_places(id, queue.open.iter());
+                    let free = self.failed_in_spare_places(id, queue.open.iter())
+                        + self.lent_places(id, queue.open.iter());
+                    in_pool[pool] -= free.min(queue.open.len());
                 }
             }
             for group in queue.limits.groups.iter() {
