@@ -66,7 +66,7 @@ impl Timeline {
         self.tasks.insert(node, task);
     }
 
-    fn pods_on(&self, node: NodeId) -> impl Iterator<Item = PodId> {
+    pub(super) fn pods_on(&self, node: NodeId) -> impl Iterator<Item = PodId> {
         self.cluster.placement.nodes[node].pods.iter().copied().filter(|pod| !self.cluster.pods[*pod].stays)
     }
 
@@ -77,7 +77,7 @@ impl Timeline {
     }
 
     /// Returns whether a ready pod has been Ready for long enough.
-    fn is_steady(&self, pod: PodId) -> bool {
+    pub(super) fn is_steady(&self, pod: PodId) -> bool {
         let is_any_settling = self.apps[self.cluster.pods[pod].app].settling > 0;
         !is_any_settling || self.new_pods.get(&pod).is_none_or(|new| new.steady_at.is_none())
     }
@@ -112,7 +112,9 @@ impl Timeline {
             let state = &self.apps[*app];
             let reserved = state.reserved + if is_last { state.expected } else { 0 };
             let is_recovering = |node: &NodeId| self.tasks.get(node).is_some_and(|task| task.drain.is_none());
-            !self.counts(*app).can_spare(*own, reserved as u32, || state.taken.keys().any(is_recovering))
+            let counts = self.counts(*app);
+            (state.left_recovering > 0 && counts.steady < counts.need)
+                || !counts.can_spare(*own, reserved as u32, || state.taken.keys().any(is_recovering))
         };
         all.into_iter().filter(must_wait).map(|(app, _)| app)
     }
@@ -195,7 +197,8 @@ impl Timeline {
         }
 
         self.drained.entry(node).or_default().extend(&drain.pods);
-        self.seen.most_nodes = self.seen.most_nodes.max(self.drained.len());
+        self.seen.most_nodes =
+            self.seen.most_nodes.max(self.drained.len().saturating_sub(self.lending.len()));
     }
 
     /// Records the virtual machines whose eviction KubeVirt denies, and continues as if a person had moved them.
@@ -427,7 +430,7 @@ impl Timeline {
     }
 
     /// Returns whether an application lacks pods that the drain of a node has taken.
-    fn is_short(&self, app: AppId, node: NodeId) -> bool {
+    pub(super) fn is_short(&self, app: AppId, node: NodeId) -> bool {
         let counts = self.counts(app);
         let missing = counts.need.saturating_sub(counts.steady) as usize;
         if missing == 0 {
@@ -444,8 +447,10 @@ impl Timeline {
         let pods = self.drained.get(&node).into_iter().flatten();
         let apps: Vec<AppId> = pods.map(|pod| self.cluster.pods[*pod].app).collect();
         if let Some(app) = apps.iter().find(|app| self.is_short(**app, node)) {
+            self.lend_place(node, &apps);
             return Next::Await(*app);
         }
+        self.end_lending(node, &apps);
 
         if let Some(record) = self.last_records.remove(&node) {
             self.records[record].forecast.recovery_ms = self.now - began;
