@@ -12,9 +12,6 @@ use crate::secret::Secrets;
 /// The ID in the session of a plan, which is not a run yet.
 const PLAN: &str = "plan";
 
-/// A cluster with more nodes is large.
-const MANY_NODES: usize = 1000;
-
 /// The data that all steps of a run share.
 #[derive(Clone)]
 pub struct Session {
@@ -34,12 +31,6 @@ impl Session {
     /// Returns whether the steps are only probed for a plan.
     pub fn is_plan(&self) -> bool {
         self.run_id == PLAN
-    }
-
-    /// Returns whether this is a run on a large cluster. Hundreds of its nodes work at the same time, so kup sends no requests and
-    /// commands that come too early to find a change, or that only inform the user. The result is the same.
-    pub fn is_large_run(&self) -> bool {
-        !self.is_plan() && self.inventory.nodes.len() > MANY_NODES
     }
 
     /// Returns the session in which the steps of a plan are probed. It cannot change anything, and probes do

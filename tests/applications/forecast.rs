@@ -46,7 +46,8 @@ fn the_forecast_includes_the_waits() {
         times.filter_map(Value::as_u64).sum::<u64>() / 60_000
     };
     assert!(waits("1s") <= 1);
-    assert!((20..=45).contains(&waits("10m")), "{}", waits("10m"));
+    // A node can wait for its turn during the recovery of the previous one.
+    assert!((20..=55).contains(&waits("10m")), "{}", waits("10m"));
 }
 
 #[test]

@@ -10,6 +10,7 @@ mod last_pod;
 mod last_wait;
 mod marks;
 mod node_test;
+mod overlap;
 mod random_shapes;
 mod recovery;
 mod rights;

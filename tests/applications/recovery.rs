@@ -246,3 +246,17 @@ fn a_wait_for_pods_that_cannot_start_blames_their_node_within_two_minutes() {
     assert_eq!(failed["failure"]["culprit"], json!({ "kind": "node", "name": "w2", "waiting_helps": false }));
     assert!(failed["at"].as_u64().unwrap() - began["at"].as_u64().unwrap() <= 120_000, "{failed}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn wait_pods_has_the_same_judge_and_also_waits_with_health_warn() {
+    let playbook = REBOOT
+        .replace("    drain\n", "    let was = note pods\n    drain\n")
+        .replace("    uncordon\n", "    uncordon\n    wait pods was.owners { timeout 5m }\n");
+    let trial = Trial::of(&playbook, &shape(4, &[DOOMED]), &[("health", "warn")], |_| ()).await;
+    assert_eq!((trial.begin().await, trial.drained()), (Outcome::Paused, vec!["w1".to_string()]));
+    trial.status_has(&["wait pods", "Deployment shop/web has 3 ready pods, 4 before"]);
+
+    let exempt = json!({ "metadata": { "annotations": { "kup.dev/health": "ignore" } } });
+    trial.world(|world| patch(world, "deployments", "shop/web", exempt));
+    assert_eq!(trial.resume().await, Outcome::Done);
+}

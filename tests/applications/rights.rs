@@ -5,6 +5,7 @@ use kube::client::Body;
 use serde_json::json;
 
 use super::*;
+use crate::support::simulation::{planned, shipped};
 
 /// Refuses the requests whose address contains one of these texts. Returns the addresses of all requests.
 pub(super) fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<Vec<String>>> {
@@ -93,4 +94,27 @@ async fn the_requests_grow_with_the_nodes_and_not_with_their_pods() {
     let (few, _) = requests(10).await;
     let (many, lists) = requests(100).await;
     assert!(many <= 12 * few && lists <= 2, "{few} and {many} requests, {lists} lists");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_drain_that_waits_reads_its_pods_from_the_watch() {
+    let mut trial = Trial::new(&crowded(r#"name = "web", replicas = 2, startup = "5m""#)).await;
+    let sent = refuse(&mut trial, &[]);
+    assert_eq!(trial.begin().await, Outcome::Done);
+    let lists = lock(&sent).iter().filter(|address| address.contains("spec.nodeName%3Dw1")).count();
+    assert!((1..20).contains(&lists), "{lists} lists in a drain of five minutes");
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_requests_of_a_plan_do_not_grow_with_its_nodes() {
+    let requests = async |workers: usize| {
+        let program = shipped("kubeadm-minor", "");
+        let mut trial = Trial::new(&shape(workers, &[r#"name = "web", replicas = 20"#])).await;
+        let sent = refuse(&mut trial, &[]);
+        let given = &[("target", "v1.34.2")];
+        planned(&trial.run.cluster, &trial.run.ports, &program, given, &[], &trial.kup.path("")).await;
+        lock(&sent).clone()
+    };
+    let (few, many) = (requests(5).await, requests(50).await);
+    assert_eq!(few.len(), many.len(), "{many:#?}");
 }

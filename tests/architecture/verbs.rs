@@ -16,7 +16,7 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     // The note on how to restore is for a backup, and not for `etcd snapshot`, which has the same claims.
     ("src/run/output.rs", &["etcd backup"]),
     // Without drains, the watch follows the pods only for this verb.
-    ("stdlib/src/applications/baseline.rs", &["wait workloads"]),
+    ("stdlib/src/applications/baseline.rs", &["wait pods", "wait workloads"]),
     // The forecast is a model of what these verbs do, and of what they wait for.
     ("stdlib/src/drain_forecast/mod.rs", &["drain", "run command", "run script"]),
     (

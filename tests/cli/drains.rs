@@ -158,6 +158,9 @@ fn a_batch_counts_inside_each_pool_and_never_takes_a_whole_one() {
             open.extend((event["type"] == "scope_opened").then_some(node));
             states.push(open.join(" "));
         }
+        if event["type"] == "step_done" && event["action"] == "uncordon" {
+            open.retain(|other| event["node"] != *other);
+        }
     }
     // a4 has no workload in common with a1.
     assert_eq!(states[2], "a1 a4 b1", "b1 passes the full pool, but the nodes with GPUs come last");

@@ -19,7 +19,10 @@ use crate::plan::timetable::Timetable;
 
 /// Adds the forecast to a plan. An application that a batch stops blocks the run, unless a person has accepted this.
 pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
-    planned.drains = drains_of(planned, &planned.session.ports).await;
+    planned.drains = match planned.view.take() {
+        Some(view) => drains_of(planned, view.ports()).await,
+        None => drains_of(planned, &planned.session.ports).await,
+    };
     play_through(planned, Durations::of_last_run(cx, args, ""));
 
     // Each application that a batch stops is either accepted, or blocks the step with this key.
@@ -48,12 +51,10 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     }
 }
 
-/// Adds the forecast to the plan of a rehearsal. In a large cluster, kup would have to list all pods only for this, so it treats
-/// all drains as usual ones.
+/// Adds the forecast to the plan of a rehearsal.
 pub async fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut Planned, ports: &Ports) {
-    if !planned.session.is_large_run() {
-        planned.drains = drains_of(planned, ports).await;
-    }
+    planned.view = None;
+    planned.drains = drains_of(planned, ports).await;
     // Earlier runs on real machines show how long this one will take on them.
     play_through(planned, Durations::of_last_run(cx, &RunOptions { sim: None, ..args.clone() }, ""));
 }

@@ -20,6 +20,7 @@ use runtime::driver;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
 use runtime::session::Session;
+use stdlib::api::View;
 use stdlib::drain_forecast::{Pace, PlanForecast};
 use stdlib::hosts::Host;
 use stdlib::inventory::{InventoryError, UnreachableNode};
@@ -84,6 +85,8 @@ pub struct Planned {
     pub session: Session,
     /// The name of the cluster; empty until a command sets it.
     pub cluster: ClusterName,
+    /// The cluster as the probes have seen it, until the forecast has used it.
+    pub(super) view: Option<View>,
     hash: OnceLock<String>,
 }
 
@@ -161,9 +164,10 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     let PlanRequest { program, playbook_dir, given, hosts, without, only, accepted, needs_sudo } = request;
 
     // Read the nodes, and expand the playbook for them.
+    let view = View::new(ports);
     let needs_login = |shown: &Inventory| needs_login(program, given, only, shown);
     let (mut inventory, lost) =
-        stdlib::inventory::read_for(&read_only(ports.clone()), hosts, without, &needs_login)
+        stdlib::inventory::read_for(&read_only(view.ports().clone()), hosts, without, &needs_login)
             .await
             .map_err(Refusal::Inventory)?;
     stdlib::inventory::limit(&mut inventory, only).map_err(Refusal::Inventory)?;
@@ -203,11 +207,12 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     }
 
     // Ask each step whether it has work, and judge the result.
+    view.read(plan.steps.iter().any(Step::drains)).await;
     let session = Session {
         run_id: String::new(),
         secrets: secrets(&playbook_dir),
         playbook_dir,
-        ports: ports.clone(),
+        ports: view.ports().clone(),
         inventory: Arc::new(inventory),
     };
     let (mut plan, mut probes) = driver::expect_work(plan, &crate::library::actions(), &session).await;
@@ -229,8 +234,9 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         address_holder: None,
         is_rehearsed: false,
         rehearsed: Rehearsed::default(),
-        session,
+        session: Session { ports: ports.clone(), ..session },
         cluster: ClusterName::default(),
+        view: Some(view),
         hash: OnceLock::new(),
     })
 }

@@ -9,9 +9,8 @@ mod many_seeds;
 #[path = "../../../tests/support/tier.rs"]
 mod tier;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Mutex;
 
-use engine::inventory::Node;
 use sim::Shape;
 
 use super::{Build, End, Rehearsals, Start};
@@ -97,16 +96,5 @@ fn a_rehearsal_is_the_same_on_a_cluster_that_was_started_and_read_before() {
         assert!(rehearsals.ready.lock().unwrap().is_some(), "another seed needs another cluster");
         assert_eq!(format!("{:?}", rehearsals.rehearse(0, Vec::new())), format!("{expected:?}"));
         assert!(rehearsals.ready.lock().unwrap().is_none());
-    });
-}
-
-#[test]
-fn the_estimate_of_a_large_cluster_needs_no_list_of_all_pods() {
-    MINOR.rehearse(MINOR.text(), Build::default(), |rehearsals, _| {
-        let (start, planned) = rehearsals.start(0, Vec::new());
-        let mut planned = planned.unwrap();
-        let others = (0..1000).map(|number| (number.to_string(), Node::default()));
-        Arc::make_mut(&mut planned.session.inventory).nodes.extend(others);
-        assert_eq!(drains(&start, &mut planned), 0);
     });
 }

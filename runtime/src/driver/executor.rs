@@ -6,7 +6,7 @@ mod undo;
 use std::any::Any;
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use dsl::value::Value;
@@ -70,8 +70,6 @@ pub(super) struct Executor {
     servers: Vec<String>,
     /// Those of them that the run has removed, and the session without them.
     removed: Arc<Mutex<(Vec<String>, Arc<Session>)>>,
-    /// How long the first poll of work that has just started can wait. Only a large run has entries.
-    first_polls: Arc<Mutex<HashMap<StepId, Duration>>>,
     /// Receives the results for the scheduler.
     pub(super) results: UnboundedSender<Input>,
     /// The watch of the run's applications.
@@ -101,7 +99,6 @@ impl Executor {
             session,
             servers,
             removed,
-            first_polls: Arc::default(),
             results,
             applications: None,
             node_tests: None,
@@ -353,11 +350,7 @@ impl Executor {
         let input = job.start(&before).await.map(|progress| match progress {
             Progress::Done(value) => self.done(step, attempt, value.into()),
             Progress::Noted(note) => self.done(step, attempt, note.into()),
-            Progress::Pending { handle, reason, again } => {
-                // A long wait is reported by its first poll.
-                if self.session.is_large_run() && !again.is_zero() && again < LONG_WAIT {
-                    self.first_polls().insert(step, again);
-                }
+            Progress::Pending { handle, reason, .. } => {
                 self.send(Input::WorkStarted(step, attempt, handle));
                 Input::Waiting(step, attempt, reason)
             }
@@ -368,11 +361,6 @@ impl Executor {
     /// Follows the work of an attempt to its end.
     async fn follow_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls, handle: Value) {
         let Some((job, handle)) = self.prepare(step, attempt, calls, handle) else { return };
-        let first = self.first_polls().remove(&step);
-        if let Some(wait) = first {
-            self.session.ports.clock.sleep(wait).await;
-        }
-
         let waiting = |reason, again| {
             self.send(Input::Waiting(step, attempt, reason));
             // In a simulation, a long time passes at once.
@@ -383,10 +371,6 @@ impl Executor {
 
         let end = self.follow(&job, handle, &waiting).await;
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
-    }
-
-    fn first_polls(&self) -> MutexGuard<'_, HashMap<StepId, Duration>> {
-        self.first_polls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends the answer of an attempt. After a failure, first checks whether the node still exists.

@@ -165,7 +165,6 @@ impl<'a> Driver<'a> {
         }
         scheduler.set_reporting_scripts(hook::reporting_scripts(scheduler.plan()));
 
-        let is_large = session.is_large_run();
         let (sender, results) = mpsc::unbounded_channel();
         if actions.records_commands {
             let sender = sender.clone();
@@ -176,9 +175,7 @@ impl<'a> Driver<'a> {
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
         executor.start_node_tests(scheduler.state());
-        // The driver chooses the next node by its applications. That gains little in a large cluster, where few of the next
-        // nodes share a small workload.
-        if executor.applications.is_some() && !is_large {
+        if executor.applications.is_some() {
             scheduler.let_driver_choose_nodes();
         }
 

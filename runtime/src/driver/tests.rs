@@ -321,17 +321,6 @@ async fn work_is_looked_for_begun_and_followed_to_its_end() {
     assert_eq!(bench.calls()[..3], ["check done#1", "check long#1", "start long#1"]);
 }
 
-#[tokio::test(start_paused = true)]
-async fn in_a_large_cluster_the_first_poll_waits_as_long_as_the_verb_says() {
-    let mut bench = Bench::new(&["long"], true, pause());
-    let nodes = (0..=1000).map(|i| (format!("w{i}"), engine::inventory::Node::default()));
-    bench.stored.inventory.nodes = nodes.collect();
-    let (_, told) = bench.whole().await;
-    let done = told.iter().find(|line| line.contains("step_done")).unwrap();
-    // The next polls follow after a minute each, as in a small cluster, where this takes 240 seconds.
-    assert!(done.starts_with("245000 "), "{told:#?}");
-}
-
 /// Lets the first step drain a node, which the other ones need.
 fn drained_first(bench: &mut Bench) {
     for (i, step) in bench.stored.plan.steps.iter_mut().enumerate() {

@@ -32,9 +32,9 @@ pub(crate) enum Verdict {
     Passes(Vec<String>),
 }
 
-/// Returns whether a plan compares the workloads with a baseline.
+/// Returns whether a plan has steps that wait for workloads, other than those of a drain.
 pub(super) fn is_awaited_in(plan: &Plan) -> bool {
-    plan.steps.iter().any(|step| step.action == "wait workloads")
+    plan.steps.iter().any(|step| matches!(step.action.as_str(), "wait workloads" | "wait pods"))
 }
 
 impl Reported {

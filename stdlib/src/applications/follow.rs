@@ -9,8 +9,8 @@ use futures::AsyncBufReadExt;
 use kube::api::{ListParams, WatchParams};
 use kube::core::{ListMeta, Request};
 
-use super::pods::PodObject;
 use super::{Watch, baseline};
+use crate::api::PodObject;
 use crate::verb::*;
 
 const PATH: &str = "/api/v1/pods";

@@ -4,6 +4,7 @@
 //!   before the cordon   turn.rs      the node waits until its workloads can spare its pods, and is noted
 //!   during the drain    rounds.rs    a pod leaves only if enough others are ready
 //!   after the uncordon  recovery.rs  `wait applications` compares the cluster with the note
+//!                       overlap.rs   the next node may begin while the last pods only need time
 //!   at the end          baseline.rs  `wait workloads` compares all workloads with their numbers before the run
 //!   all the time        follow.rs    one list and one watch of all pods;  harm.rs  measures the API and addresses
 //! ```
@@ -16,8 +17,11 @@ mod controller;
 mod follow;
 pub mod gates;
 mod harm;
+mod lookups;
 mod marks;
 mod node;
+mod overlap;
+mod owners;
 mod pods;
 pub(crate) mod recovery;
 pub(crate) mod rounds;
@@ -39,11 +43,13 @@ use runtime::session::Session;
 use tokio::sync::watch;
 
 pub(crate) use self::controller::{Controller, lacks_surge, title};
+pub(crate) use self::lookups::PodState;
 pub(crate) use self::marks::has_autoscaler_status;
 pub(crate) use self::pods::SETTLE;
 use self::pods::{Pods, WorkloadId};
 use self::waiting::Wait;
 pub(crate) use self::waiting::startup_allowance;
+use crate::api::LiveNode;
 use crate::scheduling::attachments::Attachments;
 use crate::verb::*;
 
@@ -84,6 +90,12 @@ struct State {
     expected: BTreeSet<String>,
     /// Since when each noted node is in service again.
     back_since: HashMap<String, Duration>,
+    /// The noted nodes, each with the time at which kup has read it.
+    recent_nodes: HashMap<String, (Option<LiveNode>, Duration)>,
+    /// The nodes that may have had no steady pod of an application since their last drain.
+    untried: BTreeSet<String>,
+    /// The nodes that have let the next one begin, each with its workloads.
+    lending: HashMap<String, Vec<WorkloadId>>,
     /// The wait of each node.
     waits: HashMap<String, Wait>,
     /// By drained node, the workloads that have all their ready pods there, and that no other node may run.
@@ -109,6 +121,7 @@ pub(crate) fn new(run: WatchedRun) -> Option<Arc<dyn Applications>> {
     let noted: Vec<String> = notes.nodes.keys().cloned().collect();
     let mut state = State { notes, ..State::default() };
     state.notes.left_out_nodes.extend(session.inventory.excluded.iter().cloned());
+    state.untried.extend(session.inventory.nodes.keys().cloned());
     for node in &noted {
         state.note_changed(node, HEAD_START + session.ports.clock.now());
     }
@@ -194,11 +207,16 @@ impl Watch {
 impl State {
     /// Updates what follows from the note of a node.
     fn note_changed(&mut self, node: &str, now: Duration) {
+        self.note_lending(node);
         let note = self.notes.nodes.get(node);
         self.expected.remove(node);
+        self.recent_nodes.remove(node);
         self.pods.reserve(node, note.is_some_and(|note| !note.is_back && !note.has_failed));
         match note {
-            Some(note) if note.is_back => drop(self.back_since.entry(node.to_string()).or_insert(now)),
+            Some(note) if note.is_back => {
+                self.back_since.entry(node.to_string()).or_insert(now);
+                self.untried.insert(node.to_string());
+            }
             Some(note) => {
                 self.back_since.remove(node);
                 self.pods.set_taken(node, &note.takes, now);

@@ -1,20 +1,17 @@
 //! All pods of a cluster, by workload and by node. kup keeps only what the decisions about drains need, and counts as the pods
 //! change, so that no decision has to read all pods of a large workload.
 
-use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::ops::{Bound, Index, IndexMut};
 use std::sync::Arc;
 
 use engine::harm::Reading;
 use indexmap::IndexMap;
-use jiff::Timestamp;
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
-use serde::de::IgnoredAny;
-use serde_json::value::RawValue;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 
 use super::HEAD_START;
 use super::controller::Controller;
+use crate::api::PodObject;
 use crate::verb::*;
 use crate::workload::{self, PodIdentity};
 
@@ -47,6 +44,8 @@ pub(super) struct Pods {
     pub(super) workloads: IndexMap<String, Workload>,
     /// The index of the workload of each controller, by its UID.
     owners: HashMap<String, WorkloadId>,
+    /// The same by the name of the controller, `NAMESPACE/KIND/NAME`.
+    owner_names: HashMap<String, WorkloadId>,
     /// The nodes by name.
     nodes: IndexMap<String, NodePods>,
     /// The pods that each noted node takes from its workloads.
@@ -82,7 +81,9 @@ pub(super) struct Pod {
     pub(super) ready_since: Option<Duration>,
     /// Its `resourceVersion`, while it can become Ready.
     pub(super) unready_version: Option<Arc<str>>,
-    pub(super) is_ending: bool,
+    pub(super) ending: Option<Box<Ending>>,
+    /// Whether it is not Ready, and one of its containers has crashed or cannot start.
+    pub(super) is_failing: bool,
     /// Whether the scheduler finds no node for it.
     pub(super) is_homeless: bool,
     /// Whether kup has decided to evict it. It is missing from then on, whatever the watch says.
@@ -91,7 +92,19 @@ pub(super) struct Pod {
     pub(super) is_replaced: bool,
 }
 
+/// What a drain needs of a pod that is being deleted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Ending {
+    /// When it must have ended.
+    pub(crate) limit: Time,
+    pub(crate) finalizers: Vec<String>,
+}
+
 impl Pod {
+    pub(super) fn is_ending(&self) -> bool {
+        self.ending.is_some()
+    }
+
     /// Returns whether it has been Ready for long enough.
     pub(super) fn is_steady(&self, settle: Duration, now: Duration) -> bool {
         is_steady(self.ready_since, settle, now)
@@ -99,7 +112,7 @@ impl Pod {
 
     /// Returns its entry in the list of its node, unless it is ending or leaving.
     fn present(&self) -> Option<PresentPod> {
-        let is_present = !self.is_ending && !self.is_leaving;
+        let is_present = !self.is_ending() && !self.is_leaving;
         is_present.then_some(PresentPod { workload: self.workload, ready_since: self.ready_since })
     }
 }
@@ -164,6 +177,8 @@ pub(super) struct Workload {
     ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
     pub(super) taken: BTreeMap<String, u32>,
+    /// How many nodes wait for it after they have let the next one begin.
+    pub(super) left_recovering: u32,
     /// The highest number of steady pods since the last eviction, and when it was reached.
     pub(super) progress: (u32, Duration),
     /// When one of its pods last changed.
@@ -225,7 +240,7 @@ impl Pods {
 
     /// Returns the pods of a node that are not ending.
     pub(super) fn on(&self, node: &str) -> impl Iterator<Item = &Pod> {
-        self.all_on(node).filter(|pod| !pod.is_ending)
+        self.all_on(node).filter(|pod| !pod.is_ending())
     }
 
     /// Returns the pods of a node that are neither ending nor leaving, in the order of their workloads.
@@ -249,7 +264,7 @@ impl Pods {
 
     /// Returns the pods of a workload that are ending. This reads all pods, so it is only for a workload that is stuck.
     pub(super) fn ending(&self, workload: WorkloadId) -> impl Iterator<Item = &Pod> {
-        self.by_uid.values().filter(move |pod| pod.workload == workload && pod.is_ending)
+        self.by_uid.values().filter(move |pod| pod.workload == workload && pod.is_ending())
     }
 
     /// Returns the node of a pod, if it has one.
@@ -261,6 +276,19 @@ impl Pods {
     /// Returns the workload with a name.
     pub(super) fn id_of(&self, name: &str) -> Option<WorkloadId> {
         self.workloads.get_index_of(name).map(WorkloadId)
+    }
+
+    /// Returns the workload of the pods that a controller owns. For a ReplicaSet, this can be a Deployment.
+    pub(super) fn id_of_owner(&self, owner: &str) -> Option<WorkloadId> {
+        self.owner_names.get(owner).copied()
+    }
+
+    /// Returns the workload with a name, and adds it if it has had no pod in this process.
+    pub(super) fn add_name(&mut self, name: &str) -> WorkloadId {
+        let entry = self.workloads.entry(name.to_string());
+        let index = WorkloadId(entry.index());
+        entry.or_default();
+        index
     }
 
     /// Returns the name of a workload.
@@ -361,7 +389,10 @@ impl Pods {
     /// Returns what kup keeps of a pod. `old` is what it has known so far.
     fn read(&mut self, object: &PodObject<'_>, old: Option<&Pod>, (now, wall): (Duration, Duration)) -> Pod {
         let PodObject { metadata, spec, status } = object;
-        let is_ending = metadata.deletion_timestamp.is_some();
+        let ending = metadata.deletion_timestamp.clone().map(|limit| {
+            Box::new(Ending { limit, finalizers: metadata.finalizers.clone().unwrap_or_default() })
+        });
+        let is_ending = ending.is_some();
 
         // For a known pod, kup uses the time at which it has seen it become Ready. For a new one, it uses the age of the condition.
         let mut ready_since = None;
@@ -391,7 +422,8 @@ impl Pods {
             node: if spec.node_name.is_empty() { None } else { Some(self.index_of_node(&spec.node_name)) },
             ready_since,
             unready_version: has_version.then(|| Arc::from(&*metadata.resource_version)),
-            is_ending,
+            ending,
+            is_failing: ready_since.is_none() && !is_ending && status.shows_failure(),
             is_homeless: status
                 .condition("PodScheduled")
                 .is_some_and(|scheduled| scheduled.status == "False"),
@@ -424,7 +456,7 @@ impl Pods {
         }
 
         let workload = &mut self.workloads[pod.workload];
-        if pod.is_ending {
+        if pod.is_ending() {
             workload.ending += 1;
         } else {
             workload.living += 1;
@@ -436,7 +468,7 @@ impl Pods {
                 workload.reserved += u32::from(is_reserved);
                 *workload.ready_since.entry(since).or_default() += 1;
             }
-            None if pod.is_ending => {}
+            None if pod.is_ending() => {}
             None => {
                 workload.unready.insert(uid.clone());
                 workload.homeless += u32::from(pod.is_homeless);
@@ -463,7 +495,7 @@ impl Pods {
         }
 
         let workload = &mut self.workloads[pod.workload];
-        if pod.is_ending {
+        if pod.is_ending() {
             workload.ending -= 1;
         } else {
             workload.living -= 1;
@@ -477,7 +509,7 @@ impl Pods {
                     workload.ready_since.insert(since, pods - 1);
                 }
             }
-            None if pod.is_ending => {}
+            None if pod.is_ending() => {}
             None => {
                 workload.unready.remove(uid);
                 workload.homeless -= u32::from(pod.is_homeless);
@@ -511,8 +543,7 @@ impl Pods {
     /// Adds the workload of a pod whose `owner` is new or missing. Several owners can belong to one workload.
     fn add_workload(&mut self, object: &PodObject<'_>, owner: Option<&OwnerReference>) -> WorkloadId {
         let PodObject { metadata, spec, .. } = object;
-        let labels = metadata.labels.and_then(|labels| serde_json::from_str(labels.get()).ok());
-        let labels: BTreeMap<String, String> = labels.unwrap_or_default();
+        let labels: BTreeMap<String, String> = metadata.labels.parse().unwrap_or_default();
         let found = workload::Workload::new(PodIdentity {
             namespace: &metadata.namespace,
             name: &metadata.name,
@@ -538,113 +569,15 @@ impl Pods {
             workload.role = role;
             workload.needs_neighbours = spec.needs_neighbours();
             workload.gives_way = spec.priority.is_some_and(|priority| priority < 0);
-            let selector = spec.node_selector.and_then(|text| serde_json::from_str(text.get()).ok());
-            workload.node_selector = selector.unwrap_or_default();
+            workload.node_selector = spec.node_selector.parse().unwrap_or_default();
             workload.api_version = found.api_version.to_string();
             workload.labels = labels;
         }
 
         if let Some(owner) = owner {
             self.owners.insert(owner.uid.clone(), index);
+            self.owner_names.insert(format!("{}/{}/{}", metadata.namespace, owner.kind, owner.name), index);
         }
         index
-    }
-}
-
-/// The parts of a Pod object that kup reads. A large cluster sends millions of them, so the texts stay in the answer.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct PodObject<'a> {
-    #[serde(borrow)]
-    pub(super) metadata: Metadata<'a>,
-    #[serde(borrow)]
-    spec: Spec<'a>,
-    #[serde(borrow)]
-    status: Status<'a>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-pub(super) struct Metadata<'a> {
-    #[serde(borrow)]
-    pub(super) uid: Cow<'a, str>,
-    #[serde(borrow)]
-    pub(super) resource_version: Cow<'a, str>,
-    #[serde(borrow)]
-    namespace: Cow<'a, str>,
-    #[serde(borrow)]
-    name: Cow<'a, str>,
-    #[serde(borrow)]
-    labels: Option<&'a RawValue>,
-    annotations: Annotations,
-    owner_references: Option<Vec<OwnerReference>>,
-    deletion_timestamp: Option<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-struct Annotations {
-    #[serde(rename = "kup.dev/health")]
-    health: Option<String>,
-    #[serde(rename = "kup.dev/replaced")]
-    replaced: Option<String>,
-    #[serde(rename = "kubernetes.io/config.mirror")]
-    mirror: Option<IgnoredAny>,
-    #[serde(rename = "kup.dev/node-test")]
-    test: Option<IgnoredAny>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec<'a> {
-    #[serde(borrow)]
-    node_name: Cow<'a, str>,
-    restart_policy: Option<String>,
-    priority: Option<i32>,
-    #[serde(borrow)]
-    node_selector: Option<&'a RawValue>,
-    #[serde(borrow)]
-    affinity: Option<&'a RawValue>,
-}
-
-impl Spec<'_> {
-    fn needs_neighbours(&self) -> bool {
-        let affinity: Option<Json> = self.affinity.and_then(|text| serde_json::from_str(text.get()).ok());
-        affinity.is_some_and(|all| {
-            !all["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0].is_null()
-        })
-    }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Status<'a> {
-    phase: Option<String>,
-    #[serde(borrow)]
-    conditions: Option<Vec<Condition<'a>>>,
-}
-
-impl<'a> Status<'a> {
-    fn condition(&self, kind: &str) -> Option<&Condition<'a>> {
-        self.conditions.iter().flatten().find(|condition| condition.kind == kind)
-    }
-}
-
-#[derive(Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Condition<'a> {
-    #[serde(borrow, rename = "type")]
-    kind: Cow<'a, str>,
-    #[serde(borrow)]
-    status: Cow<'a, str>,
-    #[serde(borrow)]
-    last_transition_time: Option<&'a RawValue>,
-}
-
-impl Condition<'_> {
-    /// Returns how long the condition has had its status.
-    fn age(&self, wall: Duration) -> Duration {
-        let since =
-            self.last_transition_time.and_then(|time| time.get().trim_matches('"').parse::<Timestamp>().ok());
-        wall.saturating_sub(Duration::from_secs(since.map_or(0, |since| since.as_second().unsigned_abs())))
     }
 }

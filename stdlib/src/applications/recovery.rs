@@ -30,7 +30,10 @@ impl Action for WaitApplications {
         let node = args::node_of(cx)?;
         let Some(watch) = Watch::of(cx) else { return Ok(Progress::Noted("kup has taken no pods".into())) };
         Ok(match watch.judge(node, watch.look_at_recovery(node).await).await? {
-            Some((reason, again)) => pending(&Value::None, reason, again),
+            Some((mut reason, again)) => {
+                reason.lets_next_begin = watch.lets_next_begin(node).await;
+                pending(&Value::None, reason, again)
+            }
             None => Progress::Noted(watch.state().summary(node, watch.settings.only_warns_at(node))),
         })
     }
@@ -61,7 +64,7 @@ impl State {
     }
 
     /// Returns how many pods of a workload wait for the repair of a node that is left out. A StatefulSet does not replace them.
-    fn stranded_pods(&self, index: WorkloadId) -> u32 {
+    pub(super) fn stranded_pods(&self, index: WorkloadId) -> u32 {
         let unready = self.unready_on_left_out_nodes(index);
         if unready == 0 {
             return 0;
@@ -72,10 +75,14 @@ impl State {
         unready.min(self.without_new_node(index, missing))
     }
 
-    fn obstacle_to_recovery(&mut self, node: &str, now: Duration) -> Option<Obstacle> {
+    /// Returns the workloads for which a node waits after its drain.
+    pub(super) fn recovering_workloads(&self, node: &str, now: Duration) -> Vec<WorkloadId> {
         let steady = |index: WorkloadId| self.pods.workloads[index].steady(now);
-        let short = self.short_workloads(node, steady, |index| self.stranded_pods(index));
+        self.short_workloads(node, steady, |index| self.stranded_pods(index))
+    }
 
+    /// Describes one of the workloads that are `short` of pods.
+    pub(super) fn first_shortage(&mut self, short: Vec<WorkloadId>, now: Duration) -> Option<Obstacle> {
         // The one that has made no progress for longest reaches its time limit first.
         let mut ranks = Vec::new();
         for index in short {
@@ -140,7 +147,8 @@ impl Watch {
         let of_workloads = {
             let mut state = self.state();
             self.count_accepted(&mut state, node);
-            state.obstacle_to_recovery(node, self.now())
+            let short = state.recovering_workloads(node, self.now());
+            state.first_shortage(short, self.now())
         };
         if let Some(obstacle) = of_workloads {
             return Ok(Look::Blocked(obstacle));

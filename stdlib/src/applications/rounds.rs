@@ -299,8 +299,8 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::api::PodObject;
     use crate::applications::controller::Controller;
-    use crate::applications::pods::PodObject;
 
     const START: Duration = Duration::from_secs(1000);
 

@@ -34,7 +34,12 @@ pub(super) struct Shared {
 impl State {
     /// Returns whether a workload can spare its pods on a node. `soon` are its pods on other nodes that are about to be reserved.
     fn can_spare(&self, index: WorkloadId, node: &str, own: OwnPods, soon: u32, counts: Counts) -> bool {
+        // A node that begins early must not harm an application more than it would after the wait.
         let workload = &self.pods.workloads[index];
+        if workload.left_recovering > 0 && counts.steady < counts.need && !self.lending.contains_key(node) {
+            return false;
+        }
+
         let gone = workload.taken.get(node).map_or(0, |taken| taken.saturating_sub(own.ready));
         let own_reserved = if self.pods.is_reserved(node) { own.ready } else { 0 };
         let reserved = soon + workload.reserved.saturating_sub(own_reserved);

@@ -9,6 +9,7 @@ use runtime::applications::OnWait;
 use super::Watch;
 use super::controller::parts;
 use super::follow::Sight;
+use super::overlap::Overlap;
 use super::pods::WorkloadId;
 use super::workloads::Moment;
 use crate::finding::NOT_RECOVERED;
@@ -89,6 +90,7 @@ pub(super) struct Wait {
     pub(super) healthy_since: Option<Duration>,
     /// How long it may make no progress, if its step has its own limit.
     pub(super) limit: Option<Duration>,
+    pub(super) overlap: Overlap,
     /// The last reason, and when kup made it.
     shown: Option<(Reason, Duration)>,
     lasting: LastingProblem,

@@ -42,7 +42,7 @@ use self::cluster::Objects;
 use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
 use crate::applications::{Controller, has_autoscaler_status};
-use crate::node::drain::pods::DrainedPod;
+use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
 use crate::scheduling::webhooks::{self, Webhook};
 use crate::scheduling::{balancers, budget_operators};
@@ -426,16 +426,15 @@ async fn add_pods(
     // The pods of virtual machines need another request, so they are added later. `losses.add` is false for a pod that ends before
     // the evictions.
     let mut launchers: (Vec<Pod>, Vec<DrainedPod>) = Default::default();
-    api::each("list the pods", kube, |pod: Pod| {
-        let mut drained = DrainedPod::from(&pod);
+    let add = |WholePod(pod, mut drained): WholePod| {
         if kubevirt::machine_of(&drained).is_some() {
             launchers.0.push(pod);
             launchers.1.push(drained);
         } else if losses.add(&pod, &mut drained) {
             cluster.add(&pod, &drained);
         }
-    })
-    .await?;
+    };
+    api::pages("list the pods", &Api::<Pod>::all(kube.clone()), ListParams::default(), add).await?;
 
     let (pods, mut drained) = launchers;
     let is_allowed = kubevirt::describe(kube, &mut drained).await?;

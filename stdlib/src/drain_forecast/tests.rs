@@ -75,7 +75,7 @@ impl Table {
     fn with_pods(&self, objects: Objects) -> Cluster {
         let mut cluster = Cluster::new(objects);
         for pod in read::<Pod>(&self.pods) {
-            cluster.add(&pod, &DrainedPod::from(&pod));
+            cluster.add(&pod, &DrainedPod::of(&pod));
         }
         cluster.connect();
         cluster
@@ -658,7 +658,7 @@ fn time_of_a_forecast(size: usize) -> f64 {
         });
         let pods: Vec<Pod> = pods.collect();
         start = used();
-        pods.iter().for_each(|pod| cluster.add(pod, &DrainedPod::from(pod)));
+        pods.iter().for_each(|pod| cluster.add(pod, &DrainedPod::of(pod)));
         time += used() - start;
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();

@@ -24,10 +24,6 @@ impl Action for DownloadImages {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let version = args::version(cx, "version")?;
-        // The plan has found missing images, and `start` looks again.
-        if cx.is_large_run() && cx.attempt == 1 {
-            return Ok(needs("", version.to_string()));
-        }
         Ok(match missing(cx, &host, &version).await? {
             Missing::NoClient => {
                 done(format!("{} has no crictl: its kubelet pulls what it starts", host.name))
@@ -174,10 +170,6 @@ async fn wanted(cx: &Context, host: &Host, version: &Version) -> Result<Vec<Stri
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
-    use engine::inventory::Node;
-
     use super::*;
     use crate::kubeadm::download_packages::DownloadPackages;
     use crate::testing::fixture::Fixture;
@@ -220,23 +212,6 @@ mod tests {
         assert!(now.starts_with("`crictl images`") && then == "v1.34.2", "{now}");
         assert!(DownloadImages.start(&cx, &Value::None).await.is_err());
         assert!(!fixture.sent().contains("crictl pull"));
-    }
-
-    #[tokio::test]
-    async fn a_large_run_looks_for_missing_files_only_at_the_start_of_a_download() {
-        let fixture = Fixture::default();
-        let mut cx = fixture.step(&[("version", Value::Version("v1.34.2".parse().unwrap()))]);
-        let others = (0..1000).map(|number| (number.to_string(), Node::default()));
-        Arc::make_mut(&mut cx.inventory).nodes.extend(others);
-        let downloads: [&dyn Action; 2] = [&DownloadImages, &DownloadPackages];
-        for download in downloads {
-            assert_eq!(download.check(&cx).await, Ok(needs("", "v1.34.2")));
-        }
-        assert_eq!(fixture.sent(), "");
-        // After a failure, everything may be there.
-        cx.attempt = 2;
-        drop(DownloadImages.check(&cx).await);
-        assert_eq!(fixture.sent(), "crictl images -o json\n");
     }
 
     #[tokio::test]

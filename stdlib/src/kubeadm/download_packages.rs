@@ -19,10 +19,6 @@ pub(crate) struct DownloadPackages;
 impl Action for DownloadPackages {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let version = args::version(cx, "version")?;
-        // The plan has found missing packages, and `start` looks again.
-        if cx.is_large_run() && cx.attempt == 1 {
-            return Ok(needs("", version.to_string()));
-        }
         let host = Host::of(cx)?;
         let packages = Packages::of(&host).await?;
         Ok(match missing(&packages, &version).await?.is_empty() {

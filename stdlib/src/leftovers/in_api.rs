@@ -3,9 +3,10 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 use runtime::session::Session;
+use serde::Deserializer;
 
 use super::{Leftover, attachments};
-use crate::api::{LiveNode, Source};
+use crate::api::{LiveNode, PodObject, Source};
 use crate::node::drain::pods::pods_on;
 use crate::node::drain::surge::REVISION;
 use crate::node_test;
@@ -98,43 +99,22 @@ pub async fn released_pods(kube: &kube::Client) -> Result<Vec<ReleasedPod>> {
     // The API cannot select by annotations. This leaves out at least the ordinary pods of Deployments.
     let params = ListParams::default().labels(&format!("!{REVISION}"));
     let mut pods = Vec::new();
-    let add = |ListedPod { metadata, spec }: ListedPod| {
-        if metadata.annotations.replaced.is_some() && metadata.deletion_timestamp.is_none() {
-            pods.push(ReleasedPod {
-                name: format!("{}/{}", metadata.namespace, metadata.name),
-                node: spec.node_name,
-            });
-        }
-    };
+    let add = |Listed(pod): Listed| pods.extend(pod);
     api::pages("list the pods", &Api::<Pod>::all(kube.clone()), params, add).await?;
     Ok(pods)
 }
 
-/// The parts of a Pod object that kup reads here.
-#[derive(Clone, Default, Deserialize)]
-#[serde(default)]
-struct ListedPod {
-    metadata: Metadata,
-    spec: Spec,
-}
+/// A pod of a list, if it is released.
+#[derive(Clone)]
+struct Listed(Option<ReleasedPod>);
 
-#[derive(Clone, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Metadata {
-    namespace: String,
-    name: String,
-    annotations: Annotations,
-    deletion_timestamp: Option<String>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-struct Annotations {
-    #[serde(rename = "kup.dev/replaced")]
-    replaced: Option<String>,
-}
-
-#[derive(Clone, Default, Deserialize)]
-#[serde(default, rename_all = "camelCase")]
-struct Spec {
-    node_name: String,
+impl<'de> Deserialize<'de> for Listed {
+    fn deserialize<D: Deserializer<'de>>(source: D) -> Result<Listed, D::Error> {
+        let PodObject { metadata, spec, .. } = PodObject::deserialize(source)?;
+        let is_released = metadata.annotations.replaced.is_some() && metadata.deletion_timestamp.is_none();
+        Ok(Listed(is_released.then(|| ReleasedPod {
+            name: format!("{}/{}", metadata.namespace, metadata.name),
+            node: spec.node_name.into_owned(),
+        })))
+    }
 }

@@ -8,6 +8,8 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::api::{Api, ListParams};
 
 use crate::api::Source;
+use crate::applications::Watch;
+use crate::applications::baseline::Verdict;
 use crate::health::blame;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::{is_running, not_ready_anywhere};
@@ -58,18 +60,16 @@ impl Action for WaitPods {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        if let Some(watch) = Watch::of(cx) {
+            watch.forget_wait(cx);
+        }
         let reason = format!("checking {}", count(owners(cx)?.len(), "workload"));
         Ok(pending(&Value::Number(0), reason, Duration::ZERO))
     }
 
     async fn poll(&self, cx: &Context, passes: &Value) -> Result<Progress> {
         let owners = owners(cx)?;
-        let kube = api::client(&cx.ports)?;
-        let missing = match of_namespaces(&kube, &owners).await {
-            Ok(all) => reason(cx, &all, &owners).await,
-            // If the API does not answer for a moment, this is not a failure.
-            Err(failure) => Some(failure.reason()),
-        };
+        let missing = missing_pods(cx, &owners).await?;
         let is_awaited = |pod: &Pod| owner(pod).is_some_and(|owner| owners.contains(&owner));
         let missing = match missing {
             None if is_last_check(passes) => stale_pod(cx, is_awaited).await,
@@ -79,6 +79,22 @@ impl Action for WaitPods {
         let ready = ready(owners.len());
         Ok(steady(passes, missing, &ready, &ready, POLL_INTERVAL))
     }
+}
+
+/// Returns what the step waits for. A run that began before kup 0.4.0 has no watch, and only lists the pods.
+async fn missing_pods(cx: &Context, owners: &BTreeSet<Owner>) -> Result<Problem> {
+    if let Some(watch) = Watch::of(cx) {
+        match watch.judge_owners(cx, &args::words(cx, "owners")?).await? {
+            Some(Verdict::Waits(reason)) => return Ok(Some(reason)),
+            Some(Verdict::Passes(_)) => return Ok(None),
+            None => {}
+        }
+    }
+    Ok(match of_namespaces(&api::client(&cx.ports)?, owners).await {
+        Ok(all) => reason(cx, &all, owners).await,
+        // If the API does not answer for a moment, this is not a failure.
+        Err(failure) => Some(failure.reason()),
+    })
 }
 
 fn ready(workloads: usize) -> String {

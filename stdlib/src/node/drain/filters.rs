@@ -145,7 +145,7 @@ mod tests {
             "spec": { "volumes": volumes, "containers": [] },
             "status": { "phase": phase },
         });
-        serde_json::from_value(pod).unwrap()
+        serde_json::from_str(&pod.to_string()).unwrap()
     }
 
     fn judge(pod: DrainedPod, allow: AllowedEvictions) -> String {

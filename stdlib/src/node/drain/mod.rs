@@ -42,6 +42,7 @@ pub(crate) mod remaining;
 mod rounds;
 pub(crate) mod surge;
 mod volumes;
+mod watched;
 mod work;
 
 /// How often the node is polled.
@@ -60,14 +61,9 @@ impl Action for Drain {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let kube = api::client(&cx.ports)?;
         let name = args::node_of(cx)?;
-        // The plan has shown what to evict, and `start` lists the pods anyway.
-        if cx.is_large_run() && !api::live_node(&kube, name).await?.is_unschedulable {
-            return Ok(needs("schedulable", "empty"));
-        }
         let permissions = Permissions::of(cx)?;
         let list = |source| sort_pods(&kube, name, source);
         let allowed = |sorted: SortedPods| sorted.allowed_losses(name, &permissions).map(|_| sorted.evict);
-        // A plan checks all nodes, so the list comes from the cache.
         let (node, sorted) = futures::try_join!(api::live_node(&kube, name), list(Source::Cache))?;
         let mut pods = allowed(sorted)?;
         if pods.is_empty() && cordon::cordon_owner(&node) != CordonOwner::None {
@@ -194,16 +190,9 @@ async fn step(
         return Ok(for_balancers);
     }
 
-    let listed = async {
-        match cx.is_large_run() && work.is_new() {
-            // `start` has listed them, and each eviction says if its pod is gone.
-            true => Ok(work.expected_pods()),
-            false => pods_on(kube, node, Source::Cache).await,
-        }
-    };
-    let (mut pods, object) = futures::try_join!(listed, api::find_live_node(kube, node))?;
+    let (mut pods, object) = watched::node_and_pods(cx, kube, node, work).await?;
     if !work.pods.iter().any(|victim| victim.find(&pods).is_some()) {
-        // The cached list may be outdated, so kup confirms with a current list that all pods are gone.
+        // The watch and the cache may be behind, so kup confirms with a current list that all pods are gone.
         pods = pods_on(kube, node, Source::Etcd).await?;
         work.pods.retain(|victim| victim.find(&pods).is_some());
         if work.pods.is_empty() {
@@ -259,7 +248,7 @@ async fn evict_round(
     let mut in_round = Vec::new();
     let mut blocked_by = Vec::new();
     for at in due {
-        match rounds::turn(cx, kube, node, &work.pods[at], pods).await? {
+        match rounds::turn(cx, kube, node, &work.pods[at]).await? {
             Turn::Now(version) => in_round.push((at, version)),
             Turn::Later(why, nodes) => {
                 work.pods[at].why = why;

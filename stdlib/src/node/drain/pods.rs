@@ -8,15 +8,18 @@ use k8s_openapi::api::apps::v1::DaemonSet;
 use k8s_openapi::api::core::v1::{Pod, Toleration, Volume, VolumeMount};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
 use kube::api::ListParams;
+use serde::Deserializer;
+use serde::de::Error;
+use serde_json::value::RawValue;
 
 use super::contents::Contents;
 use super::eviction::Target;
 use super::kubevirt::Migration;
+use crate::api::PodObject;
 use crate::scheduling::cordon::UNSCHEDULABLE;
 use crate::scheduling::{budget_operators, is_about};
 use crate::verb::*;
 use crate::workload::PodIdentity;
-use crate::workload::REPLACED;
 
 thread_local! {
     static PODS: api::Last<DrainedPod> = RefCell::default();
@@ -24,8 +27,7 @@ thread_local! {
 }
 
 /// A pod of a node that is drained.
-#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
-#[serde(from = "Object")]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct DrainedPod {
     pub(crate) target: Target,
     pub(super) labels: BTreeMap<String, String>,
@@ -82,86 +84,22 @@ struct Name {
     name: String,
 }
 
-impl From<&Pod> for DrainedPod {
-    fn from(pod: &Pod) -> DrainedPod {
-        let meta = &pod.metadata;
-        let spec = pod.spec.as_ref();
-        let identity = PodIdentity {
-            namespace: meta.namespace.as_deref().unwrap_or_default(),
-            name: meta.name.as_deref().unwrap_or_default(),
-            generate_name: meta.generate_name.as_deref(),
-            controller: api::controller(meta),
-            labels: meta.labels.as_ref(),
-            replaced: api::annotation(meta, REPLACED),
-        };
-        let containers = spec.into_iter().flat_map(|spec| &spec.containers);
-        let contents = Contents::new(
-            identity,
-            meta.creation_timestamp.as_ref(),
-            spec.and_then(|spec| spec.restart_policy.as_deref()),
-            spec.and_then(|spec| spec.volumes.as_deref()).unwrap_or_default(),
-            containers.flat_map(|container| container.volume_mounts.iter().flatten()),
-        );
-
-        DrainedPod {
-            contents,
-            target: Target {
-                namespace: meta.namespace.clone().unwrap_or_default(),
-                name: meta.name.clone().unwrap_or_default(),
-                uid: meta.uid.clone().unwrap_or_default(),
-            },
-            labels: meta.labels.clone().unwrap_or_default(),
-            owner: api::controller(meta).cloned(),
-            is_static: api::is_static(pod),
-            is_finished: api::is_finished(pod),
-            end: meta.deletion_timestamp.clone(),
-            finalizers: meta.finalizers.clone().unwrap_or_default(),
-            volumes: spec.and_then(|spec| spec.volumes.clone()).unwrap_or_default(),
-            grace: spec.and_then(|spec| spec.termination_grace_period_seconds),
-            replaced: api::annotation(meta, REPLACED).map(str::to_string),
-            has_only_scratch: api::controller(meta).is_some_and(budget_operators::has_only_scratch),
-            migration: None,
-            is_shut_down: false,
-            tolerates_cordon: tolerates_cordon(spec.and_then(|spec| spec.tolerations.as_deref())),
-        }
+impl<'de> Deserialize<'de> for DrainedPod {
+    fn deserialize<D: Deserializer<'de>>(source: D) -> Result<DrainedPod, D::Error> {
+        DrainedPod::new(PodObject::deserialize(source)?).map_err(D::Error::custom)
     }
 }
 
-fn tolerates_cordon(tolerations: Option<&[Toleration]>) -> bool {
-    tolerations.into_iter().flatten().any(|toleration| is_about(toleration, UNSCHEDULABLE, "NoSchedule"))
-}
+/// A pod with all its fields, and as a drain sees it. The forecast needs both.
+#[derive(Clone)]
+pub(crate) struct WholePod(pub(crate) Pod, pub(crate) DrainedPod);
 
-/// The parts of a Pod object that a drain needs.
-#[derive(Deserialize)]
-struct Object {
-    metadata: Metadata,
-    spec: Option<Spec>,
-    status: Option<Status>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Metadata {
-    namespace: Option<String>,
-    name: Option<String>,
-    generate_name: Option<String>,
-    uid: Option<String>,
-    labels: Option<BTreeMap<String, String>>,
-    creation_timestamp: Option<Time>,
-    owner_references: Option<Vec<OwnerReference>>,
-    annotations: Option<BTreeMap<String, String>>,
-    deletion_timestamp: Option<Time>,
-    finalizers: Option<Vec<String>>,
-}
-
-#[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct Spec {
-    volumes: Option<Vec<Volume>>,
-    termination_grace_period_seconds: Option<i64>,
-    tolerations: Option<Vec<Toleration>>,
-    restart_policy: Option<String>,
-    containers: Option<Vec<Container>>,
+impl<'de> Deserialize<'de> for WholePod {
+    fn deserialize<D: Deserializer<'de>>(source: D) -> Result<WholePod, D::Error> {
+        let text = <&RawValue>::deserialize(source)?.get();
+        let whole = serde_json::from_str(text).map_err(D::Error::custom)?;
+        Ok(WholePod(whole, serde_json::from_str(text).map_err(D::Error::custom)?))
+    }
 }
 
 #[derive(Deserialize)]
@@ -170,54 +108,55 @@ struct Container {
     volume_mounts: Option<Vec<VolumeMount>>,
 }
 
-#[derive(Deserialize)]
-struct Status {
-    phase: Option<String>,
-}
-
-impl From<Object> for DrainedPod {
-    fn from(Object { metadata, spec, status }: Object) -> DrainedPod {
-        let spec = spec.unwrap_or_default();
-        let mut annotations = metadata.annotations.unwrap_or_default();
+impl DrainedPod {
+    fn new(PodObject { metadata, spec, status }: PodObject<'_>) -> serde_json::Result<DrainedPod> {
+        let labels: BTreeMap<String, String> = metadata.labels.parse()?;
+        let generate_name: Option<String> = metadata.generate_name.parse()?;
+        let created: Option<Time> = metadata.creation_timestamp.parse()?;
+        let volumes: Vec<Volume> = spec.volumes.parse()?;
+        let containers: Vec<Container> = spec.containers.parse()?;
+        let tolerations: Vec<Toleration> = spec.tolerations.parse()?;
         let owner = metadata.owner_references.into_iter().flatten().find(api::is_controller);
-        let identity = PodIdentity {
-            namespace: metadata.namespace.as_deref().unwrap_or_default(),
-            name: metadata.name.as_deref().unwrap_or_default(),
-            generate_name: metadata.generate_name.as_deref(),
-            controller: owner.as_ref(),
-            labels: metadata.labels.as_ref(),
-            replaced: annotations.get(REPLACED).map(String::as_str),
-        };
-        let containers = spec.containers.iter().flatten();
-        let contents = Contents::new(
-            identity,
-            metadata.creation_timestamp.as_ref(),
-            spec.restart_policy.as_deref(),
-            spec.volumes.as_deref().unwrap_or_default(),
-            containers.flat_map(|container| container.volume_mounts.iter().flatten()),
-        );
 
-        DrainedPod {
+        let identity = PodIdentity {
+            namespace: &metadata.namespace,
+            name: &metadata.name,
+            generate_name: generate_name.as_deref(),
+            controller: owner.as_ref(),
+            labels: Some(&labels),
+            replaced: metadata.annotations.replaced.as_deref(),
+        };
+        let mounts = containers.iter().flat_map(|container| container.volume_mounts.iter().flatten());
+        let contents =
+            Contents::new(identity, created.as_ref(), spec.restart_policy.as_deref(), &volumes, mounts);
+
+        Ok(DrainedPod {
             contents,
             target: Target {
-                namespace: metadata.namespace.unwrap_or_default(),
-                name: metadata.name.unwrap_or_default(),
-                uid: metadata.uid.unwrap_or_default(),
+                namespace: metadata.namespace.into_owned(),
+                name: metadata.name.into_owned(),
+                uid: metadata.uid.into_owned(),
             },
-            labels: metadata.labels.unwrap_or_default(),
+            labels,
             has_only_scratch: owner.as_ref().is_some_and(budget_operators::has_only_scratch),
             owner,
-            is_static: annotations.contains_key(api::MIRROR),
-            replaced: annotations.remove(REPLACED),
+            is_static: metadata.annotations.mirror.is_some(),
+            replaced: metadata.annotations.replaced,
             migration: None,
             is_shut_down: false,
-            tolerates_cordon: tolerates_cordon(spec.tolerations.as_deref()),
-            is_finished: api::has_ended(status.and_then(|status| status.phase).as_deref()),
+            tolerates_cordon: tolerations.iter().any(|one| is_about(one, UNSCHEDULABLE, "NoSchedule")),
+            is_finished: api::has_ended(status.phase.as_deref()),
             end: metadata.deletion_timestamp,
             finalizers: metadata.finalizers.unwrap_or_default(),
-            volumes: spec.volumes.unwrap_or_default(),
+            volumes,
             grace: spec.termination_grace_period_seconds,
-        }
+        })
+    }
+
+    /// Reads a pod that a test has built.
+    #[cfg(test)]
+    pub(crate) fn of(pod: &Pod) -> DrainedPod {
+        serde_json::from_str(&json!(pod).to_string()).unwrap()
     }
 }
 
@@ -226,9 +165,9 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_same_from_an_answer_and_from_a_whole_pod() {
+    fn reads_what_a_drain_needs() {
         let owner = |kind: &str, controls: bool| json!({ "apiVersion": "apps/v1", "kind": kind, "name": "db", "uid": "u", "controller": controls });
-        let full = json!({
+        let pod = json!({
             "metadata": {
                 "namespace": "shop", "name": "db-1", "uid": "uid-1", "labels": { "app": "db" },
                 "ownerReferences": [owner("Backup", false), owner("StatefulSet", true)],
@@ -241,18 +180,17 @@ mod tests {
             },
             "status": { "phase": "Succeeded", "conditions": [] },
         });
-        let empty = json!({ "metadata": {}, "spec": null });
-        for object in [full, empty] {
-            let whole: Pod = serde_json::from_value(object.clone()).unwrap();
-            let read: DrainedPod = serde_json::from_value(object).unwrap();
-            assert_eq!(read, DrainedPod::from(&whole));
-            if !read.target.name.is_empty() {
-                assert_eq!((read.target.to_string().as_str(), read.grace), ("shop/db-1", Some(60)));
-                assert!(read.is_static && read.is_finished && read.end.is_some());
-                assert_eq!(read.owner.unwrap().kind, "StatefulSet");
-                assert!(read.volumes[0].empty_dir.is_some());
-                assert_eq!(read.finalizers, ["example.com/hold"]);
-            }
-        }
+
+        let read: DrainedPod = serde_json::from_str(&pod.to_string()).unwrap();
+        assert_eq!((read.target.to_string().as_str(), read.grace), ("shop/db-1", Some(60)));
+        assert!(read.is_static && read.is_finished && read.end.is_some());
+        assert_eq!(read.owner.unwrap().kind, "StatefulSet");
+        assert_eq!(read.contents.emptydirs[0].path, "/tmp");
+        assert_eq!(read.finalizers, ["example.com/hold"]);
+    }
+
+    #[test]
+    fn volumes_that_cannot_be_read_are_an_error() {
+        assert!(serde_json::from_str::<DrainedPod>(r#"{ "spec": { "volumes": 7 } }"#).is_err());
     }
 }

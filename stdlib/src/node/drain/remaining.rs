@@ -5,7 +5,7 @@ use runtime::action::DrainCheck;
 use runtime::port::Ports;
 
 use super::filters::SortedPods;
-use super::pods::{DrainedPod, daemon_sets};
+use super::pods::{daemon_sets, pods_on};
 use crate::api::Source;
 use crate::verb::*;
 
@@ -16,7 +16,7 @@ pub(crate) struct RemainingPods;
 impl DrainCheck for RemainingPods {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<()> {
         let Some(kube) = &ports.kube else { return Ok(()) };
-        let pods = api::pods_of(kube, node, Source::Etcd);
+        let pods = pods_on(kube, node, Source::Etcd);
         let (pods, sets) = match futures::try_join!(pods, daemon_sets(kube)) {
             Ok(found) => found,
             // The step may repair the API, so it cannot wait for it.
@@ -25,7 +25,7 @@ impl DrainCheck for RemainingPods {
                 return Ok(());
             }
         };
-        let pods = pods.iter().map(DrainedPod::from).filter(|pod| !pod.is_finished && !pod.tolerates_cordon);
+        let pods = pods.iter().filter(|pod| !pod.is_finished && !pod.tolerates_cordon).cloned();
         let left = SortedPods::new(pods.collect(), sets).evict;
         let names: Vec<String> = left.iter().map(|pod| pod.target.to_string()).collect();
         let number = count(left.len(), "pod");

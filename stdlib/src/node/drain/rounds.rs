@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use engine::problem::Awaited;
 use k8s_openapi::api::core::v1::{Node, PodSpec};
 
-use super::pods::DrainedPod;
+use super::pods::{DrainedPod, pods_on};
 use super::work::{DrainState, PodToEvict};
 use super::{budget, surge};
 use crate::api::Source;
@@ -155,13 +155,7 @@ pub(super) fn is_postponed(victim: &PodToEvict) -> bool {
 }
 
 /// Decides whether a drain evicts a pod now. A run of an older version evicts all pods at once.
-pub(super) async fn turn(
-    cx: &Context,
-    kube: &kube::Client,
-    node: &str,
-    victim: &PodToEvict,
-    pods: &[DrainedPod],
-) -> Result<Turn> {
+pub(super) async fn turn(cx: &Context, kube: &kube::Client, node: &str, victim: &PodToEvict) -> Result<Turn> {
     let Some(watch) = Watch::of(cx) else { return Ok(Turn::Now(None)) };
     let uid = &victim.target.uid;
     match watch.round(node, uid, args::is_true(cx, "surge")).await? {
@@ -178,8 +172,8 @@ pub(super) async fn turn(
         }
         Round::Surge => {
             let starts = || Turn::Later("its Deployment starts a new pod first".into(), Vec::new());
-            // The first look of a large run knows only the names of the pods.
-            let Some(pod) = victim.find(pods).filter(|pod| pod.owner.is_some()) else { return Ok(starts()) };
+            let pods = pods_on(kube, node, Source::Etcd).await?;
+            let Some(pod) = victim.find(&pods).filter(|pod| pod.owner.is_some()) else { return Ok(starts()) };
             if pod.replaced.is_some() || surge::begin(kube, pod).await? {
                 return Ok(starts());
             }

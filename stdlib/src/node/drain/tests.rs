@@ -151,39 +151,10 @@ async fn a_large_cluster_is_polled_less_often() {
     }
 }
 
-/// Creates the context of a drain in a cluster with more than a thousand nodes.
-async fn large(cluster: &Cluster) -> Context {
-    let mut cx = context(cluster, "w1", &[]).await;
-    let nodes = (0..=1000).map(|i| (format!("n{i}"), engine::inventory::Node::default()));
-    Arc::make_mut(&mut cx.inventory).nodes.extend(nodes);
-    cx
-}
-
 #[tokio::test]
-async fn in_a_large_cluster_the_pods_are_listed_only_if_they_can_have_changed() {
+async fn a_drain_notices_pods_that_are_ending_or_blocked() {
     let cluster = cluster();
-    let cx = large(&cluster).await;
-    lists(&cluster);
-    assert_eq!(Drain.check(&cx).await, Ok(needs("schedulable", "empty")));
-    assert!(lists(&cluster).is_empty());
-    let mut plan = cx.clone();
-    plan.run_id = "plan".to_string();
-    assert_eq!(Drain.check(&plan).await, Ok(needs("3 pods to evict", "empty")));
-    let first = begin(&cx).await;
-    lists(&cluster);
-    let (handle, reason) = poll(&cx, &first).await.unwrap();
-    assert_eq!(reason, "3 pods are ending");
-    assert!(lists(&cluster).is_empty() && cluster.sent(EVICT_DB).len() == 1);
-    assert_eq!(poll(&cx, &handle).await, None);
-    assert_eq!(lists(&cluster), [true, false]);
-    assert_eq!(poll(&cx, &first).await, None, "each eviction says that its pod is gone");
-    assert!(matches!(Drain.check(&cx).await, Ok(Check::Done(_))));
-}
-
-#[tokio::test]
-async fn a_drain_of_a_large_cluster_notices_pods_that_are_ending_or_blocked() {
-    let cluster = cluster();
-    let cx = large(&cluster).await;
+    let cx = context(&cluster, "w1", &[]).await;
     cluster.answer(EVICT_DB, 429, held());
     let (handle, reason) = poll(&cx, &begin(&cx).await).await.unwrap();
     assert_eq!(reason, "pod shop/db-1 <- PDB shop/db has no pod to spare: 2 healthy, and 2 must stay");

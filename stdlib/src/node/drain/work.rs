@@ -1,8 +1,6 @@
 //! The handle of a drain: the pods to evict and their progress. Another process can continue the
 //! drain with it. An outdated handle does no harm, because each eviction contains the UID of the pod.
 
-use std::sync::Arc;
-
 use super::eviction::Target;
 use super::pods::DrainedPod;
 use crate::verb::*;
@@ -64,17 +62,6 @@ impl DrainState {
         };
         let total = pods.len();
         DrainState { total, pods: pods.into_iter().map(victim).collect(), volumes, ..DrainState::default() }
-    }
-
-    /// Returns whether no pod has been evicted yet, or could not be evicted.
-    pub(super) fn is_new(&self) -> bool {
-        self.pods.iter().all(|victim| !victim.evicted && victim.retry.is_zero())
-    }
-
-    /// Returns the pods as a list of the API would show them if nothing has changed since the start.
-    pub(super) fn expected_pods(&self) -> Arc<Vec<DrainedPod>> {
-        let pod = |victim: &PodToEvict| DrainedPod { target: victim.target.clone(), ..DrainedPod::default() };
-        Arc::new(self.pods.iter().map(pod).collect())
     }
 
     /// Returns a summary of the finished drain.

@@ -1,0 +1,171 @@
+//! The small form of a pod, which the watch, the drains and the search for leftovers read. A large cluster sends millions of pods,
+//! so the texts stay in the answer, and the long parts are parsed only by a reader that needs them.
+
+use std::borrow::Cow;
+
+use jiff::Timestamp;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde_json::value::RawValue;
+
+use crate::basics::*;
+
+/// The reasons of a container that waits, although nothing is wrong.
+const USUAL_WAITS: [&str; 2] = ["ContainerCreating", "PodInitializing"];
+
+/// The parts of a Pod object that kup reads.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct PodObject<'a> {
+    #[serde(borrow)]
+    pub(crate) metadata: Metadata<'a>,
+    #[serde(borrow)]
+    pub(crate) spec: Spec<'a>,
+    #[serde(borrow)]
+    pub(crate) status: Status<'a>,
+}
+
+/// A part that is not parsed yet.
+#[derive(Clone, Copy, Default, Deserialize)]
+pub(crate) struct Part<'a>(#[serde(borrow)] Option<&'a RawValue>);
+
+impl Part<'_> {
+    /// Parses it. A missing part has the default value.
+    pub(crate) fn parse<T: DeserializeOwned + Default>(self) -> serde_json::Result<T> {
+        self.0.map_or_else(|| Ok(T::default()), |text| serde_json::from_str(text.get()))
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Metadata<'a> {
+    #[serde(borrow)]
+    pub(crate) uid: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) resource_version: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) namespace: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) name: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) generate_name: Part<'a>,
+    #[serde(borrow)]
+    pub(crate) creation_timestamp: Part<'a>,
+    #[serde(borrow)]
+    pub(crate) labels: Part<'a>,
+    pub(crate) annotations: Annotations,
+    pub(crate) owner_references: Option<Vec<OwnerReference>>,
+    pub(crate) deletion_timestamp: Option<Time>,
+    pub(crate) finalizers: Option<Vec<String>>,
+}
+
+#[derive(Default, Deserialize)]
+pub(crate) struct Annotations {
+    #[serde(rename = "kup.dev/health")]
+    pub(crate) health: Option<String>,
+    #[serde(rename = "kup.dev/replaced")]
+    pub(crate) replaced: Option<String>,
+    #[serde(rename = "kubernetes.io/config.mirror")]
+    pub(crate) mirror: Option<IgnoredAny>,
+    #[serde(rename = "kup.dev/node-test")]
+    pub(crate) test: Option<IgnoredAny>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Spec<'a> {
+    #[serde(borrow)]
+    pub(crate) node_name: Cow<'a, str>,
+    pub(crate) restart_policy: Option<String>,
+    pub(crate) priority: Option<i32>,
+    pub(crate) termination_grace_period_seconds: Option<i64>,
+    #[serde(borrow)]
+    pub(crate) node_selector: Part<'a>,
+    #[serde(borrow)]
+    affinity: Part<'a>,
+    #[serde(borrow)]
+    pub(crate) tolerations: Part<'a>,
+    #[serde(borrow)]
+    pub(crate) volumes: Part<'a>,
+    #[serde(borrow)]
+    pub(crate) containers: Part<'a>,
+}
+
+impl Spec<'_> {
+    /// Returns whether the pod must be near other pods.
+    pub(crate) fn needs_neighbours(&self) -> bool {
+        let affinity: Json = self.affinity.parse().unwrap_or_default();
+        !affinity["podAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"][0].is_null()
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Status<'a> {
+    pub(crate) phase: Option<String>,
+    #[serde(borrow)]
+    conditions: Option<Vec<Condition<'a>>>,
+    #[serde(borrow)]
+    init_container_statuses: Part<'a>,
+    #[serde(borrow)]
+    container_statuses: Part<'a>,
+}
+
+impl<'a> Status<'a> {
+    pub(crate) fn condition(&self, kind: &str) -> Option<&Condition<'a>> {
+        self.conditions.iter().flatten().find(|condition| condition.kind == kind)
+    }
+
+    /// Returns whether a container has crashed, or cannot start.
+    pub(crate) fn shows_failure(&self) -> bool {
+        let has_failed = |container: &Json| {
+            let state = &container["state"];
+            container["restartCount"].as_i64().is_some_and(|restarts| restarts > 0)
+                || state["terminated"]["exitCode"].as_i64().is_some_and(|code| code != 0)
+                || state["waiting"]["reason"].as_str().is_some_and(|reason| !USUAL_WAITS.contains(&reason))
+        };
+        let lists = [self.init_container_statuses, self.container_statuses];
+        lists.iter().any(|list| list.parse::<Vec<Json>>().unwrap_or_default().iter().any(has_failed))
+    }
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Condition<'a> {
+    #[serde(borrow, rename = "type")]
+    kind: Cow<'a, str>,
+    #[serde(borrow)]
+    pub(crate) status: Cow<'a, str>,
+    #[serde(borrow)]
+    last_transition_time: Part<'a>,
+}
+
+impl Condition<'_> {
+    /// Returns how long the condition has had its status.
+    pub(crate) fn age(&self, wall: Duration) -> Duration {
+        let text = self.last_transition_time.0.map(|time| time.get().trim_matches('"'));
+        let since = text.and_then(|text| text.parse::<Timestamp>().ok());
+        wall.saturating_sub(Duration::from_secs(since.map_or(0, |since| since.as_second().unsigned_abs())))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pod_that_only_starts_shows_no_failure() {
+        let shows_failure = |list: &str, container: Json| {
+            let text = json!({ "status": { list: [container] } }).to_string();
+            serde_json::from_str::<PodObject<'_>>(&text).unwrap().status.shows_failure()
+        };
+        let waits = |reason: &str| json!({ "restartCount": 0, "state": { "waiting": { "reason": reason } } });
+        let ends = |code: i32| json!({ "restartCount": 0, "state": { "terminated": { "exitCode": code } } });
+
+        assert!(!shows_failure("containerStatuses", waits("ContainerCreating")));
+        assert!(!shows_failure("initContainerStatuses", ends(0)));
+        assert!(shows_failure("containerStatuses", waits("ImagePullBackOff")));
+        assert!(shows_failure("containerStatuses", json!({ "restartCount": 1, "state": { "running": {} } })));
+        assert!(shows_failure("initContainerStatuses", ends(1)));
+    }
+}

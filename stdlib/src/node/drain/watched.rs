@@ -1,0 +1,57 @@
+//! What a drain sees while it waits. It looks every second, so it reads from the watch of the run.
+//!
+//! It asks the API itself only where an old answer could do harm:
+//!
+//! | moment | request | harm of an old answer |
+//! | --- | --- | --- |
+//! | after the cordon | the pods of the node | a pod with data is evicted without a decision |
+//! | before the eviction of a pod that the watch lacks | the same | the budget of its successor refuses the eviction for ever |
+//! | before `surge` changes a pod | the same | a second pod starts beside a volume that only one can use |
+//! | before the eviction of one of two pods, or of the only one | its controller | a rollout or a scale-up is missed |
+//! | at the end | the pods, and then the node | a node with pods counts as drained |
+
+use std::sync::Arc;
+
+use super::pods::{DrainedPod, pods_on};
+use super::work::DrainState;
+use crate::api::{LiveNode, Source};
+use crate::applications::{PodState, Watch};
+use crate::verb::*;
+
+/// Returns the pods that are left of a drain, and its node. Of each pod, only the name and the end are certain to be there.
+pub(super) async fn node_and_pods(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+) -> Result<(Arc<Vec<DrainedPod>>, Option<LiveNode>)> {
+    let Some(watch) = Watch::of(cx).filter(|watch| watch.is_watching()) else {
+        return futures::try_join!(pods_on(kube, node, Source::Cache), api::find_live_node(kube, node));
+    };
+
+    let live = watch.recent_node(node).await?;
+    let mut pods = Vec::new();
+    for victim in &work.pods {
+        let pod = DrainedPod { target: victim.target.clone(), ..DrainedPod::default() };
+        match watch.pod_state(&victim.target.uid) {
+            PodState::Ending(ending) => {
+                pods.push(DrainedPod { end: Some(ending.limit), finalizers: ending.finalizers, ..pod });
+            }
+            PodState::Unknown if victim.evicted => {}
+            PodState::Unknown => return Ok((current_pods(kube, node, work).await?, live)),
+            PodState::Living => pods.push(pod),
+        }
+    }
+    Ok((Arc::new(pods), live))
+}
+
+/// Lists the pods of a node, and forgets those that are gone. The watch cannot tell them from pods that have finished.
+async fn current_pods(
+    kube: &kube::Client,
+    node: &str,
+    work: &mut DrainState,
+) -> Result<Arc<Vec<DrainedPod>>> {
+    let pods = pods_on(kube, node, Source::Etcd).await?;
+    work.pods.retain(|victim| victim.find(&pods).is_some());
+    Ok(pods)
+}
