@@ -528,4 +528,5 @@ fn seeds_that_have_found_a_fault_lead_to_a_healthy_cluster() {
     ];
     try_seeds(Night::Usual, &tier::sample(seeds, 3));
     try_seeds(Night::Bad, &[215]);
+    try_seeds(Night::Tired, &[307]);
 }
