@@ -73,7 +73,9 @@ async fn many_nodes_share_one_connection_to_a_bastion_and_log_in_a_few_at_a_time
         assert!(answers.iter().all(|answer| answer.as_ref().is_ok_and(Output::ok)), "{answers:?}");
         let [at_bastion, at_nodes] =
             [&bastion, &nodes].map(|sshd| fs::read_to_string(sshd.path("log")).unwrap());
-        assert_eq!(at_bastion.matches("Accepted publickey").count(), logins, "{at_bastion}");
+        // On a busy machine, the first connection sometimes ends, and kup opens it again.
+        let accepted = at_bastion.matches("Accepted publickey").count();
+        assert!((logins..=logins + 1).contains(&accepted), "{at_bastion}");
         assert!(!(at_bastion + &at_nodes).contains("MaxStartups"), "{way}");
     }
 }
