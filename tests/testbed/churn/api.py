@@ -43,12 +43,12 @@ class Api:
             path += f"/namespaces/{manifest['metadata']['namespace']}"
         return self.send("POST", f"{path}/{manifest['kind'].lower()}s", manifest)
 
-    def watch(self, path: str, handle: Callable[[str, Json], None]) -> None:
-        """Calls a function with the type and the object of each event, in a thread of its own."""
+    def watch(self, path: str, handle: Callable[[str, Json], None], first: str = "") -> None:
+        """Calls a function with the type and the object of each event, in a thread of its own. It begins after the version `first`."""
 
         def follow() -> None:
             # The server ends the watch of a slow client. The next one continues after the last event, so none is lost.
-            since = ""
+            since = first
             while True:
                 for line in self._ask("GET", f"{path}?watch=true&resourceVersion={since}", None):
                     event = json.loads(line)
