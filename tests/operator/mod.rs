@@ -125,7 +125,7 @@ impl Operator {
         // On the next morning, the first run may still wait for a command.
         if self.case.night == Night::Bad && screen.is_over() && self.runs.len() > 1 {
             let old = Screen::of_status(&self.kup, &self.runs[0]);
-            if old.state() == "paused" {
+            if old.state() == "paused" && old.status["closed_by"].is_null() {
                 self.story.push(format!("$ kup status {}\n{}", self.runs[0], old.text));
                 screen = self.follow(old, String::new())?;
             }
