@@ -63,7 +63,7 @@ pub(super) async fn ensure_room(cx: &Context, kube: &kube::Client, node: &str) -
     Ok(())
 }
 
-/// Tells the watch which workloads can only run on a node. Their pods leave together, because no new one can start meanwhile.
+/// Records in the watch which workloads can only run on a node. Their pods leave together, because no new one can start meanwhile.
 pub(super) async fn note_pinned_workloads(cx: &Context, kube: &kube::Client, node: &str) -> Result<()> {
     let Some(watch) = Watch::of(cx) else { return Ok(()) };
     let mut workloads = watch.workloads_only_on(node);
