@@ -1,4 +1,4 @@
-//! The answers of an apiserver about itself: its version and its health.
+//! The answers of an apiserver about itself: its version, its health and its metrics.
 
 use axum::Json;
 use axum::http::{StatusCode, Uri};
@@ -7,6 +7,7 @@ use indoc::formatdoc;
 use serde_json::{Value, json};
 
 use super::{Server, discovery};
+use crate::command::kubectl;
 use crate::node::rancher;
 use crate::shape;
 use crate::world::{emulation, lock};
@@ -20,6 +21,7 @@ pub(super) fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
     let parts: Vec<&str> = uri.path().split('/').skip(1).collect();
     Some(match parts.as_slice() {
         ["version"] => Json(version(server)).into_response(),
+        ["metrics"] => kubectl::metrics_of(&mut lock(&server.world), &server.node).into_response(),
         // A running process answers `ok` even without etcd. On a real apiserver, `livez` fails without etcd only
         // after a while.
         ["livez", ..] => "ok".into_response(),
@@ -33,7 +35,7 @@ fn version(server: &Server) -> Value {
     let process = world.static_pod(&server.node, "kube-apiserver");
     let version = process.and_then(|p| p.image.rsplit_once(':')).map_or("", |(_, tag)| tag);
     let version = rancher::version_of_tag(version);
-    let version = world.shape.managed.map_or(version.clone(), |provider| provider.version(&version));
+    let version = world.managed.as_ref().map_or(version.clone(), |managed| managed.shown("", &version));
     let minor = shape::minor(&version).and_then(|minor| u16::try_from(minor).ok()).unwrap_or_default();
     let emulated = process.and_then(|pod| pod.emulates).unwrap_or(minor);
     let compatible = emulation::min_compatibility(minor, emulated);

@@ -14,6 +14,7 @@ use crate::node::symptoms::operator_budget;
 use crate::object::label_selector::selects;
 use crate::object::{self, pod};
 use crate::store::Kind;
+use crate::store::kind::KINDS;
 use crate::world::deletion::mark_deleted;
 use crate::world::{FaultKind, World};
 
@@ -74,6 +75,18 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         });
     }
     respond(StatusCode::CREATED, SUCCESS)
+}
+
+/// Evicts a pod for a client outside of the simulation, such as a provider. Returns whether the server has allowed it.
+pub(crate) fn evict_pod(world: &mut World, namespace: &str, name: &str) -> bool {
+    let path = format!("/api/v1/namespaces/{namespace}/pods/{name}/eviction");
+    let Some(target) = Target::parse(&path, &KINDS) else { return false };
+
+    // The list has only the evictions of kup.
+    let last_pods = world.last_pods.len();
+    let is_evicted = evict(world, &target, Eviction::default(), false).is_ok();
+    world.last_pods.truncate(last_pods);
+    is_evicted
 }
 
 /// Returns whether a pod is the only ready one of several. If another one finds no node, no order of evictions could help.

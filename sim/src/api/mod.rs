@@ -11,7 +11,7 @@ mod about_server;
 mod body;
 mod discovery;
 mod error;
-mod evict;
+pub(crate) mod evict;
 mod field_rules;
 mod params;
 mod patch;

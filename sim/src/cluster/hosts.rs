@@ -91,6 +91,9 @@ fn add_node<'w>(
     if node.control_plane {
         start_control_plane(world, &mut node, version);
     }
+    if node.control_plane && world.shape.sqlite {
+        node.files.write("/var/lib/rancher/k3s/server/db/state.db", "SQLite format 3\n", 0o600);
+    }
     world.nodes.insert(name.to_string(), node);
     world.nodes.at_mut(index)
 }

@@ -72,6 +72,7 @@ impl Cluster {
         tokio::spawn(kubelet_sync::watch_nodes(world.clone()));
         tokio::spawn(pods::watch_pods(world.clone()));
         tokio::spawn(controllers::run(world.clone(), controllers));
+        crate::managed::start(&world);
         scenario::start(&world);
         Cluster { world }
     }

@@ -77,10 +77,15 @@ impl Workload {
             return;
         }
         // The nodes of Karpenter have only its own label.
-        let labels =
-            [shape.managed.map_or("node.kubernetes.io/pool", Provider::pool_label), "karpenter.sh/nodepool"];
-        let terms = labels
-            .map(|key| json!({"matchExpressions": [{"key": key, "operator": "In", "values": self.pools}]}));
+        let mut labels = vec![
+            shape.managed.map_or("node.kubernetes.io/pool", Provider::pool_label),
+            "karpenter.sh/nodepool",
+        ];
+        if pools.iter().any(|pool| pool.group.is_some()) {
+            labels.push(crate::shape::POOL_LABEL);
+        }
+        let term = |key| json!({"matchExpressions": [{"key": key, "operator": "In", "values": self.pools}]});
+        let terms: Value = labels.into_iter().map(term).collect();
         spec["affinity"]["nodeAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
             json!({"nodeSelectorTerms": terms});
         if pools.iter().all(|pool| pool.os == System::Windows) {

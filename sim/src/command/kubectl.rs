@@ -8,6 +8,7 @@ use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, success, unsupported};
 use crate::node::process::Process;
 use crate::node::symptoms::removed_api;
 use crate::release::removed::RemovedApi;
+use crate::world::World;
 
 pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
     let raw = args.iter().find_map(|arg| arg.strip_prefix("--raw="));
@@ -23,13 +24,18 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         if !w.component_up(&process.node, "kube-apiserver") {
             return failure(1, CONNECTION_REFUSED);
         }
-        // The apiserver has been running for 90 days when the simulation starts.
-        let since = w.clock.wall().as_secs() - w.now().as_secs() - 90 * 24 * 3600;
-        let minor = w.shape.minor();
-        let used = w.nodes.get_mut(&process.node).and_then(|node| removed_api::used_api(node, minor));
-        let metric = used.map(deprecated_api_metric).unwrap_or_default();
-        success(format!("{metric}process_start_time_seconds {since}\n"))
+        success(metrics_of(w, &process.node))
     })
+}
+
+/// Returns the metrics of the apiserver on a node.
+pub(crate) fn metrics_of(world: &mut World, node: &str) -> String {
+    // The apiserver has been running for 90 days when the simulation starts.
+    let since = world.clock.wall().as_secs() - world.now().as_secs() - 90 * 24 * 3600;
+    let minor = world.shape.minor();
+    let used = world.nodes.get_mut(node).and_then(|node| removed_api::used_api(node, minor));
+    let metric = used.map(deprecated_api_metric).unwrap_or_default();
+    format!("{metric}process_start_time_seconds {since}\n")
 }
 
 /// Runs `kubectl get --raw /readyz` of k3s and RKE2, against the server's own apiserver.

@@ -18,7 +18,7 @@ pub(crate) mod helm;
 mod installation;
 mod journalctl;
 mod kubeadm;
-mod kubectl;
+pub(crate) mod kubectl;
 mod named;
 mod node_test;
 mod old_packages;

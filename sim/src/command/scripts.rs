@@ -4,7 +4,7 @@
 use runtime::port::{Command, Output};
 
 use super::sh::{self, Machine};
-use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, run_instant};
+use super::{containerd, crictl, dns, etcd, node_test, old_packages, pod_logs, rancher, run_instant};
 use crate::cli::{ToolResult, failure, success};
 use crate::node::process::Process;
 
@@ -18,6 +18,7 @@ pub(super) async fn run(
 ) -> ToolResult {
     match (name, args) {
         ("kup-archive", _) => containerd::archive(process, args).await,
+        ("kup-copy-sqlite", [database, copy]) => rancher::copy_sqlite(process, database, copy).await,
         ("kup-dns", [server, query]) => dns::ask(process, server, query).await,
         ("kup-etcd-log", []) => Ok(process.on(etcd::last_error)),
         ("kup-keep", [_, folder, caches, packages @ ..]) => {

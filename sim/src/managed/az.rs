@@ -9,7 +9,7 @@
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, minor, start_operation};
+use super::{knows, minor, start_operation};
 use crate::cli::{Args, ToolResult, failure, pretty_json, success, unsupported};
 use crate::release::Release;
 use crate::world::World;
@@ -29,7 +29,7 @@ pub(super) fn az(world: &mut World, managed: &Managed, all: &[&str]) -> ToolResu
     let to = of(&["--kubernetes-version", "-k"]);
     let cluster = if matches!(all, ["aks", "nodepool", ..]) { of(&["--cluster-name"]) } else { name };
     match all {
-        _ if cluster != CLUSTER => Err(failed(no_cluster(cluster, of(&["--resource-group", "-g"])))),
+        _ if !knows(world, cluster) => Err(failed(no_cluster(cluster, of(&["--resource-group", "-g"])))),
         ["aks", "show", ..] => {
             let (version, state) = progress(managed, "", managed.version());
             Ok(pretty_json(cluster_object(version, state, &pools(managed))))
@@ -87,7 +87,14 @@ fn progress<'m>(managed: &'m Managed, part: &str, version: &'m str) -> (&'m str,
 fn pools(managed: &Managed) -> Vec<Value> {
     let pool = |(index, (name, version))| {
         let (version, state) = progress(managed, name, version);
+        let error = match managed.operations.iter().rfind(|op| op.part == name).map(|op| &op.state) {
+            Some(State::Failed(_, text, about)) => {
+                json!({ "code": "UpgradeFailed", "message": format!("{text}: {}", about.join(", ")) })
+            }
+            _ => Value::Null,
+        };
         json!({
+            "status": {"provisioningError": error},
             "name": name,
             "orchestratorVersion": version,
             "currentOrchestratorVersion": version,

@@ -11,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, encoded_authority, minor, start_operation, update_operations};
+use super::{CLUSTER, encoded_authority, knows, minor, start_operation, update_operations};
 use crate::cli::{Args, ToolResult, failure, pretty_json, unsupported};
 use crate::clock;
 use crate::node::symptoms::removed_api;
@@ -82,11 +82,12 @@ fn answer(world: &mut World, managed: &Managed, method: &str, url: &str, body: &
     let addons = managed.of_kind(PartKind::Addon);
     let missing = |what: &str, name: &str| Err(not_found(format!("No {what} found for name: {name}.")));
     match (method, path.as_slice()) {
-        (_, ["clusters", name, ..]) if *name != CLUSTER => missing("cluster", name),
+        (_, ["clusters", name, ..]) if !knows(world, name) => missing("cluster", name),
         (_, ["clusters", _, "node-groups", name, ..]) if !groups.contains_key(name) => {
             missing("node group", name)
         }
         (_, ["clusters", _, "addons", name, ..]) if !addons.contains_key(name) => missing("addon", name),
+        ("GET", ["cluster-versions"]) => Ok(cluster_versions(managed)),
         ("GET", ["clusters", _]) => Ok(cluster(managed)),
         ("POST", ["clusters", _, "updates"]) => update_control_plane(world, managed, body),
         ("GET", ["clusters", _, "updates"]) => {
@@ -135,7 +136,9 @@ fn update_control_plane(world: &mut World, managed: &Managed, body: &Value) -> A
 }
 
 fn update_group(world: &mut World, managed: &Managed, name: &str, body: &Value) -> Answer {
-    if body["version"].is_string() && world.shape.pools.iter().any(|p| p.name == name && p.custom_image) {
+    if body["version"].is_string()
+        && world.shape.pools.iter().any(|p| p.node_group() == Some(name) && p.custom_image)
+    {
         return invalid("You cannot specify the field kubernetesVersion when using custom AMIs.");
     }
     match minor(body["version"].as_str().unwrap_or(managed.version())) {
@@ -188,7 +191,7 @@ fn update(world: &mut World, managed: &Managed, part: &str, to: &str, body: &Val
 }
 
 fn group(world: &World, managed: &Managed, name: &str, version: &str) -> Value {
-    let pool = world.shape.pools.iter().find(|pool| pool.name == name);
+    let pool = world.shape.pools.iter().find(|pool| pool.node_group() == Some(name));
     let image = match pool {
         Some(pool) if pool.custom_image => "CUSTOM",
         Some(pool) if pool.gpu > 0 => "AL2023_x86_64_NVIDIA",
@@ -280,6 +283,7 @@ pub(super) fn aws(world: &mut World, managed: &Managed, args: &[&str]) -> ToolRe
     let [group, addon, version] = ["--nodegroup-name", "--addon-name", "--kubernetes-version"].map(of);
     let (method, url) = match *verb {
         "describe-cluster" => ("GET", base),
+        "describe-cluster-versions" => ("GET", "/cluster-versions".to_string()),
         "update-cluster-version" => ("POST", format!("{base}/updates")),
         "list-updates" => ("GET", format!("{base}/updates?nodegroupName={group}&addonName={addon}")),
         "describe-update" => ("GET", format!("{base}/updates/{}", of("--update-id"))),
@@ -326,6 +330,17 @@ fn cluster(managed: &Managed) -> Value {
             "tags": {},
         },
     })
+}
+
+/// Returns the minor version of the cluster, and the next one if Kubernetes has released it.
+fn cluster_versions(managed: &Managed) -> Value {
+    let now = minor(managed.version());
+    let is_released =
+        |minor: &u32| *minor == now || !Release::all_of(u16::try_from(*minor).unwrap_or(0)).is_empty();
+    let offer =
+        |minor| json!({ "clusterVersion": format!("1.{minor}"), "versionStatus": "STANDARD_SUPPORT" });
+    let offers: Value = [now + 1, now].into_iter().filter(is_released).map(offer).collect();
+    json!({ "clusterVersions": offers })
 }
 
 fn addon(name: &str, status: &str, version: &str) -> Value {

@@ -11,32 +11,42 @@ use std::time::Duration;
 use runtime::port::Output;
 use serde_json::{Value, json};
 
-use super::{CLUSTER, encoded_authority, minor, start_operation};
+use super::{encoded_authority, knows, minor, start_operation};
 use crate::cli::{Args, ToolResult, exit, failure, pretty_json, unsupported};
 use crate::clock;
+use crate::release::Release;
 use crate::world::World;
 use crate::world::managed::{Managed, Operation, PartKind, State};
 
 /// The command for the second step of an upgrade in two steps.
 const COMPLETE: &str = "complete-control-plane-upgrade";
 
-const CLUSTER_URL: &str =
-    "https://container.googleapis.com/v1/projects/p/locations/europe-west3/clusters/sim";
+const CLUSTERS: &str = "https://container.googleapis.com/v1/projects/p/locations/europe-west3/clusters";
 
 /// Runs `gcloud`. `managed` is the state before the command.
 pub(super) fn gcloud(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
     match args {
-        ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if *name != CLUSTER => {
+        ["container", "clusters", "describe" | "upgrade" | COMPLETE, name, ..] if !knows(world, name) => {
             Err(failed("clusters.describe", &no_cluster(name)))
         }
-        ["container", "clusters", "describe", ..] => Ok(pretty_json(cluster(managed, world.shape.autopilot))),
-        ["container", "clusters", "upgrade", ..] => upgrade(world, managed, args),
+        ["container", "clusters", "describe", name, ..] => {
+            Ok(pretty_json(cluster(managed, name, world.shape.autopilot)))
+        }
+        ["container", "clusters", "upgrade", name, ..] => upgrade(world, managed, name, args),
+        // A copy does not know the versions that the real GKE offers.
+        ["container", "get-server-config", ..] if world.shape.copied => Ok(pretty_json(json!({}))),
+        ["container", "get-server-config", ..] => Ok(pretty_json(server_config(managed))),
         ["container", "clusters", COMPLETE, ..] if managed.emulated.is_none() => {
             Err(refused(COMPLETE, "no upgrade to complete"))
         }
-        ["container", "clusters", COMPLETE, ..] => {
-            let begun = start_operation(world, "", managed.version(), "");
-            Ok(pretty_json(begun.map(|begun| show(managed, begun)).into()))
+        ["container", "clusters", COMPLETE, name, ..] => {
+            let first = managed.operations.iter().rfind(|op| op.part.is_empty());
+            let begun = start_operation(world, "", managed.version(), "").map(|begun| {
+                begun.cluster = name.to_string();
+                begun.build = first.map(|first| first.build.clone()).unwrap_or_default();
+                show(managed, begun)
+            });
+            Ok(pretty_json(begun.into()))
         }
         ["container", "operations", "list", ..] => {
             Ok(pretty_json(managed.operations.iter().map(|op| show(managed, op)).collect()))
@@ -60,7 +70,7 @@ fn refused(verb: &str, why: &str) -> Output {
 
 /// Starts an upgrade. With `--async`, the command does not print the operation ID, so clients must look it up
 /// in the list.
-fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
+fn upgrade(world: &mut World, managed: &Managed, cluster: &str, args: &[&str]) -> ToolResult {
     const OPTIONS: [&str; 3] = ["--node-pool", "--cluster-version", "--control-plane-soak-duration"];
     let [pool, to, soak] = OPTIONS.map(|name| Args::parse(args, &OPTIONS).value(&[name]).unwrap_or_default());
     let refuse = |why: &str| Err(refused("upgrade", why));
@@ -70,7 +80,8 @@ fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
     if !pool.is_empty() && world.shape.autopilot {
         return refuse("Autopilot node pools cannot be accessed or modified.");
     }
-    let to = if to.is_empty() { managed.version() } else { to.split('-').next().unwrap_or(to) };
+    let (to, build) =
+        if to.is_empty() { (managed.version(), "") } else { to.split_once('-').unwrap_or((to, "")) };
     let now = minor(managed.version());
     // Until the second step of an upgrade, the cluster behaves like this version, and can return to it.
     let old = managed.emulated.as_ref().map(|(old, _)| old.as_str());
@@ -93,17 +104,29 @@ fn upgrade(world: &mut World, managed: &Managed, args: &[&str]) -> ToolResult {
     };
     if let Some(begun) = start_operation(world, pool, to, "") {
         begun.soak = soak;
+        begun.cluster = cluster.to_string();
+        begun.build = build.to_string();
     }
-    Ok(exit(0, "", format!("Upgrading {CLUSTER}...\n")))
+    Ok(exit(0, "", format!("Upgrading {cluster}...\n")))
 }
 
-fn cluster(managed: &Managed, autopilot: bool) -> Value {
-    let full = |version: &str| managed.provider.version(version).trim_start_matches('v').to_string();
+/// Returns the versions that GKE offers: each release of the cluster's minor version, and of the next one.
+fn server_config(managed: &Managed) -> Value {
+    let now = Release::parse(managed.version());
+    let all = now.into_iter().flat_map(|now| [now.minor + 1, now.minor]).flat_map(Release::all_of);
+    let full =
+        |release: Release| managed.provider.version(&release.to_string()).trim_start_matches('v').to_string();
+    let versions: Value = all.map(full).collect();
+    json!({ "validMasterVersions": versions, "channels": [{ "channel": "REGULAR", "validVersions": versions }] })
+}
+
+fn cluster(managed: &Managed, name: &str, autopilot: bool) -> Value {
+    let full = |part: &str, version: &str| managed.shown(part, version).trim_start_matches('v').to_string();
     let status = |part: &str| if managed.running(part).is_some() { "RECONCILING" } else { "RUNNING" };
     let pool = |(name, version)| {
         json!({
             "name": name,
-            "version": full(version),
+            "version": full(name, version),
             "status": status(name),
             "upgradeSettings": {"maxSurge": 1, "strategy": "SURGE"},
             "management": {"autoRepair": true, "autoUpgrade": true},
@@ -111,15 +134,15 @@ fn cluster(managed: &Managed, autopilot: bool) -> Value {
     };
     let pools: Value = managed.of_kind(PartKind::Pool).into_iter().map(pool).collect();
     let emulated = managed.emulated.as_ref().map(|(old, _)| format!("1.{}", minor(old))).unwrap_or_default();
-    let version = full(managed.version());
+    let version = full("", managed.version());
     let status = status("");
     let authority = encoded_authority();
     json!({
         "currentEmulatedVersion": emulated,
         "autopilot": {"enabled": autopilot},
-        "name": "sim",
+        "name": name,
         "location": "europe-west3",
-        "selfLink": CLUSTER_URL,
+        "selfLink": format!("{CLUSTERS}/{name}"),
         "status": status,
         "currentMasterVersion": version,
         "nodePools": pools,
@@ -130,10 +153,10 @@ fn cluster(managed: &Managed, autopilot: bool) -> Value {
 }
 
 fn show(managed: &Managed, operation: &Operation) -> Value {
-    let Operation { id, part, state, began, .. } = operation;
+    let Operation { id, part, state, began, cluster, .. } = operation;
     let (kind, link) = match managed.of_kind(PartKind::Pool).contains_key(part.as_str()) {
-        true => ("UPGRADE_NODES", format!("{CLUSTER_URL}/nodePools/{part}")),
-        false => ("UPGRADE_MASTER", CLUSTER_URL.to_string()),
+        true => ("UPGRADE_NODES", format!("{CLUSTERS}/{cluster}/nodePools/{part}")),
+        false => ("UPGRADE_MASTER", format!("{CLUSTERS}/{cluster}")),
     };
     let status = if *state == State::Running { "RUNNING" } else { "DONE" };
     let mut shown = json!({

@@ -11,6 +11,7 @@
 mod az;
 pub mod eks;
 mod gcloud;
+mod pools;
 
 use std::time::Duration;
 
@@ -18,28 +19,22 @@ use base64::Engine;
 use indexmap::IndexMap;
 use runtime::port::Output;
 
-use crate::node::kubelet_sync::node_status;
-use crate::object;
-use crate::object::label_selector::selects;
 use crate::release::Release;
 use crate::shape::Provider;
 use crate::world::managed::{Managed, Operation, Part, PartKind, State};
 use crate::world::manifests::image;
-use crate::world::{FaultKind, World};
+use crate::world::{FaultKind, Shared, World, lock};
 
-/// The name of every simulated managed cluster.
+/// The name of a simulated managed cluster. The copy of a real one has every name.
 pub const CLUSTER: &str = "sim";
 
 /// The certificate authority of the cluster's API.
 pub(crate) const CA_CERTIFICATE: &str =
     "-----BEGIN CERTIFICATE-----\nc2ltdWxhdGVkIGF1dGhvcml0eQ==\n-----END CERTIFICATE-----\n";
 
-/// How long operations take, in minutes of the provider: a control plane, a node of a pool, an add-on, and a
-/// drain or a new instance until it fails.
+/// How long operations take, in minutes of the provider.
 const CONTROL_PLANE_MINUTES: u32 = 9;
-const NODE_MINUTES: u32 = 4;
 const ADDON_MINUTES: u32 = 2;
-const FAILURE_MINUTES: u32 = 15;
 
 impl Managed {
     /// Creates the provider's state of a new cluster.
@@ -47,9 +42,13 @@ impl Managed {
         let release = Release::parse_or_default(&world.shape.version);
         let mut parts = IndexMap::new();
         parts.insert(String::new(), Part { kind: PartKind::ControlPlane, version: release.to_string() });
-        for pool in world.shape.pools.iter().filter(|pool| pool.is_group()) {
-            let of_pool = pool.version.as_deref().and_then(Release::parse).unwrap_or(release);
-            parts.insert(pool.name.clone(), Part { kind: PartKind::Pool, version: of_pool.to_string() });
+        for pool in &world.shape.pools {
+            let Some(group) = pool.node_group() else { continue };
+            // A group has the version of its oldest nodes.
+            let own = pool.version.as_deref().and_then(Release::parse).unwrap_or(release);
+            let known = parts.get(group).and_then(|part: &Part| Release::parse(&part.version));
+            let oldest = known.map_or(own, |known| known.min(own));
+            parts.insert(group.to_string(), Part { kind: PartKind::Pool, version: oldest.to_string() });
         }
         if provider == Provider::Eks {
             for name in eks::ADDONS {
@@ -57,8 +56,33 @@ impl Managed {
                 parts.insert(name.to_string(), Part { kind: PartKind::Addon, version });
             }
         }
-        Managed { provider, minute: Duration::from_secs(60), parts, operations: Vec::new(), emulated: None }
+        let minute = Duration::from_secs(60);
+        Managed { provider, minute, parts, operations: Vec::new(), emulated: None, begun: Default::default() }
     }
+}
+
+/// Lets the provider work on its operations, also while nobody asks for them.
+pub(crate) fn start(world: &Shared) {
+    let Some(begun) = lock(world).managed.as_ref().map(|managed| managed.begun.clone()) else { return };
+    let world = world.clone();
+    let next_look = |world: &Shared| {
+        let world = lock(world);
+        world.managed.as_ref().filter(|managed| managed.is_busy()).map(|managed| managed.minute / 6)
+    };
+    tokio::spawn(async move {
+        loop {
+            begun.notified().await;
+            while let Some(pause) = next_look(&world) {
+                tokio::time::sleep(pause).await;
+                update_operations(&mut lock(&world));
+            }
+        }
+    });
+}
+
+/// Returns whether the provider has a cluster with this name.
+fn knows(world: &World, cluster: &str) -> bool {
+    cluster == CLUSTER || world.shape.copied
 }
 
 /// Runs the command of the cluster's provider. Returns `None` for other commands.
@@ -86,6 +110,7 @@ fn start_operation<'w>(world: &'w mut World, part: &str, to: &str, token: &str) 
     if let Some(index) = managed.operations.iter().position(|op| !token.is_empty() && op.token == token) {
         return managed.operations.get_mut(index);
     }
+    managed.begun.notify_one();
     Some(managed.operations.push_mut(Operation {
         id: world.random.uuid(),
         part: part.to_string(),
@@ -114,7 +139,7 @@ fn update_operations(world: &mut World) {
             }
             PartKind::Addon if has_taken(ADDON_MINUTES) => State::Done,
             PartKind::ControlPlane | PartKind::Addon => State::Running,
-            PartKind::Pool => upgrade_pool(world, managed.provider, operation, has_taken),
+            PartKind::Pool => pools::upgrade(world, managed.provider, managed.minute, operation),
         };
         if operation.state == State::Done {
             part.version.clone_from(&operation.to);
@@ -135,57 +160,6 @@ fn upgrade_control_plane(world: &mut World, to: &str) {
     world.nodes_changed();
 }
 
-/// Upgrades the nodes of a pool one by one. A real provider replaces them; here they keep their names. `has_taken` says
-/// whether the operation has run for some minutes.
-fn upgrade_pool(
-    world: &mut World,
-    provider: Provider,
-    op: &Operation,
-    has_taken: impl Fn(u32) -> bool,
-) -> State {
-    let Some(release) = Release::parse(&op.to) else { return State::Running };
-    let pool = &op.part;
-    let version = provider.version(&release.to_string());
-    let is_own = |name: &&String| world.shape.pool_of(name).is_some_and(|(of, _)| of.name == *pool);
-    let names: Vec<String> = world.nodes.keys().filter(is_own).cloned().collect();
-    for (index, name) in (0..).zip(names) {
-        let begins = NODE_MINUTES * index;
-        let fail_later = |failure| if has_taken(begins + FAILURE_MINUTES) { failure } else { State::Running };
-        if let Some(pod) = undrainable_pod(world, &name).filter(|_| !op.force) {
-            let text =
-                format!("Reached max retries while trying to evict pods from nodes in node group {pool}");
-            return fail_later(State::Failed("PodEvictionFailure", text, vec![name, pod]));
-        }
-        let Some(node) = world.nodes.get_mut(&name) else { continue };
-        if provider == Provider::Eks && node.fault_occurs(FaultKind::NewInstance) {
-            let text = format!(
-                "Couldn't proceed with upgrade process as new nodes are not joining node group {pool}"
-            );
-            return fail_later(State::Failed("NodeCreationFailure", text, vec![name]));
-        }
-        if !has_taken(begins + NODE_MINUTES) {
-            return State::Running;
-        }
-        if node.kubelet_running != version {
-            node.kubelet_since = world.clock.now();
-            // The provider waits until the new instance has joined the cluster.
-            node_status::set_version(world, &name, &version);
-            world.nodes_changed();
-        }
-    }
-    State::Done
-}
-
-/// Returns a pod on a node whose budget never allows its eviction.
-fn undrainable_pod(world: &World, node: &str) -> Option<String> {
-    let pod = world.store.pods_on(node).find(|pod| {
-        let mut budgets = world.store.list_in("poddisruptionbudgets", object::namespace(pod));
-        let labels = &pod["metadata"]["labels"];
-        budgets.any(|b| b["spec"]["maxUnavailable"] == 0 && selects(&b["spec"]["selector"], labels))
-    })?;
-    Some(format!("{}/{}", object::namespace(pod), object::name(pod)))
-}
-
 /// Returns the minor version, such as `33` for `1.33` and `1.33.4`.
 fn minor(version: &str) -> u32 {
     version.split('.').nth(1).and_then(|minor| minor.parse().ok()).unwrap_or(0)
@@ -204,7 +178,6 @@ mod tests {
     use super::*;
     use crate::cluster::Cluster;
     use crate::shape::Shape;
-    use crate::world::lock;
 
     #[test]
     fn an_operation_moves_its_part_when_its_time_is_over() {

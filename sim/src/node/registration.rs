@@ -73,7 +73,7 @@ fn add_node(world: &mut World, name: &str, index: usize) {
         } else if shape.workers() > 0 {
             node["spec"]["taints"] = json!([{"key": CONTROL_PLANE, "effect": "NoSchedule"}]);
         }
-        if is_rancher && host.etcd {
+        if is_rancher && host.etcd && !shape.sqlite {
             node["metadata"]["labels"]["node-role.kubernetes.io/etcd"] = json!("true");
             let message = "Node is a voting member of the etcd cluster";
             object::set_condition(&mut node, ("EtcdIsVoter", "True", "MemberNotLearner", message), &now);
@@ -154,8 +154,13 @@ fn node_object(host: &Node, linux: &str, index: usize, now: &str) -> Value {
 /// Adds the labels, taints and capacity of its pool to a worker. `index` is its position in the pool.
 fn add_pool_settings(node: &mut Value, pool: &Pool, provider: Option<Provider>, index: usize) {
     let labels = &mut node["metadata"]["labels"];
-    if provider.is_none() || pool.is_group() {
-        labels[provider.map_or("node.kubernetes.io/pool", Provider::pool_label)] = json!(pool.name);
+    match (provider, pool.node_group()) {
+        (None, _) => labels["node.kubernetes.io/pool"] = json!(pool.name),
+        (Some(provider), Some(group)) => labels[provider.pool_label()] = json!(group),
+        (Some(_), None) => {}
+    }
+    if pool.group.is_some() {
+        labels[crate::shape::POOL_LABEL] = json!(pool.name);
     }
     if provider == Some(Provider::Aks) {
         labels["kubernetes.azure.com/cluster"] = json!(managed::RESOURCE_GROUP);

@@ -107,7 +107,7 @@ impl Provider {
     }
 
     /// Returns the label that contains the name of a node's pool.
-    pub(crate) fn pool_label(self) -> &'static str {
+    pub fn pool_label(self) -> &'static str {
         match self {
             Provider::Eks => "eks.amazonaws.com/nodegroup",
             Provider::Gke => "cloud.google.com/gke-nodepool",

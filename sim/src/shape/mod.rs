@@ -39,6 +39,9 @@ pub struct Shape {
     /// Whether GKE makes and upgrades the nodes by itself, as in an Autopilot cluster.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub autopilot: bool,
+    /// Whether this is the copy of a managed cluster. Its provider then accepts each cluster name and each version of GKE.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub copied: bool,
     /// The number of control plane nodes, named `cp1`, `cp2`, ...
     pub control_plane: usize,
     /// The names of the control plane nodes, if they are not `cp1`, `cp2`, ...
@@ -73,6 +76,9 @@ pub struct Shape {
     pub certificates_dir: Option<String>,
     /// Where etcd runs.
     pub etcd: EtcdPlace,
+    /// Whether the only server of k3s keeps its data in SQLite.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sqlite: bool,
     /// The version of etcd in the static pods of kubeadm, if they have a newer patch than kubeadm installs.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub etcd_patch: Option<String>,
@@ -122,6 +128,7 @@ impl Default for Shape {
             downloaded: None,
             managed: None,
             autopilot: false,
+            copied: false,
             control_plane: 0,
             control_plane_nodes: Vec::new(),
             unlabelled: Vec::new(),
@@ -134,6 +141,7 @@ impl Default for Shape {
             api_port: None,
             certificates_dir: None,
             etcd: EtcdPlace::default(),
+            sqlite: false,
             etcd_patch: None,
             components: Components::default(),
             os: "Debian GNU/Linux 12 (bookworm)".to_string(),
@@ -252,6 +260,9 @@ pub struct Pool {
     /// Whether the nodes of an EKS node group use a custom image.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub custom_image: bool,
+    /// The provider's node group of the nodes, if it has not the name of the pool. Self-managed nodes have `""`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
 }
 
 impl Pool {
@@ -265,11 +276,17 @@ impl Pool {
         self.nodes.get(index).cloned().unwrap_or_else(|| format!("{}{}", self.name, index + 1))
     }
 
-    /// Returns whether the provider lists this pool as a node group. Karpenter creates nodes without one.
-    pub(crate) fn is_group(&self) -> bool {
-        !self.labels.contains_key("karpenter.sh/nodepool")
+    /// Returns the node group under which the provider lists the nodes. Karpenter creates nodes without one.
+    pub fn node_group(&self) -> Option<&str> {
+        match &self.group {
+            Some(group) => Some(group.as_str()).filter(|group| !group.is_empty()),
+            None => Some(self.name.as_str()).filter(|_| !self.labels.contains_key("karpenter.sh/nodepool")),
+        }
     }
 }
+
+/// The label with the name of a pool, on nodes whose provider has another name for it.
+pub(crate) const POOL_LABEL: &str = "simulated.kubernetes.io/pool";
 
 /// The reason why a shape is invalid.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

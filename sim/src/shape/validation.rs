@@ -63,6 +63,10 @@ impl Shape {
         }
         let is_gke = self.managed == Some(Provider::Gke);
         require(is_gke || !self.autopilot, "`autopilot` is for `managed = \"gke\"` only")?;
+        let can_have_sqlite = self.distribution() == Distribution::K3s
+            && self.control_plane == 1
+            && self.etcd == EtcdPlace::default();
+        require(can_have_sqlite || !self.sqlite, "`sqlite` is for k3s with one server only")?;
         require(has_nodes || is_managed, "a cluster needs a control plane node")?;
         let has_service = self.etcd == EtcdPlace::ControlPlane(Member::Service);
         require(is_kubeadm || !has_service, "`etcd = \"service\"` is simulated for kubeadm only")?;

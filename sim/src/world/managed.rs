@@ -1,8 +1,10 @@
 //! What the provider of a managed cluster knows: the versions of its parts, and its operations.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use indexmap::IndexMap;
+use tokio::sync::Notify;
 
 use crate::shape::Provider;
 
@@ -19,6 +21,8 @@ pub struct Managed {
     pub(crate) operations: Vec<Operation>,
     /// The old version of a GKE control plane that still behaves like it, and until when it can go back.
     pub(crate) emulated: Option<(String, Duration)>,
+    /// Wakes the provider when an operation begins.
+    pub(crate) begun: Arc<Notify>,
 }
 
 /// A part of the cluster that is upgraded separately.
@@ -53,7 +57,33 @@ pub(crate) struct Operation {
     pub(crate) token: String,
     /// Whether pods are deleted even if a budget does not allow their eviction.
     pub(crate) force: bool,
+    /// The name of the cluster in the request.
+    pub(crate) cluster: String,
+    /// The ending that a request has given to the version of GKE, such as `gke.200`.
+    pub(crate) build: String,
+    /// The node that the upgrade of a pool replaces now.
+    pub(crate) turn: Option<Turn>,
     pub(crate) state: State,
+}
+
+/// The replacement of one node.
+#[derive(Clone, Debug)]
+pub(crate) struct Turn {
+    pub(crate) node: String,
+    pub(crate) began: Duration,
+    /// The IDs of the pods that must leave. It is `None` until the new instance has joined.
+    pub(crate) pods: Option<Vec<String>>,
+}
+
+impl Operation {
+    /// Returns the target as the components report it.
+    pub(crate) fn shown(&self, provider: Provider) -> String {
+        if self.build.is_empty() {
+            provider.version(&self.to)
+        } else {
+            format!("v{}-{}", self.to, self.build)
+        }
+    }
 }
 
 /// The state of an operation.
@@ -84,6 +114,15 @@ impl Managed {
     /// Returns the running operation of a part, if there is one.
     pub(crate) fn running(&self, part: &str) -> Option<&Operation> {
         self.operations.iter().rev().find(|op| op.part == part && op.state == State::Running)
+    }
+
+    /// Returns a version such as `1.33.4` as the components of a part report it.
+    pub(crate) fn shown(&self, part: &str, version: &str) -> String {
+        let asked = self.operations.iter().rfind(|op| op.part == part && op.state == State::Done);
+        match asked.filter(|op| op.to == version.trim_start_matches('v')) {
+            Some(operation) => operation.shown(self.provider),
+            None => self.provider.version(version),
+        }
     }
 
     /// Returns whether any operation is running.
