@@ -184,6 +184,11 @@ impl Node {
         self.control_plane || !self.outside_cluster
     }
 
+    /// Returns whether kubeadm has set up an API server here. Its servers are static pods, but those of RKE2 are too.
+    pub fn has_server_of_kubeadm(&self) -> bool {
+        self.apiserver.is_some() && !self.kubelet.as_ref().is_some_and(is_combined)
+    }
+
     /// Returns the version of the API server, whether it is a static pod or a systemd unit.
     pub fn server_version(&self) -> Option<&Version> {
         self.apiserver.as_ref().or_else(|| self.programs.get("kube-apiserver")?.version.as_ref())
@@ -248,6 +253,12 @@ impl Inventory {
         let is_same = |kubelet: &&Version| is_combined(kubelet) || self.version.as_ref() == Some(*kubelet);
         let kubelet = node.kubelet.as_ref().filter(|_| node.control_plane).filter(is_same);
         node.server_version().or(kubelet)
+    }
+
+    /// Returns whether this is a cluster without a control plane node, such as that of a provider.
+    pub fn hides_control_plane(&self) -> bool {
+        // Control plane nodes come first.
+        !self.cluster.is_empty() && self.nodes.values().next().is_none_or(|node| !node.control_plane)
     }
 
     /// Returns the inventory without the nodes that were excluded from the rest of a run.
@@ -324,7 +335,9 @@ impl Facts for Inventory {
             "ready" => Value::Bool(n.ready),
             "schedulable" => Value::Bool(!n.unschedulable),
             "kubelet" => Value::Version(n.kubelet.clone()?),
+            "apiserver" if self.hides_control_plane() => Value::Version(self.version.clone()?),
             "apiserver" => Value::Version(self.apiserver_version(n)?.clone()),
+            "kubeadm" => Value::Bool(n.has_server_of_kubeadm()),
             "package_manager" => text(match n.packages? {
                 PackageManager::Apt => "apt",
                 PackageManager::Dnf => "dnf",

@@ -20,7 +20,7 @@ pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Tested {
-    /// The node.
+    /// The node. For the test before a provider replaces the nodes of a group, it is this group.
     pub node: String,
     /// Its facts, if this is the test before its first change.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -75,7 +75,7 @@ impl Notes {
                 }
             }
             Event::WorkFound { step, .. } => {
-                let changed = plan.step(*step).changed_node();
+                let changed = plan.step(*step).changed_node().or(plan.step(*step).upgraded_group());
                 if let Some(before) = changed.and_then(|node| self.before.get_mut(node)) {
                     before.has_begun = true;
                 }

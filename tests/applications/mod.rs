@@ -101,7 +101,7 @@ impl Trial {
 
     /// Reads the cluster as a plan does.
     async fn forecast(&self) -> stdlib::drain_forecast::PlanForecast {
-        stdlib::drain_forecast::of_plan(&self.run.cluster.ports(), &self.run.stored.plan, &[]).await
+        stdlib::drain_forecast::of_plan(&self.run.cluster.ports(), &self.run.stored.plan, &[], None).await
     }
 
     async fn begin(&self) -> Outcome {

@@ -55,13 +55,14 @@ const ELSEWHERE: [&str; 8] =
 /// cluster cannot be removed. `wait applications` needs the notes of a run; the lab's row `applications` covers it.
 /// `try node` needs them too, and has the row `node-faults`.
 /// The verbs for a user's own services, packages and objects have the row `runbook`.
-const ALONE: [&str; 14] = [
+const ALONE: [&str; 15] = [
     "check release",
     "helm upgrade",
     "wait release",
     "etcd remove member",
     "wait applications",
     "try node",
+    "try new node",
     "ensure annotation",
     "ensure field",
     "ensure label",

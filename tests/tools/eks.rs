@@ -79,6 +79,7 @@ async fn the_simulated_eks_follows_the_model_of_the_real_service() {
         ask("DescribeCluster", "GET", "/clusters/other", "", none.clone())["error"],
         "ResourceNotFoundException"
     );
+    ask("DescribeClusterVersions", "GET", "/cluster-versions", "", none.clone());
     ask("ListNodegroups", "GET", &format!("{c}/node-groups"), "", none.clone());
     ask("DescribeNodegroup", "GET", &format!("{c}/node-groups/w"), "", none.clone());
     ask("ListAddons", "GET", &format!("{c}/addons"), "", none.clone());

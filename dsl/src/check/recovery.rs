@@ -2,19 +2,24 @@
 //! a node.
 
 use super::Checker;
-use crate::program::{Claim, Kind, Policy, Program, RUN_SETTINGS, Step, Task, TaskId};
+use crate::program::{Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, Task, TaskId};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks.
     pub(super) fn add_recovery(&self, program: &mut Program) {
         let is_drain = |claim: &Claim| claim.fact == "drained";
-        if program.called().any(|task| task.header.ensures.iter().any(is_drain))
+        let drains = program.called().any(|task| task.header.ensures.iter().any(is_drain));
+        if (drains || waits_for_provider(program))
             && let Some(step) = self.shipped_step(program, Kind::Recovery)
         {
+            // Only kup's own drains ask the gates of operators.
+            let applies = |name: &str| RUN_SETTINGS.contains(&name) && (drains || name != "gates");
             let of_module = self.params.iter().filter(|param| param.span.file == step.span.file);
-            let settings = of_module.filter(|param| RUN_SETTINGS.contains(&param.name.as_str()));
+            let settings = of_module.filter(|param| applies(&param.name));
             program.run_settings = settings.map(|param| param.id).collect();
-            program.recovery = Some(step);
+            if drains {
+                program.recovery = Some(step);
+            }
         }
 
         let is_cordon = |claim: &Claim| is_drain(claim) || claim.fact == "cordoned";
@@ -37,4 +42,14 @@ impl Checker<'_> {
             span: task.span,
         })
     }
+}
+
+/// Returns whether a playbook upgrades kubelets without work on their nodes, and then waits for the workloads.
+fn waits_for_provider(program: &Program) -> bool {
+    let has = |claims: &[Claim], fact: &str| claims.iter().any(|claim| claim.fact == fact);
+    let is_by_provider = |task: &Task| {
+        let is_on_node = matches!(task.header.effect, Effect::ChangesNode | Effect::DisruptsNode);
+        !is_on_node && has(&task.header.ensures, "kubelet")
+    };
+    program.called().any(is_by_provider) && program.called().any(|task| has(&task.header.needs, "workloads"))
 }

@@ -44,11 +44,12 @@ pub(crate) static FACTS: LazyLock<Vec<Fact>> = LazyLock::new(|| {
         Fact { name: "kernel_version", ty: Type::Version, example: Some("v6.8.0") },
         Fact { name: "internal_ip", ty: Type::Text, example: Some("10.0.0.11") },
         Fact { name: "external_ip", ty: Type::Text, example: Some("203.0.113.11") },
+        Fact { name: "kubeadm", ty: Type::Bool, example: None },
     ]
 });
 
 /// The facts that are newer than the first release. In a `where`, a variable with such a name keeps its meaning.
-pub(crate) const LATER_FACTS: [&str; 3] = ["kernel_version", "internal_ip", "external_ip"];
+pub(crate) const LATER_FACTS: [&str; 4] = ["kernel_version", "internal_ip", "external_ip", "kubeadm"];
 
 /// Returns the names of the facts.
 pub fn fact_names() -> impl Iterator<Item = &'static str> + Clone {

@@ -124,6 +124,12 @@ impl Step {
         Name::Drained.is_in(&self.ensures)
     }
 
+    /// Returns the node group whose kubelets the step upgrades, if a provider does this. The name can also be that of a node, for
+    /// which the user runs a command on the local machine.
+    pub fn upgraded_group(&self) -> Option<&str> {
+        if self.node.is_some() { None } else { Name::Kubelet.subject_in(&self.ensures) }
+    }
+
     /// Returns the text without the named arguments, for example `helm upgrade cilium cilium/cilium`.
     pub fn short_text(&self) -> String {
         // The playbook can give the step a name, which has no arguments.

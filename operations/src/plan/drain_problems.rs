@@ -53,7 +53,7 @@ pub(super) fn warnings(planned: &Planned) -> Vec<Reason> {
     all.extend(pauses(&forecast.dangers));
     all.extend(losses::warnings(&forecast.losses, &planned.plan));
     all.extend(down(&forecast.drains));
-    all.extend(stopped(&forecast.applications));
+    all.extend(stopped(forecast));
 
     all.extend(forecast.warnings.iter().map(|text| Reason::new(Topic::Drains, "drains", text)));
     all.extend(forecast.unknown.iter().map(|why| Reason::new(Topic::Drains, "drain forecast", why)));
@@ -97,6 +97,11 @@ pub(super) fn is_in_forecast(forecast: &PlanForecast, finding: &Finding) -> bool
 /// Returns a warning for each cause that keeps drains from finishing, unless it blocks the plan already.
 fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reason> {
     let has_refusal = forecast.losses.refusal().is_some();
+    let result = match forecast.replacement.as_ref().and_then(|replacement| replacement.provider) {
+        Some(provider) if provider.deletes_pods => format!("{} will delete the pods", provider.name),
+        Some(_) | None => "the run will pause".to_string(),
+    };
+
     let mut all = Vec::new();
     for ((text, _), group) in groups(&forecast.drains, DrainVerdict::Blocked) {
         let mut refused = blockers.iter().flat_map(|(_, failure)| &failure.findings);
@@ -105,7 +110,7 @@ fn blocked(forecast: &PlanForecast, blockers: &[(StepId, Failure)]) -> Vec<Reaso
         }
 
         let pods: Vec<String> = group.pods.iter().map(|pod| pod.to_string()).collect();
-        let text = format!("it cannot finish, so the run will pause: {text}: {}", first_of(&pods));
+        let text = format!("it cannot finish, so {result}: {text}: {}", first_of(&pods));
         all.push(
             Reason::new(Topic::Pause, format!("drain of {}", node_names(&group)), text)
                 .with_fix(group.advice()),
@@ -149,8 +154,14 @@ fn pauses(dangers: &[Danger]) -> Vec<Reason> {
 }
 
 /// Returns the applications with several replicas that lose all of them.
-fn stopped(applications: &[Impact]) -> Vec<Reason> {
-    let stopped = applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
+fn stopped(forecast: &PlanForecast) -> Vec<Reason> {
+    let fix = if forecast.replacement.is_some() {
+        "give each of them a disruption budget, or tell their owners"
+    } else {
+        "give their pods another node, and keep `health=wait`; or tell their owners"
+    };
+    let stopped =
+        forecast.applications.iter().filter(|app| app.at_worst == 0 && app.before > 1 && !app.stays);
     let (certain, possible): (Vec<&Impact>, Vec<&Impact>) = stopped.partition(|app| app.lowest == 0);
 
     let mut all = Vec::new();
@@ -158,7 +169,6 @@ fn stopped(applications: &[Impact]) -> Vec<Reason> {
         let names: Vec<String> = apps.iter().map(|app| app.application.clone()).collect();
         if !names.is_empty() {
             let text = format!("these applications {verb} their last ready pod: {}", first_of(&names));
-            let fix = "give their pods another node, and keep `health=wait`; or tell their owners";
             all.push(Reason::new(Topic::Outage, "drains", text).with_fix(fix));
         }
     }

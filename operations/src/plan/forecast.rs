@@ -7,7 +7,7 @@ use std::sync::Arc;
 use engine::problem::Failure;
 use runtime::port::Ports;
 use runtime::readonly::read_only;
-use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Seen};
+use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Replacement, Seen};
 
 use crate::Context;
 use crate::options::RunOptions;
@@ -62,16 +62,17 @@ pub async fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut P
 /// Reads the cluster whose drains are played through.
 async fn drains_of(planned: &Planned, ports: &Ports) -> PlanForecast {
     let Planned { plan, session, .. } = planned;
-    if !plan.steps.iter().any(|step| step.changes() && step.drains()) {
+    let inventory = &session.inventory;
+    let replacement = Replacement::of(plan, inventory);
+    if replacement.is_none() && !plan.steps.iter().any(|step| step.changes() && step.drains()) {
         return PlanForecast::default();
     }
 
-    let inventory = &session.inventory;
     let Some(estimate) = Durations::default().estimate(plan, inventory, None, Pace::Usual, None) else {
         let unknown = vec!["the order of the steps is unknown".into()];
         return PlanForecast { unknown, ..PlanForecast::default() };
     };
-    drain_forecast::of_plan(&read_only(ports.clone()), plan, &estimate.changes).await
+    drain_forecast::of_plan(&read_only(ports.clone()), plan, &estimate.changes, replacement).await
 }
 
 /// Plays the run through at each pace, and adds its times, its drains, its impact and its dangers to the plan.

@@ -207,7 +207,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
     }
 
     // Ask each step whether it has work, and judge the result.
-    view.read(plan.steps.iter().any(Step::drains)).await;
+    view.read(plan.steps.iter().any(|step| step.drains() || step.upgraded_group().is_some())).await;
     let session = Session {
         run_id: String::new(),
         secrets: secrets(&playbook_dir),

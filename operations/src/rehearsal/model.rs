@@ -74,7 +74,12 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
             lines.entry(node).or_default().push(step.span);
         }
     }
-    let of_each_kind = if count_workers(inventory) > FEW_WORKERS { WORKERS_PER_KIND } else { FEW_WORKERS };
+    let by_provider = plan.steps.iter().any(|step| step.upgraded_group().is_some());
+    let of_each_kind = match count_workers(inventory) {
+        ..=FEW_WORKERS => FEW_WORKERS,
+        _ if by_provider => 1,
+        _ => WORKERS_PER_KIND,
+    };
     let mut kinds = HashMap::new();
     let mut workers = 0;
     let is_chosen = |node: &&Node| {
@@ -82,7 +87,9 @@ fn choose(plan: &Plan, inventory: &Inventory) -> Inventory {
             return true;
         }
         let minor = node.kubelet.as_ref().map(|version| version.minor);
-        let kind = (lines.remove(node.name.as_str()), minor, node.windows, node.unschedulable);
+        // A provider upgrades a whole group in one step, so each group needs a node.
+        let group = if by_provider { node.group() } else { "" }.to_string();
+        let kind = (lines.remove(node.name.as_str()), minor, node.windows, node.unschedulable, group);
         let same: &mut usize = kinds.entry(kind).or_default();
         *same += 1;
         workers += usize::from(*same <= of_each_kind);
@@ -301,6 +308,10 @@ impl<'p> Model<'p> {
         let mut world = lock(&cluster.world);
         let cordoned = self.inventory.nodes.values().filter(|node| node.unschedulable);
         cordoned.for_each(|node| world.drain(&node.name));
+        // The steps of a provider must end within their shortened timeouts.
+        if let Some(managed) = &mut world.managed {
+            managed.minute = std::time::Duration::from_secs(10);
+        }
         let text = |step: &Step, arg: &str| match step.args.get(arg) {
             Some(Value::Text(text)) => Some(text.clone()),
             _ => None,

@@ -13,7 +13,7 @@ use operations::plan::forecast::nodes_without_pods;
 use operations::plan::planning::Planned;
 use operations::plan::reasons::{Reason, Topic};
 use operations::wording::{count, first_of};
-use stdlib::drain_forecast::{Decision, Impact, LossKind};
+use stdlib::drain_forecast::{Decision, Impact, LossKind, Provider, Replacement};
 
 use crate::report::table::table;
 
@@ -111,6 +111,7 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
             let text = format!("{} a second pod for a moment", applications(drains.surged.len(), "get"));
             all.push(Headline { names: drains.surged.clone(), ..Headline::remark(text) });
         }
+        all.extend(drains.replacement.iter().flat_map(of_provider).map(Headline::remark));
         let others = unsafe_moves(plan, &session.inventory).into_iter().chain(changed_settings(plan));
         all.extend(others.map(Headline::remark));
     }
@@ -122,6 +123,24 @@ pub(super) fn headlines(planned: &Planned) -> Vec<Headline> {
         all.push(Headline::remark("kup knows of no interruption".into()));
     }
     all
+}
+
+/// Says what protects the applications while a provider replaces the nodes.
+fn of_provider(replacement: &Replacement) -> Vec<String> {
+    let name = replacement.provider.map_or("the provider", |provider| provider.name);
+    let nodes = count(replacement.nodes().count(), "node");
+    let mut lines = vec![format!("{name} replaces {nodes}; inside a group, only disruption budgets protect")];
+
+    if let Some(Provider { patience, deletes_pods, .. }) = replacement.provider {
+        let result = if deletes_pods { "deletes its pods" } else { "gives up, and the run pauses" };
+        lines.push(format!("if a budget blocks a drain for {}, {name} {result}", rounded(patience)));
+    }
+    lines.push(if replacement.waits_between_groups {
+        "the next group begins when the applications have recovered".to_string()
+    } else {
+        "the next group does not wait for the applications".to_string()
+    });
+    lines
 }
 
 /// Sums up the applications that stop, and counts the others.
@@ -202,7 +221,7 @@ pub(super) fn single_replicas(planned: &Planned) -> Option<Reason> {
     }
 
     let mut fix = "tell the owners, or add a replica".to_string();
-    if planned.plan.params.get("surge") == Some(&Value::Bool(false)) {
+    if planned.plan.params.get("surge") == Some(&Value::Bool(false)) && planned.drains.replacement.is_none() {
         fix += ". For a Deployment, `--set surge=true` starts the new pod first";
     }
     Some(Reason::new(Topic::Outage, first_of(&names), "down while the only pod moves").with_fix(fix))

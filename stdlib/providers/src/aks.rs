@@ -4,15 +4,19 @@
 //! the reference of the commands: <https://learn.microsoft.com/en-us/cli/azure/aks#az-aks-upgrade>,
 //! <https://learn.microsoft.com/en-us/cli/azure/aks/nodepool>
 
+use std::collections::BTreeSet;
+
 use k8s_openapi::api::core::v1::{Node, Pod};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 use kube::api::{Api, ListParams};
 
 use crate::managed::{
     Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
+    warn_of_unknown_offer,
 };
-use crate::node_groups::{NodeGroups, note_nodes_without_group};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
+use crate::{other_nodes, owner};
 use stdlib::preflight::selects;
 use stdlib::release::skew::lag;
 use stdlib::verb::*;
@@ -49,14 +53,15 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let mut findings = Findings::default();
     let power = text(&cluster, "/powerState/code");
     if is_failed(state) && now == to {
-        findings.note(repeated("cluster", name, &to, state));
+        findings.warn(repeated("cluster", &cluster, &to));
     } else if is_failed(state) || matches!(state, "Creating" | "Deleting" | "Stopping") || power == "Stopped"
     {
-        findings.refuse_text(format!("cluster {name} is {state}, {power}"));
+        findings.refuse_text(format!("cluster {name} is {}, {power}", state_with_cause(&cluster)));
     }
     let options = format!("--resource-group {} --name {name}", args::text(cx, "group")?);
     if to != now {
         check_control_plane_alone(cx, &cluster, &options, (&now, &to), &mut findings).await;
+        owner::warn(&cluster["tags"], &mut findings);
     }
     let provided = ProviderCluster {
         name: format!("AKS cluster {name}"),
@@ -67,16 +72,31 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ..ProviderCluster::default()
     };
     let address = same_cluster::compare(cx, &provided, &mut findings).await?;
-    note_nodes_without_group::<Part>(cx, "not in a node pool of AKS", &mut findings);
-    check_versions(&cluster, &now, &to, &mut findings);
+
+    other_nodes::warn::<Part>(cx, &mut findings);
+    let pools: Vec<&str> = items(&cluster, "/agentPoolProfiles").map(|pool| text(pool, "/name")).collect();
+    check_leave::<Part>(cx, &pools, &mut findings)?;
+    check_versions(&cluster, (&now, &to), &left_out::<Part>(cx).await?, &mut findings);
     let summary = format!("AKS cluster {name} is {state} with {now}{address}");
     findings.conclude(summary, "see `az aks show` and `az aks get-upgrades`")
 }
 
-/// Returns the note for an upgrade that has failed. AKS then already shows the target version. A second upgrade to the same
+/// Returns the warning for an upgrade that has failed. AKS then already shows the target version. A second upgrade to the same
 /// version repairs it.
-fn repeated(what: &str, name: &str, to: &Version, state: &str) -> String {
-    format!("the upgrade of {what} {name} to {to} is {state}: kup starts it again")
+fn repeated(what: &str, shown: &Json, to: &Version) -> Finding {
+    let text =
+        format!("the upgrade of {what} {} to {to} is {}", text(shown, "/name"), state_with_cause(shown));
+    nameless(text).with_hint("kup starts it again, so fix its cause first")
+}
+
+/// Returns the state of a cluster or a pool. After a failure, it includes the cause that AKS reports.
+fn state_with_cause(shown: &Json) -> String {
+    let state = text(shown, "/provisioningState");
+    let cause = text(shown, "/status/provisioningError/message");
+    if cause.is_empty() || !is_failed(state) {
+        return state.to_string();
+    }
+    format!("{state} ({}: {cause})", text(shown, "/status/provisioningError/code"))
 }
 
 /// Checks that AKS upgrades the control plane without the node pools. `options` name the cluster in a command.
@@ -110,15 +130,23 @@ async fn check_control_plane_alone(
         let hint = "wait for its upgrade, and check it with `kup run std/validate`";
         findings.refuse(nameless(text).with_hint(hint));
     } else if !matches!(channel, "" | "none") {
-        findings.refuse_text(format!(
-            "cluster {name} has the auto-upgrade channel `{channel}`, with which AKS does not upgrade a control plane alone: \
-             set it to none (az aks update {options} --auto-upgrade-channel none), or upgrade all of the cluster by az aks upgrade"
-        ));
+        // If AKS refuses, it has changed nothing.
+        let text = format!(
+            "cluster {name} has the auto-upgrade channel `{channel}`: AKS also upgrades it by itself, and can refuse to upgrade the control plane alone"
+        );
+        findings.warn(nameless(text).with_hint(format!(
+            "in this case, run `az aks update {options} --auto-upgrade-channel none` and `kup resume`; set the channel again afterwards"
+        )));
     }
 }
 
-/// Checks the step from one version to the other, for the control plane and for each node pool.
-fn check_versions(cluster: &Json, now: &Version, to: &Version, findings: &mut Findings) {
+/// Checks the step from one version to the other, for the control plane and for each node pool. The run leaves out those in `left`.
+fn check_versions(
+    cluster: &Json,
+    (now, to): (&Version, &Version),
+    left: &BTreeSet<String>,
+    findings: &mut Findings,
+) {
     let step = format!("{now} to {to}");
     let skips = to.minor > now.minor + 1;
     if to < now {
@@ -137,10 +165,10 @@ fn check_versions(cluster: &Json, now: &Version, to: &Version, findings: &mut Fi
         let name = text(pool, "/name");
         let state = text(pool, "/provisioningState");
         let version = version(text(pool, POOL_VERSION));
-        if is_failed(state) && version.as_ref() == Some(to) {
-            findings.note(repeated(Part::WHAT, name, to, state));
+        if is_failed(state) && version.as_ref() == Some(to) && !left.contains(name) {
+            findings.warn(repeated(Part::WHAT, pool, to));
         } else if is_failed(state) {
-            findings.refuse_text(format!("node pool {name} is {state}"));
+            add_broken::<Part>(name, &state_with_cause(pool), left.contains(name), findings);
         }
         if let Some(version) = version.filter(|version| version.minor + lag(version.minor()) < to.minor) {
             findings.refuse_text(too_old(Part::WHAT, name, version, to));
@@ -154,9 +182,7 @@ async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, whole: &str, fi
     const LINE: &str = "az aks get-upgrades --resource-group {group} --name {cluster} --output json";
     let answer = match ask(cx, LINE, &[]).await {
         Ok(answer) => answer,
-        Err(Failure { message, .. }) => {
-            return findings.note(format!("kup does not know whether AKS offers {wanted}: {message}"));
-        }
+        Err(failure) => return warn_of_unknown_offer("AKS", wanted, &failure.message, findings),
     };
     let upgrades = items(&answer, "/controlPlaneProfile/upgrades");
     let mut offered: Vec<&str> = upgrades.map(|one| text(one, "/kubernetesVersion")).collect();
@@ -194,14 +220,15 @@ fn is_failed(state: &str) -> bool {
     matches!(state, "Failed" | "Canceled")
 }
 
-/// Converts a state. An upgrade that has neither succeeded nor failed is still running.
-fn judge(what: &str, state: &str) -> Operation {
-    match state {
+/// Converts the state of a cluster or a pool. An upgrade that has neither succeeded nor failed is still running.
+fn judge(what: &str, shown: &Json, group: &str) -> Operation {
+    let reason = format!("{what} is {}", state_with_cause(shown));
+    match text(shown, "/provisioningState") {
         "Succeeded" => Operation::Done,
-        state if is_failed(state) => Operation::Failed(Failure::last(format!("{what} is {state}")).with_hint(
-            "see why: az monitor activity-log list --resource-group GROUP --status Failed; then kup resume, which starts the upgrade again",
-        )),
-        state => Operation::Runs(format!("{what} is {state}")),
+        state if is_failed(state) => Operation::Failed(Failure::last(reason).with_hint(format!(
+            "`az monitor activity-log list --resource-group {group} --status Failed` has details; fix the cause, then `kup resume`: it starts the upgrade again"
+        ))),
+        _ => Operation::Runs(reason),
     }
 }
 
@@ -270,7 +297,11 @@ impl Managed for Part {
             Part::ControlPlane => "the cluster".to_string(),
             Part::NodePool => format!("node pool {}", args::text(cx, "pool")?),
         };
-        Ok(judge(&what, text(&self.show(cx).await?, "/provisioningState")))
+        Ok(judge(&what, &self.show(cx).await?, args::text(cx, "group")?))
+    }
+
+    fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str> {
+        args::text(cx, "pool").ok().filter(|_| *self == Part::NodePool)
     }
 }
 
@@ -325,6 +356,10 @@ impl NodeGroups for Part {
         let (_, wanted) = target(cx)?;
         let seen = |pool| (text(pool, "/name").to_string(), seen(pool, POOL_VERSION, wanted.clone()));
         Ok(items(&cluster, "/agentPoolProfiles").map(seen).collect())
+    }
+
+    async fn tags(&self, cx: &Context) -> Result<Json> {
+        Ok(show(cx).await?["tags"].clone())
     }
 }
 
@@ -401,14 +436,22 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn refuses_a_cluster_with_an_auto_upgrade_channel() {
+    async fn warns_of_an_auto_upgrade_channel() {
         let shown = cluster("1.33.4", "Succeeded", "1.33.4").replacen(
             '{',
             r#"{"autoUpgradeProfile":{"upgradeChannel":"patch"},"#,
             1,
         );
-        let failure = check(&step(&Fixture::default().says(SHOW, &shown))).await.unwrap_err();
-        assert!(failure.message.contains("--auto-upgrade-channel none"), "{failure:?}");
+        let said = check(&step(&Fixture::default().says(SHOW, &shown))).await.unwrap();
+        assert!(said.contains("cluster prod has the auto-upgrade channel `patch`"), "{said}");
+    }
+
+    #[test]
+    fn a_failure_has_the_cause_that_aks_reports() {
+        let error = json!({ "code": "UpgradeFailed", "message": "Drain node aks-web-1 failed" });
+        let shown = json!({ "provisioningState": "Failed", "status": { "provisioningError": error } });
+        let Operation::Failed(failure) = judge("node pool web", &shown, "rg") else { panic!() };
+        assert_eq!(failure.message, "node pool web is Failed (UpgradeFailed: Drain node aks-web-1 failed)");
     }
 
     #[tokio::test]

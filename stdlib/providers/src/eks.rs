@@ -7,13 +7,16 @@
 
 use crate::managed::{
     Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
-    way_back,
+    warn_of_unknown_offer, way_back,
 };
-use crate::node_groups::{NodeGroups, left_out, note_nodes_without_group};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
-use stdlib::packages::numbers;
+use crate::{eks_addons, other_nodes, owner};
 use stdlib::release::skew::lag;
 use stdlib::verb::*;
+
+/// <https://docs.aws.amazon.com/eks/latest/userguide/eks-ami-deprecation-faqs.html>
+const LAST_WITH_AMAZON_LINUX_2: Minor = Minor { major: 1, minor: 32 };
 
 /// The part of the cluster that a step upgrades.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,7 +30,7 @@ pub(crate) enum Part {
 }
 
 /// Returns the target. EKS only has minor releases, in the format `1.34`.
-fn target(cx: &Context) -> Result<(Minor, String)> {
+pub(crate) fn target(cx: &Context) -> Result<(Minor, String)> {
     let minor = args::minor(cx, "to")?;
     Ok((minor, format!("{}.{}", minor.major, minor.minor)))
 }
@@ -78,7 +81,17 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ));
     } else if to.minor > now.minor + 1 {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor, which EKS does not allow"));
+    } else if to > now {
+        check_offer(cx, &wanted, &mut findings).await;
+        owner::warn(&answer["cluster"]["tags"], &mut findings);
     }
+    let can_reach = findings.against.is_empty() && findings.named.is_empty();
+    for issue in items(&answer, "/cluster/health/issues") {
+        let text =
+            format!("EKS reports {} for cluster {name}: {}", text(issue, "/code"), text(issue, "/message"));
+        findings.warn(nameless(text).with_hint("repair this first, because it can make the upgrade fail"));
+    }
+
     check_way_back(cx, "EKS", &mut findings);
     if !way_back(cx).is_zero() && to > now {
         judge_way_back(cx, name, &answer, &mut findings);
@@ -92,20 +105,52 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ..ProviderCluster::default()
     };
     let address = same_cluster::compare(cx, &provided, &mut findings).await?;
+
     let left = left_out::<Part>(cx).await?;
-    for (name, group) in groups(cx).await? {
-        judge_group(&name, &group, to, left.contains(&name), &mut findings);
+    let groups = groups(cx).await?;
+    for (name, group) in &groups {
+        judge_group(name, group, to, left.contains(name), &mut findings);
     }
-    let why = "not in a managed node group. Karpenter, Auto Mode and Fargate replace their nodes by themselves; upgrade the others yourself";
-    note_nodes_without_group::<Part>(cx, why, &mut findings);
+    other_nodes::warn::<Part>(cx, &mut findings);
+
+    let addons = eks_addons::names(cx).await?;
+    if can_reach {
+        eks_addons::check(cx, &addons, &answer, &mut findings).await?;
+    }
+    let known: Vec<&str> = groups.iter().map(|(name, _)| name).chain(&addons).map(String::as_str).collect();
+    check_leave::<Part>(cx, &known, &mut findings)?;
+
     let filter = format!("categories=UPGRADE_READINESS,kubernetesVersions={wanted}");
     for (is_error, text) in insights(cx, &filter).await? {
-        findings.add(is_error && !args::is(cx, "insights", "allow"), text);
+        if is_error && !args::is(cx, "insights", "allow") {
+            findings.refuse_text(text);
+        } else {
+            findings
+                .warn(nameless(text).with_hint(format!("see `aws eks list-insights --cluster-name {name}`")));
+        }
     }
     let hint = format!(
         "see `aws eks list-insights --cluster-name {name}` and its groups; insights are up to 24 hours old, and `aws eks start-insights-refresh` renews them; `insights=allow` upgrades despite an insight, `leave=[GROUP]` leaves a node group out"
     );
     findings.conclude(format!("EKS cluster {name} is {status} with {now}{address}"), &hint)
+}
+
+/// Checks that EKS offers a minor release. A new one comes some weeks after that of Kubernetes.
+async fn check_offer(cx: &Context, wanted: &str, findings: &mut Findings) {
+    let answer = match ask(cx, "aws eks describe-cluster-versions --output json", &[]).await {
+        Ok(answer) => answer,
+        Err(failure) => return warn_of_unknown_offer("EKS", wanted, &failure.message, findings),
+    };
+
+    let supported =
+        items(&answer, "/clusterVersions").filter(|one| text(one, "/versionStatus") != "UNSUPPORTED");
+    let offered: Vec<&str> = supported.map(|one| text(one, "/clusterVersion")).collect();
+    // EKS still upgrades a cluster whose next version has left its list.
+    let is_older_than_all = offered.iter().all(|one| minor(one) > minor(wanted));
+    if !offered.contains(&wanted) && !is_older_than_all {
+        let text = format!("EKS does not offer {wanted}; it offers {}", offered.join(", "));
+        findings.refuse(nameless(text).with_hint("wait until `aws eks describe-cluster-versions` lists it"));
+    }
 }
 
 /// Returns the errors and the warnings among the insights of EKS. Each one says whether it is an error.
@@ -170,12 +215,16 @@ fn judge_group(name: &str, group: &Json, to: Minor, is_left: bool, findings: &mu
     let version = text(group, "/version");
     if !matches!(status, "ACTIVE" | "UPDATING") {
         let issues: Vec<&str> = items(group, "/health/issues").map(|issue| text(issue, "/code")).collect();
-        findings.refuse_text(format!("node group {name} is {status} ({})", issues.join(", ")));
+        add_broken::<Part>(name, &format!("{status} ({})", issues.join(", ")), is_left, findings);
     }
     if is_left {
         findings.note(format!("node group {name} is left out"));
     } else if has_custom_image(group) && minor(version) != Some(to) {
         findings.refuse_text(custom_image(name, to));
+    } else if text(group, "/amiType").starts_with("AL2_") && to > LAST_WITH_AMAZON_LINUX_2 {
+        let text = format!("node group {name} runs Amazon Linux 2, and EKS has no such image for {to}");
+        let hint = "move its pods to a new group with AL2023 or Bottlerocket, or add it to the list `leave`";
+        findings.refuse(nameless(text).with_hint(hint));
     }
     if let Some(version) = minor(version).filter(|version| version.minor + lag(*version) < to.minor) {
         findings.refuse_text(too_old(Part::WHAT, name, version, to));
@@ -260,7 +309,7 @@ impl Managed for Part {
         let now = match self {
             Part::ControlPlane => text(&describe(cx).await?, "/cluster/version").to_string(),
             Part::NodeGroup => text(&group(cx, args::text(cx, "group")?).await?, "/version").to_string(),
-            Part::Addon => return addon_versions(cx).await,
+            Part::Addon => return eks_addons::versions(cx).await,
         };
         Ok(PartVersions::new(&now, &target(cx)?.1, ""))
     }
@@ -290,9 +339,13 @@ impl Managed for Part {
                 }
                 to
             }
-            Part::Addon => default_version(cx).await?,
+            Part::Addon => eks_addons::versions(cx).await?.wanted,
         };
         self.start_update(cx, &version, &token(cx)).await
+    }
+
+    fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str> {
+        args::text(cx, "group").ok().filter(|_| *self == Part::NodeGroup)
     }
 
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
@@ -324,42 +377,10 @@ impl NodeGroups for Part {
         let seen = |group: &Json| PartVersions::new(text(group, "/version"), &wanted, "");
         Ok(groups(cx).await?.into_iter().map(|(name, group)| (name, seen(&group))).collect())
     }
-}
 
-async fn addon_versions(cx: &Context) -> Result<PartVersions> {
-    let addon = args::text(cx, "addon")?;
-    let list = ask(cx, "aws eks list-addons --cluster-name {cluster} --output json", &[]).await?;
-    if !items(&list, "/addons").any(|one| one == addon) {
-        let settled = format!("EKS does not manage {addon} here: upgrade it yourself");
-        return Ok(PartVersions { settled, ..PartVersions::default() });
+    async fn tags(&self, cx: &Context) -> Result<Json> {
+        Ok(describe(cx).await?["cluster"]["tags"].clone())
     }
-    const LINE: &str = "aws eks describe-addon --cluster-name {cluster} --addon-name {addon} --output json";
-    let now = text(&ask(cx, LINE, &[]).await?, "/addon/addonVersion").to_string();
-    let wanted = default_version(cx).await?;
-    // The user may have installed a newer version.
-    let settled = match numbers(&now) > numbers(&wanted) {
-        true => format!("it is {now}, newer than the default {wanted}"),
-        false => String::new(),
-    };
-    Ok(PartVersions { now, wanted, settled, ..PartVersions::default() })
-}
-
-/// Returns the version of an add-on that EKS installs by default with the target.
-async fn default_version(cx: &Context) -> Result<String> {
-    let (_, to) = target(cx)?;
-    const LINE: &str =
-        "aws eks describe-addon-versions --addon-name {addon} --kubernetes-version {} --output json";
-    let answer = ask(cx, LINE, &[&to]).await?;
-    let is_default = |version: &&Json| {
-        items(version, "/compatibilities")
-            .any(|one| one["clusterVersion"] == *to && one["defaultVersion"] == true)
-    };
-    let found = items(&answer, "/addons/0/addonVersions").find(is_default);
-    let found = found.map(|version| text(version, "/addonVersion").to_string());
-    found.ok_or_else(|| {
-        let addon = args::text(cx, "addon").unwrap_or_default();
-        Failure::last(format!("EKS has no default release of {addon} for {to}"))
-    })
 }
 
 #[cfg(test)]
@@ -496,6 +517,11 @@ mod tests {
             .says("aws eks list-nodegroups --cluster-name prod --output json", r#"{"nodegroups":["web"]}"#)
             .says(GROUP, group)
             .says(
+                "aws eks describe-cluster-versions --output json",
+                r#"{"clusterVersions":[{"clusterVersion":"1.34"},{"clusterVersion":"1.33"}]}"#,
+            )
+            .says("aws eks list-addons --cluster-name prod --output json", "{}")
+            .says(
                 &format!("aws eks list-insights --cluster-name prod --filter {filter} --output json"),
                 insight,
             );
@@ -556,7 +582,8 @@ mod tests {
     async fn checks_the_cluster_its_groups_and_insights() {
         let well = check("1.33", WELL, "{}", "refuse").await.unwrap();
         assert!(
-            well.starts_with("EKS cluster prod is ACTIVE with v1.33; note: kup does not upgrade n1"),
+            well.starts_with("EKS cluster prod is ACTIVE with v1.33")
+                && well.contains("in no node group: n1"),
             "{well}"
         );
         assert!(
@@ -579,8 +606,37 @@ mod tests {
             check("1.33", WELL, insight, "allow")
                 .await
                 .unwrap()
-                .contains("note: insight `Deprecated APIs`: used")
+                .contains("warning: insight `Deprecated APIs`: used")
         );
+    }
+
+    #[tokio::test]
+    async fn refuses_a_version_or_an_image_that_eks_does_not_offer() {
+        let judge = async |answer: &str| {
+            let fixture = Fixture::default().says("aws eks describe-cluster-versions --output json", answer);
+            let mut findings = Findings::default();
+            check_offer(&step(&fixture, &[]), "1.34", &mut findings).await;
+            findings
+                .conclude(String::new(), "")
+                .map_or_else(|failure| failure.message, |note| note.to_string())
+        };
+        let old = r#"{"clusterVersions":[{"clusterVersion":"1.33"},{"clusterVersion":"1.32"}]}"#;
+        assert_eq!(judge(old).await, "EKS does not offer 1.34; it offers 1.33, 1.32");
+        assert_eq!(judge(r#"{"clusterVersions":[{"clusterVersion":"1.35"}]}"#).await, "");
+        assert!(judge("no JSON").await.contains("warning: kup does not know whether EKS offers 1.34"));
+
+        let group = r#"{"nodegroup":{"version":"1.32","status":"ACTIVE","amiType":"AL2_x86_64"}}"#;
+        assert!(check("1.33", group, "{}", "refuse").await.unwrap_err().contains("runs Amazon Linux 2"));
+    }
+
+    #[test]
+    fn a_broken_group_stops_no_run_that_leaves_it_out() {
+        let group = serde_json::json!({ "version": "1.33", "status": "DEGRADED" });
+        for is_left in [true, false] {
+            let mut findings = Findings::default();
+            judge_group("web", &group, "v1.34".parse().unwrap(), is_left, &mut findings);
+            assert_eq!(findings.conclude(String::new(), "").is_ok(), is_left);
+        }
     }
 
     #[tokio::test]

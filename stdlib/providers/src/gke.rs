@@ -5,12 +5,15 @@
 //! With `emulate=true`, GKE upgrades the control plane in two steps. After the first one, it behaves like the old minor version, and
 //! the undo can restore the old version. The next upgrade without `emulate` is the second step. After 7 days, GKE does it itself.
 
+use k8s_openapi::jiff::Timestamp;
+
 use crate::managed::{
     self, Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text,
-    too_old, version, way_back,
+    too_old, version, warn_of_unknown_offer, way_back,
 };
-use crate::node_groups::{NodeGroups, note_nodes_without_group};
+use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
+use crate::{other_nodes, owner};
 use stdlib::verb::*;
 
 /// `gke upgrade control plane` and `gke upgrade node pool`: the part of the cluster that a step upgrades.
@@ -81,7 +84,7 @@ fn pool<'a>(cluster: &'a Json, name: &str) -> Result<&'a Json> {
 
 /// `check gke`: checks that the cluster is healthy and can be upgraded to a version.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
-    let (to, _) = target(cx)?;
+    let (to, wanted) = target(cx)?;
     let cluster = describe(cx).await?;
     let name = text(&cluster, "/name");
     let status = text(&cluster, "/status");
@@ -96,10 +99,12 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ));
     } else if to.minor > now.minor + 1 {
         findings.refuse_for_certain(format!("{now} to {to} skips a minor, which GKE does not allow"));
+    } else if to > now {
+        check_offer(cx, &cluster, &wanted, &mut findings).await?;
+        owner::warn(&cluster["resourceLabels"], &mut findings);
     }
-    if let Some(old) = emulated(&cluster) {
-        findings.note(format!("the control plane still behaves like {old}, until its upgrade is finished"));
-    }
+    warn_of_cluster(cx, &cluster, &mut findings);
+
     check_way_back(cx, "GKE", &mut findings);
     if !way_back(cx).is_zero() && (to.minor() < SINCE || (to.minor() == now.minor() && to != now)) {
         findings.refuse_text(format!(
@@ -116,22 +121,119 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         ..ProviderCluster::default()
     };
     let address = same_cluster::compare(cx, &provided, &mut findings).await?;
-    check_pools(cx, &cluster, &to, &mut findings);
+    check_pools(cx, &cluster, &to, &mut findings).await?;
     let summary = format!("GKE cluster {name} is {status} with {now}{address}");
     findings.conclude(summary, "see `gcloud container clusters describe`")
 }
 
-/// Checks the node pools, and notes what GKE upgrades by itself.
-fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findings) {
-    match is_autopilot(cluster) {
-        true => findings.note(AUTOPILOT.to_string()),
-        false => note_nodes_without_group::<Part>(cx, "not in a node pool of GKE", findings),
+/// Returns the release channel of a cluster, if it has one.
+fn channel(cluster: &Json) -> Option<&str> {
+    Some(text(cluster, "/releaseChannel/channel")).filter(|channel| !matches!(*channel, "" | "UNSPECIFIED"))
+}
+
+/// Checks that GKE offers the target. A cluster in a release channel may take a patch of another channel, if its own one has
+/// this minor version. <https://cloud.google.com/kubernetes-engine/docs/concepts/release-channels>
+async fn check_offer(cx: &Context, cluster: &Json, wanted: &str, findings: &mut Findings) -> Result<()> {
+    let answer =
+        match ask(cx, "gcloud container get-server-config --location {location} --format=json", &[]).await {
+            Ok(answer) => answer,
+            Err(failure) => {
+                warn_of_unknown_offer("GKE", wanted, &failure.message, findings);
+                return Ok(());
+            }
+        };
+
+    let mut all: Vec<&str> = items(&answer, "/validMasterVersions").filter_map(Json::as_str).collect();
+    let mut own = all.clone();
+    for one in items(&answer, "/channels") {
+        let versions: Vec<&str> = items(one, "/validVersions").filter_map(Json::as_str).collect();
+        all.extend(&versions);
+        if channel(cluster) == Some(text(one, "/channel")) {
+            own = versions;
+        }
     }
+    if all.is_empty() {
+        findings.note("GKE has listed no version".to_string());
+        return Ok(());
+    }
+
+    let minor = |text: &str| version(text).map(|version| version.minor());
+    own.retain(|one| minor(one) == minor(wanted));
+    if own.is_empty() || !all.contains(&wanted) {
+        let others: Vec<String> = own.iter().map(|one| one.to_string()).collect();
+        let others = if others.is_empty() { "none".to_string() } else { first_of(&others, 3) };
+        let text = format!(
+            "GKE does not offer {wanted} for this cluster; of this minor version, it offers {others}"
+        );
+        let hint =
+            format!("see `gcloud container get-server-config --location {}`", args::text(cx, "location")?);
+        findings.refuse(nameless(text).with_hint(hint));
+    }
+    Ok(())
+}
+
+/// Warns of what GKE reports, and of what it does by itself.
+fn warn_of_cluster(cx: &Context, cluster: &Json, findings: &mut Findings) {
+    let mut warn = |text: String, hint: &str| findings.warn(nameless(text).with_hint(hint));
+    for condition in items(cluster, "/conditions") {
+        let text = format!("GKE reports: {}", text(condition, "/message"));
+        warn(text, "repair this first, because it can make the upgrade fail");
+    }
+    if let Some(old) = emulated(cluster) {
+        let text = format!("the control plane still behaves like {old}, until its upgrade is finished");
+        warn(text, "after that, it cannot go back");
+    }
+    if is_autopilot(cluster) {
+        let text = format!("{AUTOPILOT}, outside of kup's window and approvals");
+        warn(text, "set a maintenance window in GKE, and run `kup run std/validate` afterwards");
+    } else if let Some(channel) = channel(cluster) {
+        let text = format!(
+            "the release channel {channel} also upgrades this cluster, outside of kup's window and approvals"
+        );
+        warn(text, "a maintenance exclusion in GKE holds it back");
+    }
+
+    // <https://cloud.google.com/kubernetes-engine/docs/concepts/maintenance-windows-and-exclusions>
+    let now = i64::try_from(cx.ports.clock.wall().as_secs()).unwrap_or_default();
+    let exclusions = cluster["maintenancePolicy"]["window"]["maintenanceExclusions"].as_object();
+    for (name, exclusion) in exclusions.into_iter().flatten() {
+        let second = |field: &str| text(exclusion, field).parse::<Timestamp>().ok().map(Timestamp::as_second);
+        let has_begun = second("/startTime").is_none_or(|start| start <= now);
+        if has_begun && second("/endTime").is_none_or(|end| now < end) {
+            let text = format!(
+                "the maintenance exclusion `{name}` is in force, but GKE does not apply it to this upgrade"
+            );
+            warn(text, "ask its author whether the cluster may change now");
+        }
+    }
+}
+
+/// Checks the node pools.
+async fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findings) -> Result<()> {
+    if !is_autopilot(cluster) {
+        other_nodes::warn::<Part>(cx, findings);
+    }
+    let names: Vec<&str> = items(cluster, "/nodePools").map(|pool| text(pool, "/name")).collect();
+    check_leave::<Part>(cx, &names, findings)?;
+
+    let left = left_out::<Part>(cx).await?;
     for pool in items(cluster, "/nodePools") {
         let name = text(pool, "/name");
         let status = text(pool, "/status");
         if matches!(status, "ERROR" | "RUNNING_WITH_ERROR" | "STOPPING") {
-            findings.refuse_text(format!("node pool {name} is {status}"));
+            add_broken::<Part>(name, status, left.contains(name), findings);
+        }
+        // <https://cloud.google.com/kubernetes-engine/docs/concepts/node-pool-upgrade-strategies>
+        let waits = text(pool, "/upgradeSettings/strategy") == "BLUE_GREEN"
+            && pool.pointer("/upgradeSettings/blueGreenSettings/autoscaledRolloutPolicy").is_some();
+        if waits && !left.contains(name) && version(text(pool, "/version")).as_ref() != Some(to) {
+            let text = format!(
+                "node pool {name} has autoscaled blue-green upgrades: GKE waits for days before it drains its nodes"
+            );
+            findings.warn(
+                nameless(text)
+                    .with_hint("kup waits too; you can stop it, and continue later with `kup resume`"),
+            );
         }
         // GKE supports nodes that are up to two minor releases older than their control plane.
         // https://cloud.google.com/kubernetes-engine/versioning
@@ -139,10 +241,7 @@ fn check_pools(cx: &Context, cluster: &Json, to: &Version, findings: &mut Findin
             findings.refuse_text(too_old(Part::WHAT, name, old, to));
         }
     }
-    if cluster.pointer("/releaseChannel/channel").is_some() {
-        let note = "a release channel upgrades this cluster by itself, too, unless an exclusion forbids it";
-        findings.note(note.to_string());
-    }
+    Ok(())
 }
 
 /// Finds the running upgrade of the control plane or of a node pool.
@@ -242,6 +341,10 @@ impl Managed for Part {
         begin(cx, pool, &target(cx)?.1, emulate).await
     }
 
+    fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str> {
+        self.pool(cx).ok().flatten()
+    }
+
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         if emulated(&describe(cx).await?).is_none() {
             return Err(Failure::last("GKE has finished the upgrade, so the control plane cannot go back")
@@ -285,6 +388,10 @@ impl NodeGroups for Part {
             |pool| PartVersions::new(text(pool, "/version"), &wanted, unfinished(text(pool, "/status")));
         Ok(items(&cluster, "/nodePools").map(|pool| (text(pool, "/name").to_string(), seen(pool))).collect())
     }
+
+    async fn tags(&self, cx: &Context) -> Result<Json> {
+        Ok(describe(cx).await?["resourceLabels"].clone())
+    }
 }
 
 #[cfg(test)]
@@ -295,6 +402,7 @@ mod tests {
     use crate::managed::Upgrade;
     use crate::testing::fixture::{Fixture, perform};
     use dsl::value::Value;
+    use serde_json::json;
 
     const DESCRIBE: &str = "gcloud container clusters describe prod --location eu --format=json";
     const LIST: &str = "gcloud container operations list --location eu --filter=status!=DONE --format=json";
@@ -415,6 +523,43 @@ mod tests {
         assert!(!fixture.sent().contains("clusters upgrade"));
         assert_eq!(Part::NodePool.list(&step(&fixture)).await, Ok(Vec::new()));
         assert!(check(&step(&fixture)).await.unwrap().contains(AUTOPILOT));
+    }
+
+    #[tokio::test]
+    async fn refuses_a_version_that_the_channel_of_the_cluster_does_not_offer() {
+        let is_offered = async |own: &str, rapid: &str| {
+            let channel = |name: &str, version: &str| json!({ "channel": name, "validVersions": [version] });
+            let config = json!({ "channels": [channel("STABLE", own), channel("RAPID", rapid)] });
+            let fixture = Fixture::default()
+                .says("gcloud container get-server-config --location eu --format=json", &config.to_string());
+            let cluster = json!({ "releaseChannel": { "channel": "STABLE" } });
+            let mut findings = Findings::default();
+            check_offer(&step(&fixture), &cluster, TARGET, &mut findings).await.unwrap();
+            findings.conclude(String::new(), "").is_ok()
+        };
+        assert!(is_offered(TARGET, "1.35.0-gke.1").await);
+        assert!(is_offered("1.34.1-gke.1", TARGET).await, "a newer patch of its minor version");
+        assert!(!is_offered("1.33.9-gke.1", TARGET).await);
+        assert!(!is_offered("1.34.1-gke.1", "1.34.3-gke.1").await);
+    }
+
+    #[tokio::test]
+    async fn warns_of_a_channel_and_of_an_exclusion_that_is_in_force() {
+        let until = |end: &str| json!({ "startTime": "1970-01-01T00:00:00Z", "endTime": end });
+        let exclusions =
+            json!({ "sale": until("2999-01-01T00:00:00Z"), "past": until("1970-01-01T00:00:00Z") });
+        let cluster = json!({
+            "releaseChannel": { "channel": "REGULAR" },
+            "maintenancePolicy": { "window": { "maintenanceExclusions": exclusions } },
+        });
+        let mut findings = Findings::default();
+        warn_of_cluster(&step(&Fixture::default()), &cluster, &mut findings);
+        let said = findings.conclude(String::new(), "").unwrap().to_string();
+        assert!(
+            said.contains("warning: the release channel REGULAR") && said.contains("`sale` is in force"),
+            "{said}"
+        );
+        assert!(!said.contains("`past`"), "{said}");
     }
 
     #[tokio::test]

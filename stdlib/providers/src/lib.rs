@@ -5,11 +5,18 @@ use runtime::action::{Verb, verb};
 
 use stdlib::checks::check;
 
+use crate::node_groups::EmptyGroups;
+use crate::one_by_one::OneByOne;
+
 mod aks;
 mod eks;
+mod eks_addons;
 mod gke;
 mod managed;
 mod node_groups;
+mod one_by_one;
+mod other_nodes;
+mod owner;
 mod rancher;
 mod same_cluster;
 mod windows;
@@ -37,18 +44,19 @@ pub fn verbs() -> Vec<Verb> {
         check("check eks", |cx| Box::pin(eks::check(cx))),
         verb("eks upgrade control plane", managed::Upgrade(eks::Part::ControlPlane)),
         verb("eks upgrade addon", managed::Upgrade(eks::Part::Addon)),
+        verb("eks upgrade other addons", OneByOne(eks_addons::Others)),
         verb("eks upgrade node group", managed::Upgrade(eks::Part::NodeGroup)),
-        verb("eks upgrade empty node groups", node_groups::EmptyGroups(eks::Part::NodeGroup)),
+        verb("eks upgrade empty node groups", OneByOne(EmptyGroups(eks::Part::NodeGroup))),
         check("check eks node groups", |cx| Box::pin(node_groups::check(eks::Part::NodeGroup, cx))),
         check("check gke", |cx| Box::pin(gke::check(cx))),
         verb("gke upgrade control plane", managed::Upgrade(gke::Part::ControlPlane)),
         verb("gke upgrade node pool", managed::Upgrade(gke::Part::NodePool)),
-        verb("gke upgrade empty node pools", node_groups::EmptyGroups(gke::Part::NodePool)),
+        verb("gke upgrade empty node pools", OneByOne(EmptyGroups(gke::Part::NodePool))),
         check("check gke node pools", |cx| Box::pin(node_groups::check(gke::Part::NodePool, cx))),
         check("check aks", |cx| Box::pin(aks::check(cx))),
         verb("aks upgrade control plane", managed::Upgrade(aks::Part::ControlPlane)),
         verb("aks upgrade node pool", managed::Upgrade(aks::Part::NodePool)),
-        verb("aks upgrade empty node pools", node_groups::EmptyGroups(aks::Part::NodePool)),
+        verb("aks upgrade empty node pools", OneByOne(EmptyGroups(aks::Part::NodePool))),
         check("check aks node pools", |cx| Box::pin(node_groups::check(aks::Part::NodePool, cx))),
     ];
     [managed, rancher::verbs(), windows::verbs()].into_iter().flatten().collect()

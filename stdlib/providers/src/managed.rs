@@ -36,6 +36,9 @@ pub(crate) trait Managed: Send + Sync {
     /// Returns the state of an upgrade.
     async fn follow(&self, cx: &Context, id: &str) -> Result<Operation>;
 
+    /// Returns the name of the node group whose nodes the provider drains for this part.
+    fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
+
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
     /// whose header says `undo itself`.
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
@@ -98,10 +101,18 @@ pub(crate) struct Upgrade<M>(pub(crate) M);
 impl<M: Managed> Action for Upgrade<M> {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let seen = self.0.versions(cx).await?;
-        Ok(match seen.done() {
-            Some(why) => done(why),
-            None => needs_with(seen.shown(), seen.wanted, Value::Text(seen.now)),
-        })
+        if let Some(why) = seen.done() {
+            return Ok(done(why));
+        }
+
+        // A running upgrade must be followed, whatever it deletes.
+        if let Some(group) = self.0.drained_group(cx)
+            && let Err(refusal) = stdlib::node::refuse_losses_in_group(cx, group).await
+            && self.0.running(cx).await?.is_none()
+        {
+            return Err(refusal);
+        }
+        Ok(needs_with(seen.shown(), seen.wanted, Value::Text(seen.now)))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
@@ -219,6 +230,12 @@ pub(crate) fn check_way_back(cx: &Context, provider: &str, findings: &mut Findin
 /// Returns the finding for a node group whose kubelets would be too old for the control plane.
 pub(crate) fn too_old(what: &str, name: &str, version: impl Display, to: impl Display) -> String {
     format!("{what} {name} has {version}, too old for {to}: upgrade it first")
+}
+
+/// Warns that the provider did not say which versions it offers.
+pub(crate) fn warn_of_unknown_offer(provider: &str, wanted: &str, why: &str, findings: &mut Findings) {
+    let text = format!("kup does not know whether {provider} offers {wanted}: {why}");
+    findings.warn(nameless(text).with_hint("if it does not, the run stops before it has changed a version"));
 }
 
 /// Parses the version of a cluster.

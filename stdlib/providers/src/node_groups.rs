@@ -2,12 +2,12 @@
 //! no lane of a playbook reaches them, and so does the final check that every group has the target version.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use k8s_openapi::api::core::v1::Node;
-use serde::Serialize;
 
-use crate::managed::{self, Managed, PartVersions, Upgrade};
+use crate::managed::{Managed, PartVersions};
+use crate::one_by_one::Several;
+use crate::{other_nodes, owner};
 use stdlib::verb::*;
 
 const HINT: &str = "run the playbook again: it upgrades what is left";
@@ -25,16 +25,52 @@ pub(crate) trait NodeGroups: Managed + Copy {
     /// Lists all groups of the cluster.
     async fn list(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>>;
 
+    /// Returns the tags of the cluster.
+    async fn tags(&self, cx: &Context) -> Result<Json>;
+
     /// Returns a finding for an old node that the provider does not try to upgrade again.
     async fn given_up(&self, _: &Context, _: &Node) -> Option<Finding> {
         None
     }
 }
 
+/// Returns the names in the argument `leave`. Plans that an older version of kup saved do not have it.
+pub(crate) fn named_in_leave(cx: &Context) -> Result<Vec<String>> {
+    if cx.args.contains_key("leave") { args::words(cx, "leave") } else { Ok(Vec::new()) }
+}
+
+/// Finds the names in `leave` that the cluster does not have. The clusters of a fleet can share the list, so only a name that
+/// looks like a typo is refused.
+pub(crate) fn check_leave<G: NodeGroups>(
+    cx: &Context,
+    known: &[&str],
+    findings: &mut Findings,
+) -> Result<()> {
+    let named = named_in_leave(cx)?;
+    let upgraded = known.iter().copied().filter(|name| !named.iter().any(|left| left == name));
+    for name in named.iter().filter(|name| !known.contains(&name.as_str())) {
+        let text = format!("`leave` names `{name}`, but the cluster has no such {}", G::WHAT);
+        match dsl::nearest(name, upgraded.clone()) {
+            Some(meant) => findings
+                .refuse(nameless(text).with_hint(format!("did you mean `{meant}`? kup would upgrade it"))),
+            None => findings.warn(nameless(text).with_hint(format!("it has {}", known.join(", ")))),
+        }
+    }
+    Ok(())
+}
+
+/// Adds a group that is not healthy. It does not stop a run that leaves it out.
+pub(crate) fn add_broken<G: NodeGroups>(name: &str, state: &str, is_left: bool, findings: &mut Findings) {
+    let text = format!("{} {name} is {state}", G::WHAT);
+    if is_left {
+        findings.warn(nameless(text).with_hint("this run leaves it out; repair it before the next upgrade"));
+    } else {
+        findings.refuse(nameless(text).with_hint("repair it, or add it to the list `leave`"));
+    }
+}
+
 /// Returns the groups that the run leaves out: those that the playbook names, and those whose nodes the user has all left out.
 pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<String>> {
-    // Plans that an older version of kup saved do not have this argument.
-    let named = if cx.args.contains_key("leave") { args::words(cx, "leave")? } else { Vec::new() };
     let inventory = &cx.inventory;
     let (chosen, others): (Vec<_>, Vec<_>) =
         inventory.nodes.values().partition(|node| inventory.is_chosen(&node.name));
@@ -48,25 +84,22 @@ pub(crate) async fn left_out<G: NodeGroups>(cx: &Context) -> Result<BTreeSet<Str
         }
     }
     left.retain(|group| chosen.iter().all(|node| node.labels.get(G::LABEL) != Some(group)));
-    left.extend(named);
+    left.extend(named_in_leave(cx)?);
     Ok(left)
 }
 
-/// Names the nodes that belong to no group. The provider does not upgrade them.
-pub(crate) fn note_nodes_without_group<G: NodeGroups>(cx: &Context, why: &str, findings: &mut Findings) {
-    let nodes = cx.inventory.nodes.values().filter(|node| node.is_worker());
-    let names: Vec<&str> =
-        nodes.filter(|node| !node.labels.contains_key(G::LABEL)).map(|node| node.name.as_str()).collect();
-    if !names.is_empty() {
-        findings.note(format!("kup does not upgrade {}: {why}", names.join(", ")));
-    }
-}
-
-/// Upgrades the groups that had no nodes when the plan was made, one after another. Otherwise their next node would have the old version.
+/// The groups that had no nodes when the plan was made. Without an upgrade, their next node would have the old version.
 pub(crate) struct EmptyGroups<G>(pub(crate) G);
 
-impl<G: NodeGroups> EmptyGroups<G> {
-    /// Returns the groups that still need an upgrade.
+#[async_trait]
+impl<G: NodeGroups> Several for EmptyGroups<G> {
+    type One = G;
+    const ARGUMENT: &'static str = G::ARGUMENT;
+
+    fn one(&self) -> G {
+        self.0
+    }
+
     async fn left(&self, cx: &Context) -> Result<Vec<(String, PartVersions)>> {
         let with_nodes: BTreeSet<&String> =
             cx.inventory.nodes.values().filter_map(|node| node.labels.get(G::LABEL)).collect();
@@ -78,57 +111,8 @@ impl<G: NodeGroups> EmptyGroups<G> {
         Ok(left)
     }
 
-    /// Returns the context of the step for a single group.
-    fn of(cx: &Context, group: &str) -> Context {
-        let mut args = (*cx.args).clone();
-        args.insert(G::ARGUMENT.to_string(), Value::Text(group.to_string()));
-        Context { args: Arc::new(args), key: format!("{}/{group}", cx.key), ..cx.clone() }
-    }
-}
-
-#[derive(Default, Serialize, Deserialize)]
-#[serde(default)]
-struct Handle {
-    /// The group that is being upgraded.
-    group: String,
-    upgrade: managed::Handle,
-}
-
-/// Adds the name of the group to the handle and the reason.
-fn named(group: &str, progress: Progress) -> Result<Progress> {
-    let Progress::Pending { handle, reason, again } = progress else { return Ok(progress) };
-
-    let handle = handle::write(&Handle { group: group.to_string(), upgrade: handle::read(&handle)? });
-    let reason = reason.map(|at, part| if at == 0 { format!("{group}: {part}") } else { part.into() });
-    Ok(Progress::Pending { handle, reason, again })
-}
-
-#[async_trait]
-impl<G: NodeGroups> Action for EmptyGroups<G> {
-    async fn check(&self, cx: &Context) -> Result<Check> {
-        let left = self.left(cx).await?;
-        let Some((_, first)) = left.first() else {
-            return Ok(done(format!("no {} without nodes needs an upgrade", G::WHAT)));
-        };
-        let now = left.iter().map(|(name, seen)| format!("{name} {}", seen.shown()));
-        Ok(needs(now.collect::<Vec<_>>().join(", "), first.wanted.clone()))
-    }
-
-    /// Starts the upgrade of the next group.
-    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        let Some((group, _)) = self.left(cx).await?.into_iter().next() else {
-            return Ok(Progress::Done(Value::None));
-        };
-        let started = Upgrade(self.0).start(&Self::of(cx, &group), &Value::None).await?;
-        named(&group, started)
-    }
-
-    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let Handle { group, upgrade } = handle::read(handle)?;
-        match Upgrade(self.0).poll(&Self::of(cx, &group), &handle::write(&upgrade)).await? {
-            Progress::Done(_) => self.start(cx, &Value::None).await,
-            pending => named(&group, pending),
-        }
+    fn none_left(&self) -> String {
+        format!("no {} without nodes needs an upgrade", G::WHAT)
     }
 }
 
@@ -136,37 +120,38 @@ impl<G: NodeGroups> Action for EmptyGroups<G> {
 pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> {
     let left = left_out::<G>(cx).await?;
     let mut groups = part.list(cx).await?;
-    groups.retain(|(name, _)| !left.contains(name));
     let mut findings = Findings::default();
+    for name in left.iter().filter(|name| groups.iter().any(|(group, _)| group == *name)) {
+        findings.note(format!("{} {name} was left out", G::WHAT));
+    }
+    groups.retain(|(name, _)| !left.contains(name));
     for (name, seen) in groups.iter().filter(|(_, seen)| seen.done().is_none()) {
         findings.refuse_text(format!("{} {name} is {}, not {}", G::WHAT, seen.shown(), seen.wanted));
     }
-    for name in &left {
-        findings.note(format!("{} {name} was left out", G::WHAT));
-    }
+
     let mut late = Vec::new();
     let mut others = Vec::new();
     for node in api::nodes(&api::client(&cx.ports)?).await? {
         let name = node.metadata.name.clone().unwrap_or_default();
         let Ok(kubelet) = api::kubelet_version(&node).parse::<Version>() else { continue };
-        if !is_older(cx, &kubelet) || cx.inventory.excluded.contains(&name) {
+        if !is_older(cx, &kubelet) {
             continue;
         }
         match api::label(&node.metadata, G::LABEL) {
-            Some(group) if groups.iter().any(|(name, _)| name == group) => {
+            Some(group)
+                if groups.iter().any(|(name, _)| name == group) && !cx.inventory.excluded.contains(&name) =>
+            {
                 match part.given_up(cx, &node).await {
                     Some(finding) => findings.refuse(finding),
                     None => late.push(format!("node {name} of {} {group} runs {kubelet}", G::WHAT)),
                 }
             }
-            Some(group) if left.contains(group) => {}
             _ => others.push(format!("{name} ({kubelet})")),
         }
     }
-    if !others.is_empty() {
-        let others = others.join(", ");
-        findings.note(format!("nodes that kup does not upgrade still run an older version: {others}"));
-    }
+    other_nodes::warn_of_old_ones(&others, &mut findings);
+    owner::warn(&part.tags(cx).await?, &mut findings);
+
     if findings.against.is_empty() && findings.named.is_empty() && !late.is_empty() {
         // It may take a moment until a new node reports its version.
         return Err(Failure::transient(late.join("; ")).with_hint(HINT));
@@ -176,7 +161,7 @@ pub(crate) async fn check<G: NodeGroups>(part: G, cx: &Context) -> Result<Note> 
 }
 
 /// Returns whether a kubelet is older than the target of the step, which is a version or a minor release.
-fn is_older(cx: &Context, kubelet: &Version) -> bool {
+pub(crate) fn is_older(cx: &Context, kubelet: &Version) -> bool {
     match cx.args.get("to") {
         Some(Value::Minor(to)) => kubelet.minor() < *to,
         Some(Value::Version(to)) => kubelet < to,
@@ -186,8 +171,11 @@ fn is_older(cx: &Context, kubelet: &Version) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+
     use super::*;
     use crate::aks::Part;
+    use crate::one_by_one::OneByOne;
     use crate::testing::fixture::{Fixture, perform};
     use serde_json::json;
 
@@ -239,7 +227,7 @@ mod tests {
                 .says(&show, &state("1.34.2", "Upgrading"))
                 .says(&show, &state("1.34.2", "Succeeded"));
         }
-        let action = EmptyGroups(Part::NodePool);
+        let action = OneByOne(EmptyGroups(Part::NodePool));
         let Ok(Check::Needs { current: now, .. }) = action.check(&step(&fixture)).await else { panic!() };
         assert_eq!(now, "batch 1.33.4, night 1.33.4");
         assert_eq!(perform(&action, &step(&fixture)).await, Ok(Value::None));
@@ -257,9 +245,13 @@ mod tests {
         let mut cx = step(&fixture);
         Arc::make_mut(&mut cx.inventory).excluded.push("n2".to_string());
         let text = "2 node pools at the target; note: node pool batch was left out; note: node pool old was left out";
-        assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
+        let said = check(Part::NodePool, &cx).await.unwrap().to_string();
+        assert!(
+            said.starts_with(text) && said.contains("warning: the old version stays on 1 node: n2 (v1.33.4)"),
+            "{said}"
+        );
         // The pool has nodes, although the inventory does not contain them.
-        let action = EmptyGroups(Part::NodePool);
+        let action = OneByOne(EmptyGroups(Part::NodePool));
         assert!(matches!(action.check(&cx).await, Ok(Check::Done(_))));
         // The node of `web` is not among the chosen ones.
         let fixture = Fixture::default().says(SHOW, &pools(["1.33.4", "1.34.2", "1.34.2"]));
@@ -268,6 +260,19 @@ mod tests {
         let text =
             "2 node pools at the target; note: node pool old was left out; note: node pool web was left out";
         assert_eq!(check(Part::NodePool, &cx).await.unwrap(), text);
+    }
+
+    #[tokio::test]
+    async fn a_typo_in_leave_is_refused_and_another_unknown_name_is_a_warning() {
+        let judge = |name: &str| {
+            let cx = Fixture::default().step(&[("leave", Value::List(vec![Value::Text(name.into())]))]);
+            let mut findings = Findings::default();
+            check_leave::<Part>(&cx, &["web", "batch"], &mut findings).unwrap();
+            findings.conclude(String::new(), "").map(|note| note.to_string())
+        };
+        assert_eq!(judge("batch").unwrap(), "");
+        assert!(judge("bacth").unwrap_err().hint.starts_with("did you mean `batch`?"));
+        assert!(judge("training").unwrap().contains("warning: `leave` names `training`"));
     }
 
     #[tokio::test]

@@ -56,7 +56,10 @@ pub(crate) async fn compare(
             "nothing shows that the kubeconfig leads to {name}: it leads to {known}, and {name} is at {endpoint}; log in to it with `{login}`"
         ))),
         (Evidence::None, _) if cx.inventory.version.is_none() => {}
-        (Evidence::None, _) => findings.note(format!("nothing but its version shows that the kubeconfig leads to {name}")),
+        (Evidence::None, _) => {
+            let text = format!("nothing but its version shows that the kubeconfig leads to {name}");
+            findings.warn(UNPROVEN_CLUSTER.here(text).with_hint(format!("to be sure, log in with `{login}`")));
+        }
     }
     Ok(if known.is_empty() { at } else { format!("; the kubeconfig leads to it{at}") })
 }
@@ -197,7 +200,7 @@ mod tests {
     async fn compares_the_versions_without_an_address() {
         let of = |minor: &str| ProviderCluster { version: minor.parse().ok(), ..ProviderCluster::default() };
         assert!(compared("", "", "", of("v1.32")).await.contains("it runs v1.33, not v1.32"));
-        assert!(compared("", "", "", of("v1.33")).await.starts_with("same; note: nothing but its version"));
+        assert!(compared("", "", "", of("v1.33")).await.contains("warning: nothing but its version"));
     }
 
     #[test]

@@ -251,7 +251,8 @@ impl State {
 impl Applications for Watch {
     async fn watch(&self) {
         let pods = async {
-            if !self.may_drain() {
+            let needs_pods = self.may_drain() || (self.measures && baseline::is_awaited_in(&self.plan));
+            if !needs_pods {
                 // The run can still find unplanned work.
                 self.await_first_look().await;
             }

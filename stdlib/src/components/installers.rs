@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use engine::law::is_combined;
 use jiff::civil::Date;
 
 use crate::dated_table::{DatedTable, table};
@@ -62,8 +61,7 @@ impl Installer {
     }
 }
 
-/// Returns whether the playbooks for kubeadm can change the cluster. Its apiservers are static pods, but those of RKE2 are too.
+/// Returns whether the playbooks for kubeadm can change the cluster.
 pub(crate) fn is_kubeadm(cluster: &Inventory) -> bool {
-    let is_server = |node: &Node| node.apiserver.is_some() && !node.kubelet.as_ref().is_some_and(is_combined);
-    cluster.nodes.values().any(is_server)
+    cluster.nodes.values().any(Node::has_server_of_kubeadm)
 }

@@ -84,6 +84,8 @@ pub(super) struct Played<'p> {
     pub(super) cluster: &'p Cluster,
     pub(super) drains: &'p [DrainForecast],
     pub(super) all: &'p [&'p Seen],
+    /// Whether a provider drains the nodes, so that the playbook cannot give a drain more time.
+    pub(super) is_by_provider: bool,
 }
 
 impl Played<'_> {
@@ -224,6 +226,10 @@ impl Played<'_> {
 
     /// Says how to give a drain more time.
     fn longer_drain(&self, timeout: Timeout, needed: u64) -> Advice {
+        if self.is_by_provider {
+            return "let its budget release more pods at once, or let its pods stop and start sooner".into();
+        }
+
         let time = duration(needed.max(2 * timeout.ms).next_multiple_of(TEN_MINUTES));
         let is_used = |name: &&str| self.plan.params.get(*name) == Some(&Value::Duration(timeout.ms));
         let for_gpus = self.has_gpus(timeout.node).then_some("gpu_drain_timeout");

@@ -6,6 +6,7 @@ use engine::claim::Name;
 use engine::plan::Plan;
 use k8s_openapi::api::core::v1::Pod;
 
+use super::Replacement;
 use crate::node::drain::losses::Losses;
 use crate::node::drain::permissions::Permissions;
 use crate::node::drain::pods::DrainedPod;
@@ -23,7 +24,7 @@ pub(super) struct PlannedLosses {
 
 impl PlannedLosses {
     /// Begins with no pods. `now` is the time since the Unix epoch.
-    pub(super) fn new(plan: &Plan, now: Duration) -> PlannedLosses {
+    pub(super) fn new(plan: &Plan, replacement: Option<&Replacement>, now: Duration) -> PlannedLosses {
         let mut permissions = HashMap::new();
         for step in plan.steps.iter().filter(|step| step.changes()) {
             // A drain with a wrong argument blocks the plan itself.
@@ -31,6 +32,11 @@ impl PlannedLosses {
                 && let Ok(own) = Permissions::of_step(plan, step, now)
             {
                 permissions.entry(node.to_string()).or_insert(own);
+            }
+        }
+        for (step, nodes) in replacement.iter().flat_map(|replacement| &replacement.groups) {
+            if let Ok(own) = Permissions::of_step(plan, step, now) {
+                permissions.extend(nodes.iter().map(|node| (node.clone(), own.clone())));
             }
         }
         PlannedLosses { permissions, ..PlannedLosses::default() }

@@ -4,11 +4,13 @@
 //! ```text
 //!   timeline/    What happens when, and can each drain finish?      -> durations, DrainForecast, Impact, Danger
 //!   changes.rs   Which change lets a blocked drain finish?          -> Cause
+//!   by_provider.rs   The same for nodes that a provider replaces.
 //! ```
 
 mod application;
 mod batches;
 mod budget;
+mod by_provider;
 mod changes;
 mod cluster;
 mod dangers;
@@ -41,6 +43,7 @@ use serde::Serialize;
 use self::cluster::Objects;
 use self::ids::{AppId, DrainId, index};
 use self::losses::PlannedLosses;
+use crate::applications::gates::Found;
 use crate::applications::{Controller, has_autoscaler_status};
 use crate::node::drain::pods::{DrainedPod, WholePod};
 use crate::node::drain::{self, kubevirt};
@@ -49,6 +52,7 @@ use crate::scheduling::{balancers, budget_operators};
 use crate::verb::*;
 
 pub(crate) use self::batches::stopped_by_batches;
+pub use self::by_provider::{Provider, Replacement};
 pub use self::cluster::Cluster;
 pub use self::dangers::{Danger, DangerKind};
 pub use self::impact::Impact;
@@ -103,9 +107,8 @@ impl DrainStep {
     /// Reads the options of a step that drains a node which comes back.
     fn of(step: &Step) -> DrainStep {
         // The command of a user has its own options, and probably evicts all pods.
-        let deletes = |option: &str| {
-            step.action != "drain" || step.args.get(option) == Some(&Value::Word("delete".to_string()))
-        };
+        let deletes =
+            |option: &str| step.args.get(option).and_then(Value::as_text).is_none_or(|word| word == "delete");
         DrainStep {
             step: step.key.clone(),
             emptydir: deletes("emptydir"),
@@ -124,6 +127,8 @@ impl DrainStep {
 pub struct PlanForecast {
     /// The cluster before the run. `None` if the plan drains no node, or if kup cannot read the pods.
     pub cluster: Option<Arc<Cluster>>,
+    /// The nodes that a provider drains and replaces, if kup drains none itself.
+    pub replacement: Option<Replacement>,
     /// The applications that lose pods: those behind a load balancer first, and then the worst one.
     pub applications: Vec<Impact>,
     /// The Deployments with one replica that get a second pod for a moment, instead of an outage.
@@ -155,14 +160,25 @@ pub struct PlanForecast {
 }
 
 impl PlanForecast {
-    /// Begins a timeline of the run.
+    /// Begins a timeline of the run. The drains of a provider are no steps, so they need none.
     pub fn timeline(&self, pace: Pace) -> Option<Timeline> {
+        if self.replacement.is_some() {
+            return None;
+        }
         Some(Timeline::new(Cluster::clone(self.cluster.as_ref()?), pace))
     }
 
     /// Adds the drains, the applications and the dangers. `all` has a timeline for each pace, the usual one first.
     pub fn conclude(&mut self, plan: &Plan, inventory: &Inventory, all: &[&Seen]) {
-        let (Some(cluster), Some(usual)) = (&self.cluster, all.first()) else { return };
+        let Some(cluster) = &self.cluster else { return };
+        let mut of_provider = Vec::new();
+        if let Some(replacement) = &self.replacement {
+            of_provider
+                .extend([Pace::Usual, Pace::Fast, Pace::Slow].map(|pace| replacement.play(cluster, pace)));
+        }
+        let all: &[&Seen] = &all.iter().copied().chain(&of_provider).collect::<Vec<&Seen>>();
+        let Some(usual) = all.first() else { return };
+
         self.drains = changes::propose(cluster, usual);
         self.stopped = stopped_by_batches(cluster, &usual.turns, &self.drains);
         let can_choose = matches!(plan.params.get(EARLY), Some(Value::Nodes(_) | Value::List(_)));
@@ -173,8 +189,9 @@ impl PlanForecast {
         self.applications = impact::of_all(cluster, all);
         let surged: BTreeSet<&AppId> = all.iter().flat_map(|seen| &seen.surged).collect();
         self.surged = surged.into_iter().map(|app| cluster.apps[*app].name.clone()).collect();
-        self.dangers =
-            dangers::Played { plan, inventory, cluster, drains: &self.drains, all }.dangers(&self.losses);
+        let is_by_provider = self.replacement.is_some();
+        let played = dangers::Played { plan, inventory, cluster, drains: &self.drains, all, is_by_provider };
+        self.dangers = played.dangers(&self.losses);
     }
 }
 
@@ -279,17 +296,25 @@ pub struct Shortage {
 }
 
 /// Reads the cluster for the timelines of a plan. `started` has the steps that change something, in the order in which they start.
-pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> PlanForecast {
+pub async fn of_plan(
+    ports: &Ports,
+    plan: &Plan,
+    started: &[(u64, StepId)],
+    replacement: Option<Replacement>,
+) -> PlanForecast {
     let turns = turns(plan, started);
-    let replaced = replaced(plan, started, &turns);
-    let mut losses = PlannedLosses::new(plan, ports.clock.wall());
+    let mut replaced = replaced(plan, started, &turns);
+    replaced.extend(replacement.iter().flat_map(Replacement::nodes));
+    let mut losses = PlannedLosses::new(plan, replacement.as_ref(), ports.clock.wall());
     let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced, &mut losses).await {
         Ok(read) => read,
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
 
     // Some nodes do not return from their drain.
-    if !replaced.is_empty() {
+    if let Some(replacement) = &replacement {
+        replacement.prepare(&mut cluster);
+    } else if !replaced.is_empty() {
         let nodes = count(replaced.len(), "node");
         unknown.push(format!(
             "the plan deletes {nodes}; kup assumes that your commands have added the same number of equal ones"
@@ -314,7 +339,8 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     cluster.note_balancers(&services);
     let has_autoscaler = cluster.shows_autoscaler() || has_autoscaler_status(kube).await == Ok(true);
 
-    let gates = warnings::of_gates(kube, plan).await;
+    // Only kup's own drains ask the gates.
+    let gates = if replacement.is_some() { Found::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
         [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, of_annotations].concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
@@ -323,6 +349,7 @@ pub async fn of_plan(ports: &Ports, plan: &Plan, started: &[(u64, StepId)]) -> P
     let cluster = Some(Arc::new(cluster));
     PlanForecast {
         cluster,
+        replacement,
         losses: losses.losses,
         starting,
         given_up,
@@ -451,10 +478,15 @@ async fn add_pods(
     Ok(Some(format!("kup lacks the right `{right}`, so it assumes that no virtual machine migrates")))
 }
 
+/// Returns the name of the node that replaces an old one.
+fn successor_of(old: &str) -> String {
+    format!("the successor of {old}")
+}
+
 /// Returns a new node like this one.
 fn successor(old: &Node) -> Node {
     let mut new = old.clone();
-    let name = format!("the successor of {}", api::name(&old.metadata));
+    let name = successor_of(api::name(&old.metadata));
     new.metadata.labels.get_or_insert_default().insert("kubernetes.io/hostname".to_string(), name.clone());
     new.metadata.name = Some(name);
     new.spec.get_or_insert_default().unschedulable = None;

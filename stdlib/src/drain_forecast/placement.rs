@@ -61,6 +61,8 @@ pub(super) struct NodeState {
     pub(super) comes_back: bool,
     /// Whether the plan deletes it, and no node with its name joins.
     pub(super) leaves: bool,
+    /// Whether it does not exist yet, or not any more.
+    pub(super) is_absent: bool,
     free: Vec<i64>,
 }
 
@@ -392,8 +394,8 @@ impl Placement {
             let RuleKind::Spread { among, honors_taints, .. } = rule.kind else { return 0 };
             let Term { topology, pods, .. } = &self.terms[rule.term];
             let domains = &self.topologies[*topology].domains;
-            let nodes =
-                self.node_sets[among].iter().filter(|node| !honors_taints || !self.nodes[**node].is_out);
+            let counts = |node: &NodeState| !(node.is_absent || (honors_taints && node.is_out));
+            let nodes = self.node_sets[among].iter().filter(|node| counts(&self.nodes[**node]));
             nodes.filter_map(|node| Some(pods[domains[node.0]?])).min().unwrap_or_default()
         };
         demand.rules.iter().map(least).collect()

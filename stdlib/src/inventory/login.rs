@@ -8,7 +8,7 @@ use indexmap::IndexMap;
 use crate::verb::*;
 
 /// The verbs that lose nothing without a login. Any other verb needs one, unless it runs on the local machine.
-const ONLY_API: [&str; 39] = [
+const ONLY_API: [&str; 41] = [
     "apply manifest",
     "begin attachment",
     "check addons",
@@ -33,11 +33,13 @@ const ONLY_API: [&str; 39] = [
     "ensure field",
     "ensure label",
     "helm upgrade",
+    "note helm releases",
     "note pods",
     "note workloads",
     "require",
     "save workloads",
     "soak",
+    "try new node",
     "try node",
     "try writes",
     "uncordon",

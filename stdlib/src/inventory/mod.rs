@@ -347,7 +347,7 @@ pub(crate) fn gpus_of(resources: Option<&BTreeMap<String, Quantity>>) -> u64 {
 
 /// Returns whether an extended resource counts GPUs: `nvidia.com/gpu`, `amd.com/gpu`,
 /// `gpu.intel.com/i915`, or NVIDIA's MIG slices such as `nvidia.com/mig-1g.5gb`.
-fn is_gpu(resource: &str) -> bool {
+pub(crate) fn is_gpu(resource: &str) -> bool {
     resource.ends_with(".com/gpu")
         || resource.starts_with("nvidia.com/mig-")
         || matches!(resource, "gpu.intel.com/i915" | "gpu.intel.com/xe")

@@ -87,7 +87,7 @@ impl NodePresence for ApiPresence {
         ports: &Ports,
         is_ensured: &Ensured<'_>,
     ) -> Vec<String> {
-        if inventory.cluster.is_empty() {
+        if inventory.cluster.is_empty() || is_upgraded_by_provider(inventory, is_ensured) {
             return Vec::new();
         }
         let is_known = |name: &String, seen: &HostIdentity| {
@@ -98,6 +98,15 @@ impl NodePresence for ApiPresence {
         let found = node_identity::listed(ports).await.into_iter();
         found.filter(|(name, seen)| !is_known(name, seen)).map(|(name, _)| name).collect()
     }
+}
+
+/// Returns whether a provider upgrades the cluster in this run. New nodes are then its result, and need no steps.
+fn is_upgraded_by_provider(inventory: &Inventory, is_ensured: &Ensured<'_>) -> bool {
+    if !inventory.hides_control_plane() {
+        return false;
+    }
+    let groups: std::collections::BTreeSet<&str> = inventory.nodes.values().map(Node::group).collect();
+    is_ensured("apiserver(cluster)") || groups.iter().any(|group| is_ensured(&format!("kubelet({group})")))
 }
 
 #[cfg(test)]

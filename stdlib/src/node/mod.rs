@@ -4,6 +4,7 @@ use runtime::action::{Verb, verb};
 
 use crate::applications::recovery::WaitApplications;
 use crate::node::package_repository::PackageRepository;
+use crate::node_test::new_node::TryNewNode;
 use crate::node_test::step::TryNode;
 use crate::packages::Project;
 use crate::packages::files::{self, BySource};
@@ -23,6 +24,8 @@ pub(crate) mod wait_gpus;
 pub(crate) mod wait_healthy;
 mod wait_pods;
 
+pub use self::drain::by_provider::refuse_losses_in_group;
+
 /// Returns the actions of the native verbs.
 pub(crate) fn verbs() -> Vec<Verb> {
     vec![
@@ -41,6 +44,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         verb("wait healthy", wait_healthy::WaitHealthy),
         verb("wait applications", WaitApplications),
         verb("try node", TryNode),
+        verb("try new node", TryNewNode),
         verb("wait gpus", wait_gpus::WaitGpus),
         verb("note pods", wait_pods::NotePods),
         verb("wait pods", wait_pods::WaitPods),

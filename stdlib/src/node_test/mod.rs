@@ -5,6 +5,7 @@
 //! look       one try of a node: `pod` with `network`, `on_host`, `settings`, `registries` and `in_api`
 //! compare    the losses and the other differences between two looks
 //! step       the verb `try node`, which is declared in `node.kup`
+//! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
 //! of_plan    the tests that a run will not be able to do
 //! ```
@@ -14,6 +15,7 @@ mod facts;
 mod in_api;
 mod look;
 mod network;
+pub(crate) mod new_node;
 pub(crate) mod of_plan;
 mod on_host;
 pub(crate) mod pod;
@@ -30,7 +32,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use dsl::program::Kind;
 use engine::event::Event;
 use engine::node_test::{Facts, Notes, Tested};
-use engine::plan::{Plan, StepId};
+use engine::plan::{Plan, Step, StepId};
 use runtime::node_tests::{NodeTests, TestedRun};
 use runtime::session::Session;
 
@@ -43,9 +45,11 @@ const FIRST_TEST_LIMIT: Duration = Duration::from_secs(45);
 
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
-    let starts_pods = run.plan.steps.iter().any(|step| matches!(step.kind, Kind::NodeTest | Kind::Release));
+    let turns = turn::of_plan(&run.plan);
+    let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
+    let starts_pods = !turns.is_empty() || run.plan.steps.iter().any(is_test);
     Arc::new(Tester {
-        turns: turn::of_plan(&run.plan),
+        turns,
         plan: run.plan,
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
@@ -56,7 +60,7 @@ pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
 /// The tests of one run.
 struct Tester {
     plan: Arc<Plan>,
-    /// The nodes that the plan tests.
+    /// The nodes and the node groups that the plan tests.
     turns: HashMap<String, Turn>,
     notes: Mutex<Notes>,
     may_have_pods: AtomicBool,
@@ -91,23 +95,30 @@ impl NodeTests for Tester {
     }
 
     fn untested_node(&self, step: StepId) -> Option<&str> {
-        let node = self.plan.step(step).changed_node()?;
+        let node = self.plan.step(step).changed_node().or(self.plan.step(step).upgraded_group())?;
         let is_tested_later = self.turns.get(node)?.last_test > Some(step);
         if is_tested_later && !self.notes().before.contains_key(node) { Some(node) } else { None }
     }
 
     async fn test_before(&self, cx: &Context, name: &str) {
-        let (Some(turn), Some(node)) = (self.turns.get(name), cx.inventory.nodes.get(name)) else { return };
+        let Some(turn) = self.turns.get(name) else { return };
         let _only_one = turn.first_test.lock().await;
         if self.notes().before.contains_key(name) {
             return;
         }
 
-        let facts = match tokio::time::timeout(FIRST_TEST_LIMIT, facts_before(cx, node, turn)).await {
-            Ok(Ok(facts)) => facts,
-            Ok(Err(_)) | Err(_) => Facts::new(),
+        let node = match cx.inventory.nodes.get(name) {
+            Some(node) => Some(node.clone()),
+            None => new_node::old_node(cx, name).await,
         };
-        pod::remove(cx, name).await;
+        let mut facts = Facts::new();
+        if let Some(node) = &node {
+            if let Ok(Ok(found)) = tokio::time::timeout(FIRST_TEST_LIMIT, facts_before(cx, node, turn)).await
+            {
+                facts = found;
+            }
+            pod::remove(cx, &node.name).await;
+        }
         self.report(Tested { node: name.to_string(), before: Some(facts), ..Tested::default() });
     }
 

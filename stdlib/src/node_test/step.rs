@@ -10,7 +10,7 @@ use super::facts::{
 };
 use super::look::{self, Look};
 use super::turn::Asked;
-use super::{Tester, in_api, other_nodes, pod, registries};
+use super::{Tester, in_api, new_node, other_nodes, pod, registries};
 use crate::api::Source;
 use crate::finding::{FindingKind, IGNORED_SETTING, LOST_FLAG, NODE_TEST};
 use crate::health;
@@ -27,7 +27,7 @@ pub(crate) struct TryNode;
 /// The results of the earlier polls. They are the handle of the step.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct History {
+pub(super) struct History {
     /// How long the step has waited. A clock would also count the time in which no kup has run.
     #[serde(with = "handle::millis")]
     waited: Duration,
@@ -58,27 +58,31 @@ impl Action for TryNode {
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
-        let node = node_of(cx)?;
-        let mut history: History = handle::read(handle)?;
-        let began = cx.ports.clock.now();
-        let verdict = Verdict::of(cx, node, &mut history).await?;
-        if verdict.losses.is_empty() {
-            pod::remove(cx, &node.name).await;
-            return Ok(verdict.passed(cx, node));
-        }
-
-        history.waited += cx.ports.clock.now().saturating_sub(began);
-        if is_worth_waiting(cx, node, &verdict.losses, history.waited).await {
-            let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
-            history.waited += again;
-            let reason = Reason::from(format!("waiting for {} to pass its test", node.name))
-                .because(verdict.losses[0].text.clone());
-            return Ok(pending(&handle::write(&history), reason.blaming(verdict.culprit(node)), again));
-        }
-
-        pod::remove(cx, &node.name).await;
-        Err(verdict.failure(cx, node, &history).await)
+        poll_node(cx, node_of(cx)?, handle).await
     }
+}
+
+/// Looks at a node once more. Ends the step if it has lost nothing, or if waiting cannot help.
+pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Result<Progress> {
+    let mut history: History = handle::read(handle)?;
+    let began = cx.ports.clock.now();
+    let verdict = Verdict::of(cx, node, &mut history).await?;
+    if verdict.losses.is_empty() {
+        pod::remove(cx, &node.name).await;
+        return Ok(verdict.passed(cx, node));
+    }
+
+    history.waited += cx.ports.clock.now().saturating_sub(began);
+    if is_worth_waiting(cx, node, &verdict.losses, history.waited).await {
+        let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
+        history.waited += again;
+        let reason = Reason::from(format!("waiting for {} to pass its test", node.name))
+            .because(verdict.losses[0].text.clone());
+        return Ok(pending(&handle::write(&history), reason.blaming(verdict.culprit(cx, node)), again));
+    }
+
+    pod::remove(cx, &node.name).await;
+    Err(verdict.failure(cx, node, &history).await)
 }
 
 fn node_of(cx: &Context) -> Result<&Node> {
@@ -118,6 +122,9 @@ impl Verdict {
         let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
         let repositories: Vec<String> = answered.map(|(repository, _)| repository.clone()).collect();
         let mut look = look::at(cx, node, &expected, &repositories).await?;
+        if new_node::group_of(cx).is_some() {
+            new_node::resize(&mut expected, &look.facts);
+        }
         expect_like_another_node(cx, node, &look, &mut expected, history).await?;
         if compare::has_other_mounts(&expected, &look.facts) {
             look.folders.extend(in_api::local_volumes(&kube).await?);
@@ -181,10 +188,12 @@ impl Verdict {
         self.look.untested.extend(old);
     }
 
-    fn culprit(&self, node: &Node) -> Culprit {
+    fn culprit(&self, cx: &Context, node: &Node) -> Culprit {
         let is_shared = |loss: &Loss| loss.fact.0 == TEST && self.look.fails_elsewhere.contains(&loss.fact.1);
         // The API server and etcd of a control plane node can be the other side.
-        if !node.control_plane && self.losses.iter().all(is_shared) {
+        let is_elsewhere = !node.control_plane && self.losses.iter().all(is_shared);
+        // A run cannot leave out or roll back a node that a provider has created.
+        if is_elsewhere || new_node::group_of(cx).is_some() {
             Culprit::cluster()
         } else {
             Culprit::node(&node.name)
@@ -223,19 +232,23 @@ impl Verdict {
             });
         }
         let is_from_there = |loss: &Loss| loss.fact.0 == TEST && history.passes_there.contains(&loss.fact.1);
-        let start = match &history.reference {
-            Some(other) if self.losses.iter().all(is_from_there) => {
+        let group = new_node::group_of(cx);
+        let start = match (&history.reference, group) {
+            (Some(other), _) if self.losses.iter().all(is_from_there) => {
                 format!("{} does not work like {other}", node.name)
             }
-            _ => format!("{} does not work as it did before its change", node.name),
+            (_, Some(group)) => {
+                format!("the new node {} does not work like the old ones of {group}", node.name)
+            }
+            (_, None) => format!("{} does not work as it did before its change", node.name),
         };
         let text = shown(cx, &format!("{start}: {}", texts.join("; ")));
 
         let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
         places.sort();
         places.dedup();
-        let culprit = self.culprit(node);
-        let subject = culprit.as_node().unwrap_or("the cluster");
+        let culprit = self.culprit(cx, node);
+        let subject = culprit.as_node().or(group).unwrap_or("the cluster");
         let hint = format!(
             "repair {subject}, and kup tests it again; if you accept the finding, this counts for all nodes"
         );
@@ -281,6 +294,12 @@ fn shown(cx: &Context, text: &str) -> String {
 /// Returns what the run knows of a node, and which changes it asks for.
 fn noted(cx: &Context, node: &Node) -> (Before, Asked) {
     let Some(tester) = Tester::of(cx) else { return Default::default() };
+    if let Some(group) = new_node::group_of(cx) {
+        let mut before = tester.notes().before.get(group).cloned().unwrap_or_default();
+        new_node::forget_image(&mut before.facts);
+        return (before, Asked::default());
+    }
+
     let before = tester.notes().before.get(&node.name).cloned().unwrap_or_default();
     let mut asked = tester.turns.get(&node.name).map(|turn| turn.asked.clone()).unwrap_or_default();
 

@@ -38,11 +38,19 @@ pub(super) struct Asked {
     pub(super) words: HashSet<String>,
 }
 
-/// Returns the turn of each node that a plan tests.
+/// Returns the node group of which a step tests a new node.
+fn tested_group(step: &Step) -> Option<&str> {
+    if step.action == "try new node" && step.args.get("tests") != Some(&Value::Bool(false)) {
+        return step.args.get("group")?.as_text();
+    }
+    None
+}
+
+/// Returns the turn of each node and of each node group that a plan tests.
 pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
     let mut turns: HashMap<String, Turn> = HashMap::new();
     for (id, step) in plan.ids().zip(&plan.steps) {
-        if let Some(node) = step.tested_node().filter(|_| !step.is_turned_off()) {
+        if let Some(node) = step.tested_node().filter(|_| !step.is_turned_off()).or(tested_group(step)) {
             let turn = turns.entry(node.to_string()).or_default();
             turn.last_test = Some(id);
             turn.is_always_tested |= step.follows.is_empty();

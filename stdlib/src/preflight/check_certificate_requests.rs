@@ -10,7 +10,7 @@ use crate::verb::*;
 const APPROVAL_TIME: SignedDuration = SignedDuration::from_secs(60);
 
 /// Implements `check certificate requests`.
-pub(crate) async fn check(cx: &Context) -> Result<String> {
+pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let kube = api::client(&cx.ports)?;
     let now = timestamp(cx.ports.clock.wall());
     let mut waiting = Vec::new();
@@ -26,12 +26,16 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     })
     .await?;
     if waiting.is_empty() {
-        return Ok("no certificate request waits for approval".to_string());
+        return Ok("no certificate request waits for approval".into());
     }
-    let failure = Failure { class: Class::Transient, ..Failure::of(waiting) };
-    Err(failure.with_hint(
-        "look at them, then `kubectl certificate approve NAME`, or repair the controller that approves them",
-    ))
+
+    let hint =
+        "look at them, then `kubectl certificate approve NAME`, or repair the controller that approves them";
+    if args::is(cx, "pending", "warn") {
+        let findings = Findings { warnings: waiting, ..Findings::default() };
+        return findings.conclude("some certificate requests wait for approval".to_string(), hint);
+    }
+    Err(Failure { class: Class::Transient, ..Failure::of(waiting) }.with_hint(hint))
 }
 
 /// Returns whether a request is neither approved, denied nor failed.

@@ -84,7 +84,10 @@ async fn try_surge(
     budgets: Vec<SinglePods>,
     findings: &mut Findings,
 ) -> Result<()> {
-    if budgets.is_empty() {
+    if budgets.is_empty() || cx.args.get("surge") == Some(&Value::None) {
+        for budget in budgets {
+            findings.refuse(budget.refusal);
+        }
         return Ok(());
     }
 

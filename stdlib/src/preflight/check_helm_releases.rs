@@ -16,29 +16,48 @@ const MOST_BYTES: u64 = 64 * 1024 * 1024;
 
 /// Implements `check helm releases`.
 pub(crate) async fn check(cx: &Context) -> Result<Note> {
+    let refuses = true;
+    search(cx, refuses).await
+}
+
+/// Implements `note helm releases`.
+pub(crate) async fn note(cx: &Context) -> Result<Note> {
+    let refuses = false;
+    search(cx, refuses).await
+}
+
+/// Searches all releases. Unless it `refuses`, it only warns, and does without the right to list Secrets.
+async fn search(cx: &Context, refuses: bool) -> Result<Note> {
     let to = args::minor(cx, "to")?;
     let secrets = Api::<Secret>::all(api::client(&cx.ports)?);
     let mut findings = Findings::default();
     let mut releases = 0;
     let of_helm = ListParams::default().labels("owner=helm,status=deployed");
-    api::pages("list Helm's releases", &secrets, of_helm, |secret: Secret| {
-        let name = api::label(&secret.metadata, "name").unwrap_or_default();
-        let name = format!("{}/{name}", api::namespace(&secret.metadata));
-        releases += 1;
-        let packed = secret.data.as_ref().and_then(|data| data.get("release"));
-        let Some(manifest) = packed.and_then(|packed| unpack(&packed.0)) else {
-            findings.note(format!("release {name} cannot be read"));
-            return;
-        };
-        for object in document::documents(&manifest).unwrap_or_default() {
-            let [version, kind] = ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap_or_default());
-            if let Some(gone) = removed_apis::find(version, kind, to) {
-                let text = format!("release {name} has a {kind} of {version}, {}", gone.advice());
-                findings.refuse(HELM_RELEASE.at(&name, text));
+    let tolerated: &[u16] = if refuses { &[] } else { &[403] };
+    let is_listed =
+        api::pages_unless(tolerated, "list Helm's releases", &secrets, of_helm, |secret: Secret| {
+            let name = api::label(&secret.metadata, "name").unwrap_or_default();
+            let name = format!("{}/{name}", api::namespace(&secret.metadata));
+            releases += 1;
+            let packed = secret.data.as_ref().and_then(|data| data.get("release"));
+            let Some(manifest) = packed.and_then(|packed| unpack(&packed.0)) else {
+                findings.note(format!("release {name} cannot be read"));
+                return;
+            };
+            for object in document::documents(&manifest).unwrap_or_default() {
+                let [version, kind] =
+                    ["apiVersion", "kind"].map(|key| object[key].as_str().unwrap_or_default());
+                if let Some(gone) = removed_apis::find(version, kind, to) {
+                    let text = format!("release {name} has a {kind} of {version}, {}", gone.advice());
+                    findings.put(refuses, HELM_RELEASE.at(&name, text));
+                }
             }
-        }
-    })
-    .await?;
+        })
+        .await?;
+    if !is_listed {
+        return Ok("kup may not list Secrets, so it has not seen the Helm releases".into());
+    }
+
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
     let summary = match releases {
         0 => "Helm keeps no release here".to_string(),

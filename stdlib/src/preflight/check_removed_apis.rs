@@ -8,6 +8,7 @@ use k8s_openapi::apiextensions_apiserver::pkg::apis::apiextensions::v1::CustomRe
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ObjectMeta};
 
 use crate::components::component::server_address;
+use crate::components::installers::is_kubeadm;
 use crate::components::settings;
 use crate::finding::{NO_METRICS, REMOVED_API, STORED_VERSION};
 use crate::host::facts::{self, Facts};
@@ -31,11 +32,13 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     let unseen = refuse && !args::is(cx, "unseen", "note");
     let kube = api::client(&cx.ports)?;
     let mut findings = Findings::default();
-    let nodes = facts::control_planes(cx).filter(|node| !node.windows);
-    let apiservers = try_together(nodes.map(|node| metrics(cx, node)).collect()).await?;
-    for facts in &apiservers {
-        asked_for(facts, to, cx.ports.clock.wall().as_secs_f64(), (refuse, unseen), &mut findings);
-    }
+    let now = cx.ports.clock.wall().as_secs_f64();
+    let servers = if is_kubeadm(&cx.inventory) {
+        ask_nodes(cx, to, now, (refuse, unseen), &mut findings).await?
+    } else {
+        ask_api(&kube, to, now, (refuse, unseen), &mut findings).await?
+    };
+
     let from = cx.inventory.version.as_ref().map(|version| version.minor());
     let going = |api: &&Removed| api.removed <= to && from.is_none_or(|from| api.removed > from);
     for api in removed_apis::TABLE.api.iter().filter(going) {
@@ -43,9 +46,46 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     stored(&kube, &mut findings).await?;
     findings.notes.extend(removed_apis::TABLE.dated.note("removed APIs", to));
-    let seen_by = count(apiservers.len(), "apiserver");
+    let seen_by = count(servers, "apiserver");
     let summary = format!("{seen_by} saw no client that uses an API that {to} has removed");
     findings.conclude(summary, "change these clients and manifests first")
+}
+
+/// Reads the counters of each API server of kubeadm on its node. Returns the number of servers.
+async fn ask_nodes(
+    cx: &Context,
+    to: Minor,
+    now: f64,
+    strict: (bool, bool),
+    findings: &mut Findings,
+) -> Result<usize> {
+    let nodes = facts::control_planes(cx).filter(|node| !node.windows);
+    let apiservers = try_together(nodes.map(|node| metrics(cx, node)).collect()).await?;
+    for facts in &apiservers {
+        asked_for(facts, to, now, strict, findings);
+    }
+    Ok(apiservers.len())
+}
+
+/// Reads the counters of the API server that answers the kubeconfig. Returns the number of servers that have shown them.
+async fn ask_api(
+    kube: &kube::Client,
+    to: Minor,
+    now: f64,
+    (refuse, unseen): (bool, bool),
+    findings: &mut Findings,
+) -> Result<usize> {
+    let read = async {
+        kube.request_text(http::Request::get("/metrics").body(Vec::new()).map_err(kube::Error::HttpError)?)
+            .await
+    };
+    let metrics = api::unless(&[403, 404], "read the metrics of the API", read).await?.unwrap_or_default();
+    if read_counters("the control plane", &metrics, to, now, refuse, findings) {
+        return Ok(1);
+    }
+    let text = "the API does not show /metrics to kup, so it cannot see who uses which API";
+    findings.add(unseen, text.to_string());
+    Ok(0)
 }
 
 /// Reads the metrics of the apiserver of a node. Its counters are only reliable if the process has been running for some time.
@@ -73,27 +113,44 @@ fn ask_metrics(facts: &Facts) -> String {
 /// Reads which deprecated APIs clients have requested since an apiserver started.
 fn asked_for(facts: &Facts, to: Minor, now: f64, (refuse, unseen): (bool, bool), findings: &mut Findings) {
     let node = &facts.node.name;
+    if !read_counters(node, facts.of("metrics"), to, now, refuse, findings) {
+        let text = "the apiserver does not show its metrics, so kup cannot see who uses which API";
+        let hint = format!("ask there, as root: `{}`", ask_metrics(facts));
+        findings.put(unseen, NO_METRICS.on(node, text).with_hint(hint));
+    }
+}
+
+/// Adds the findings in the metrics of a server. Returns false if the text has no metrics.
+fn read_counters(
+    server: &str,
+    metrics: &str,
+    to: Minor,
+    now: f64,
+    refuse: bool,
+    findings: &mut Findings,
+) -> bool {
     let mut started: Option<f64> = None;
-    for line in facts.of("metrics").lines() {
+    for line in metrics.lines() {
         if let Some(value) = line.strip_prefix("process_start_time_seconds") {
             started = value.trim().parse().ok();
-        } else if let Some(used) = deprecated(line).filter(|used| used.removed <= to) {
+        } else if line.starts_with("apiserver_requested_deprecated_apis")
+            && let Some(used) = deprecated(line).filter(|used| used.removed <= to)
+        {
             let DeprecatedRequest { group, version, resource, removed } = used;
             let api = format!("{group}/{version}/{resource}");
-            let text =
-                format!("{group}/{version} {resource} was asked for at {node}, and is gone since {removed}");
+            let text = format!(
+                "{group}/{version} {resource} was asked for at {server}, and is gone since {removed}"
+            );
             findings.put(refuse, REMOVED_API.at(&api, text));
         }
     }
-    let Some(started) = started else {
-        let text = "the apiserver does not show its metrics, so kup cannot see who uses which API";
-        let hint = format!("ask there, as root: `{}`", ask_metrics(facts));
-        return findings.put(unseen, NO_METRICS.on(node, text).with_hint(hint));
-    };
+
+    let Some(started) = started else { return false };
     if now - started < RELIABLE_AFTER {
         let hours = ((now - started) / 3600.0).max(0.0);
-        findings.note(format!("the apiserver of {node} has counted for {hours:.0} hours only"));
+        findings.note(format!("the apiserver of {server} has counted for {hours:.0} hours only"));
     }
+    true
 }
 
 /// A deprecated API that was requested.

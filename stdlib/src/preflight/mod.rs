@@ -55,6 +55,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check removed apis", |cx| Box::pin(check_removed_apis::check(cx))),
         check("check apis", |cx| Box::pin(check_apis::check(cx))),
         check("check helm releases", |cx| Box::pin(check_helm_releases::check(cx))),
+        check("note helm releases", |cx| Box::pin(check_helm_releases::note(cx))),
         check("check addons", |cx| Box::pin(check_addons::check(cx))),
         check("check webhooks", |cx| Box::pin(check_webhooks::check(cx))),
         check("check certificate requests", |cx| Box::pin(check_certificate_requests::check(cx))),

@@ -22,11 +22,20 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     }
     let is_included = |node: &&LiveNode| !left_out.contains(&node.name) && cx.inventory.is_chosen(&node.name);
     let nodes: Vec<&LiveNode> = nodes.iter().filter(is_included).collect();
-    let kubelet =
-        |node: &&LiveNode| other(&format!("kubelet of {}", node.name), &node.kubelet_version, &target);
+    // EKS chooses the patch of each part itself.
+    let is_eks = cx.inventory.version.as_ref().is_some_and(|version| version.vendor.starts_with("-eks"));
+    let other = |what: &str, version: &str| {
+        let has_minor = version.parse::<Version>().is_ok_and(|version| version.minor() == target.minor());
+        if is_eks && has_minor { None } else { other(what, version, &target) }
+    };
+    let kubelet = |node: &&LiveNode| other(&format!("kubelet of {}", node.name), &node.kubelet_version);
     let mut others: Vec<String> = nodes.iter().filter_map(kubelet).collect();
     others.extend(pods.iter().filter_map(|pod| component(pod, &target)));
-    others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default(), &target)));
+    others.extend(proxy.and_then(|image| other("kube-proxy", api::tag(&image).unwrap_or_default())));
+    if cx.inventory.hides_control_plane() {
+        let shown = api::call("read the API's version", kube.apiserver_version()).await?;
+        others.extend(other("the API", &shown.git_version));
+    }
     if !others.is_empty() {
         // If no worker has the version, no single node is at fault.
         let is_worker =

@@ -23,7 +23,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
         check("check events", |cx| Box::pin(check_events::check(cx))),
         verb("check addresses", check_addresses::CheckAddresses),
         verb("try writes", try_writes::TryWrites),
-        verb("note workloads", workloads::SaveWorkloads),
+        verb("note workloads", workloads::NoteWorkloads),
         verb("save workloads", workloads::SaveWorkloads),
         verb("wait workloads", workloads::WaitWorkloads),
         check("check workloads", |cx| Box::pin(workloads::check(cx))),

@@ -30,7 +30,10 @@ use crate::host::pod_volume::must_outlive_pod;
 use crate::validate::check_events;
 use crate::verb::*;
 
-/// Implements `note workloads`, which a later step of the run needs, and `save workloads`, which runs in any case.
+/// Implements `note workloads`, which a later step of the run needs. Without a folder, it writes only to the journal.
+pub(crate) struct NoteWorkloads;
+
+/// Implements `save workloads`, which runs in any case.
 pub(crate) struct SaveWorkloads;
 
 /// Implements `wait workloads`, which uses the baseline of the same run.
@@ -98,6 +101,16 @@ impl Workload {
 }
 
 impl Saved {
+    /// Returns the result of the step that has saved it.
+    fn result(&self, path: String) -> Value {
+        let unready = self.workloads.iter().filter(|row| row.ready < row.wanted).count();
+        record([
+            ("path", Value::Text(path)),
+            ("workloads", number(self.workloads.len())),
+            ("unready", number(unready)),
+        ])
+    }
+
     fn baseline(&self, folder: String) -> Baseline {
         let workloads = self.workloads.iter().map(|row| (row.key(), row.count())).collect();
         Baseline { folder, at: self.at.clone(), workloads }
@@ -105,9 +118,29 @@ impl Saved {
 }
 
 #[async_trait]
+impl Action for NoteWorkloads {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        if has_folder(cx, "into") {
+            return SaveWorkloads.check(cx).await;
+        }
+        if Watch::of(cx).is_some_and(|watch| watch.baseline(&folder_as_written(cx, "into")).is_some()) {
+            return Ok(done("the journal has the numbers"));
+        }
+        Ok(needs("", ""))
+    }
+
+    async fn start(&self, cx: &Context, before: &Value) -> Result<Progress> {
+        if has_folder(cx, "into") {
+            return SaveWorkloads.start(cx, before).await;
+        }
+        Ok(Progress::Done(note(cx).await?.result(String::new())))
+    }
+}
+
+#[async_trait]
 impl Action for SaveWorkloads {
     async fn check(&self, cx: &Context) -> Result<Check> {
-        if matches!(cx.args.get("into"), None | Some(Value::None)) {
+        if !has_folder(cx, "into") {
             return Ok(done("no folder is named for it"));
         }
         let into = file_of_run(cx, "into")?;
@@ -125,27 +158,28 @@ impl Action for SaveWorkloads {
         if let Some(folder) = path.parent() {
             here.ask(unprivileged(["mkdir", "-p", &folder.display().to_string()].map(String::from))).await?;
         }
-        let workloads = list(&api::client(&cx.ports)?).await?;
-        let unready = workloads.iter().filter(|row| row.ready < row.wanted).count();
-        let result = record([
-            ("path", Value::Text(path.display().to_string())),
-            ("workloads", number(workloads.len())),
-            ("unready", number(unready)),
-        ]);
-        let at = timestamp(cx.ports.clock.wall()).to_string();
-        let cluster = cx.inventory.cluster.clone();
-        let run = cx.run_id.to_string();
-        let saved = Saved { cluster, run, at, workloads };
-        // Only the journal moves with a run to another machine.
-        if let Some(watch) = Watch::of(cx) {
-            watch.note_baseline(saved.baseline(folder_as_written(cx, "into")));
-        }
 
+        let saved = note(cx).await?;
         let text = serde_json::to_string_pretty(&saved);
         let text = text.map_err(|error| Failure::last(format!("cannot write what was seen: {error}")))?;
         here.write(&path.display().to_string(), &format!("{text}\n"), 0o600).await?;
-        Ok(Progress::Done(result))
+        Ok(Progress::Done(saved.result(path.display().to_string())))
     }
+}
+
+/// Counts the pods of all workloads, and writes the numbers to the journal. Only the journal moves with a run to another machine.
+async fn note(cx: &Context) -> Result<Saved> {
+    let workloads = list(&api::client(&cx.ports)?).await?;
+    let at = timestamp(cx.ports.clock.wall()).to_string();
+    let saved = Saved { cluster: cx.inventory.cluster.clone(), run: cx.run_id.to_string(), at, workloads };
+    if let Some(watch) = Watch::of(cx) {
+        watch.note_baseline(saved.baseline(folder_as_written(cx, "into")));
+    }
+    Ok(saved)
+}
+
+fn has_folder(cx: &Context, name: &str) -> bool {
+    !matches!(cx.args.get(name), None | Some(Value::None))
 }
 
 #[async_trait]
@@ -203,6 +237,9 @@ async fn baseline_of_run(cx: &Context) -> Result<Option<Baseline>> {
     let folder = folder_as_written(cx, "noted");
     if let Some(baseline) = Watch::of(cx).and_then(|watch| watch.baseline(&folder)) {
         return Ok(Some(baseline));
+    }
+    if !has_folder(cx, "noted") {
+        return Ok(None);
     }
     let saved = find(cx, &file_of_run(cx, "noted")?).await?;
     Ok(saved.map(|saved| saved.baseline(folder)))

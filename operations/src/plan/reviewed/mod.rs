@@ -45,7 +45,8 @@ pub struct Reviewed {
 impl Reviewed {
     /// Returns the forecast of a plan, or `None` if the plan drains no node.
     pub fn of(planned: &Planned) -> Option<Reviewed> {
-        if !planned.plan.steps.iter().any(|step| step.changes() && step.drains()) {
+        let drains = planned.plan.steps.iter().any(|step| step.changes() && step.drains());
+        if !drains && planned.drains.replacement.is_none() {
             return None;
         }
         let minutes = planned.times.as_ref()?.range.map_or(0, |(_, longest)| longest.div_ceil(MINUTE));

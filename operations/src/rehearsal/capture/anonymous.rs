@@ -68,6 +68,9 @@ fn hide_nodes(shape: &mut Shape, names: &mut Names) -> HashMap<String, String> {
     for pool in &mut shape.pools {
         // The nodes get the name of their pool with a number.
         names.replace("pool#-", &mut pool.name);
+        if let Some(group) = pool.group.as_mut().filter(|group| !group.is_empty()) {
+            names.replace("pool#-", group);
+        }
         pool.nodes = Default::default();
         pool.labels.clear();
         for zone in &mut pool.zones {

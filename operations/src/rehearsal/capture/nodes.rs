@@ -41,6 +41,8 @@ pub(super) const MIB: u64 = 1000 << 20;
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Kind {
     name: String,
+    /// The node group, in a managed cluster. It is empty for nodes without one.
+    group: Option<String>,
     version: Option<String>,
     taints: Vec<String>,
     gpu: u64,
@@ -89,6 +91,10 @@ pub(crate) fn shape(
         downloaded: if is_upstream { downloaded(version, &nodes, objects) } else { None },
         containerd: if is_upstream { first.and_then(|node| containerd(node)) } else { None },
         managed,
+        copied: managed.is_some(),
+        sqlite: text(version).contains("+k3s")
+            && etcd_servers == 0
+            && matches!(planes[..], [only] if !only.etcd),
         control_plane: planes.len(),
         control_plane_nodes: names(&planes, "cp"),
         unlabelled: unlabelled.map(|node| node.name.clone()).collect(),
@@ -96,7 +102,7 @@ pub(crate) fn shape(
         components,
         os: first.map_or_else(|| Shape::default().os, |node| node.os.clone()),
         packages: first.and_then(|node| package_manager(&node.os)).unwrap_or_default(),
-        pools: pools(&text(version), &workers, objects, differences),
+        pools: pools(&text(version), managed, &workers, objects, differences),
         ..Shape::default()
     })
 }
@@ -198,9 +204,15 @@ fn names(nodes: &[&Node], prefix: &str) -> Vec<String> {
 }
 
 /// Returns a pool for each group of workers that are alike. `version` is that of the cluster.
-fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Differences) -> Vec<Pool> {
+fn pools(
+    version: &str,
+    provider: Option<Provider>,
+    workers: &[&Node],
+    objects: &Nodes,
+    differences: &mut Differences,
+) -> Vec<Pool> {
     let mut pools: Vec<Pool> = Vec::new();
-    for (kind, nodes) in by_kind(version, workers, objects) {
+    for (kind, nodes) in by_kind(version, provider, workers, objects) {
         // Nodes of one pool can be different, for example in the middle of an upgrade.
         let namesakes = pools.iter().filter(|pool| pool.name.starts_with(&kind.name)).count();
         if namesakes > 0 {
@@ -212,7 +224,7 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
         let memory =
             nodes.iter().map(|node| allocatable(objects, node, "memory") / MIB).min().unwrap_or_default();
         let (usual_cpu, usual_memory, usual_pods) = USUAL_RESOURCES;
-        let pool = Pool {
+        let mut pool = Pool {
             count: nodes.len(),
             nodes: names(&nodes, &name).into(),
             cpu: (kind.cpu != usual_cpu && kind.cpu > 0).then(|| cpu_text(kind.cpu)),
@@ -228,6 +240,7 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
             name,
             ..Pool::default()
         };
+        pool.group = kind.group.filter(|group| group != pool.node_group().unwrap_or_default());
 
         for key in nodes.iter().flat_map(|node| node.labels.keys()) {
             if !is_automatic(key) && !pool.labels.contains_key(key) {
@@ -240,7 +253,12 @@ fn pools(version: &str, workers: &[&Node], objects: &Nodes, differences: &mut Di
 }
 
 /// Groups the workers that are alike.
-fn by_kind<'a>(version: &str, workers: &[&'a Node], objects: &Nodes) -> BTreeMap<Kind, Vec<&'a Node>> {
+fn by_kind<'a>(
+    version: &str,
+    provider: Option<Provider>,
+    workers: &[&'a Node],
+    objects: &Nodes,
+) -> BTreeMap<Kind, Vec<&'a Node>> {
     let mut kinds: BTreeMap<Kind, Vec<&Node>> = BTreeMap::new();
     for node in workers.iter().copied() {
         let kubelet = node.kubelet.as_ref().map(text);
@@ -248,6 +266,8 @@ fn by_kind<'a>(version: &str, workers: &[&'a Node], objects: &Nodes) -> BTreeMap
         let taints = node.taints.iter().filter(|taint| !taint.starts_with("node.kubernetes.io/"));
         let kind = Kind {
             name: pool_name(node),
+            group: provider
+                .map(|provider| node.labels.get(provider.pool_label()).cloned().unwrap_or_default()),
             version: kubelet.filter(|kubelet| kubelet != version),
             taints: taints.map(|taint| taint.replace("=:", ":")).collect(),
             gpu: node.gpu,
@@ -332,7 +352,7 @@ mod tests {
         };
         let nodes = [node("web1", "a", 0), node("web2", "b", 0), node("web3", "b", 1)];
         let mut differences = Differences::default();
-        let pools = pools("v1.33.4", &nodes.each_ref(), &BTreeMap::new(), &mut differences);
+        let pools = pools("v1.33.4", None, &nodes.each_ref(), &BTreeMap::new(), &mut differences);
         let found: Vec<(&str, usize, usize)> =
             pools.iter().map(|pool| (pool.name.as_str(), pool.count, pool.labels.len())).collect();
         assert_eq!(found, [("web", 2, 1), ("web-2-", 1, 2)]);

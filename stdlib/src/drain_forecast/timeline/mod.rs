@@ -340,6 +340,7 @@ impl Timeline {
         let name = self.cluster.placement.name(node).to_string();
         self.seen.turns.push(Turn { at: self.now, node: name, drain: None, is_new });
         self.cluster.placement.nodes[node].comes_back |= is_new;
+        self.cluster.placement.nodes[node].is_absent = false;
         self.reopen(node);
     }
 

@@ -36,8 +36,13 @@ struct Lanes<'t> {
 impl Cluster {
     /// Plays some turns through at the usual pace.
     pub(in crate::drain_forecast) fn play(&self, turns: &[Turn]) -> Seen {
+        self.play_at(turns, Pace::Usual)
+    }
+
+    /// Does the same at any pace.
+    pub(in crate::drain_forecast) fn play_at(&self, turns: &[Turn], pace: Pace) -> Seen {
         let mut lanes = Lanes {
-            timeline: Timeline::new(self.clone(), Pace::Usual),
+            timeline: Timeline::new(self.clone(), pace),
             waiting: self.lanes(turns),
             open: HashMap::new(),
             returns: BTreeSet::new(),
@@ -130,6 +135,8 @@ impl Lanes<'_> {
             } else {
                 self.open.remove(&node);
                 self.closed += 1;
+                let state = &mut self.timeline.cluster.placement.nodes[node];
+                state.is_absent = state.leaves;
             }
         }
     }

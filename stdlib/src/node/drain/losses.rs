@@ -60,7 +60,7 @@ pub struct Loss {
     pub application: String,
     /// The findings with which a person has accepted it.
     pub accepted_as: BTreeSet<String>,
-    /// Whether its pods run to an end.
+    /// Whether its pods run to an end, for which a drain can wait.
     pub ends_by_itself: bool,
     /// The age of its oldest pod, if this is known.
     pub age: Option<Duration>,
@@ -204,7 +204,7 @@ impl Losses {
         let new = || Loss { kind, decision, application: application.clone(), ..Loss::default() };
         let loss = self.all.entry((kind, decision, application.clone())).or_insert_with(new);
 
-        loss.ends_by_itself |= pod.contents.ends_by_itself;
+        loss.ends_by_itself |= pod.contents.ends_by_itself && permissions.can_wait();
         loss.age = loss.age.max(permissions.age(pod));
         loss.nodes.insert(node.to_string());
         loss.pods.push(pod.target.to_string());

@@ -29,6 +29,7 @@ use work::{DrainState, PodToEvict};
 
 mod balancer_wait;
 mod budget;
+pub(crate) mod by_provider;
 mod contents;
 pub(crate) mod eviction;
 pub(crate) mod filters;

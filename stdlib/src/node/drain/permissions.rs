@@ -51,8 +51,21 @@ impl Permissions {
         if step.kind == Kind::Drain {
             return Ok(permissions);
         }
+        if step.upgraded_group().is_some() && step.args.contains_key("emptydir") {
+            return Ok(permissions.without_waits());
+        }
         // The command of a user has its own options, and probably evicts all pods.
         Ok(Permissions { allow: AllowedEvictions::ALL, ..permissions })
+    }
+
+    /// Returns the same permissions for the drain of a provider, which waits for the end of no pod.
+    pub(super) fn without_waits(self) -> Permissions {
+        Permissions { timeout: Duration::ZERO, ..self }
+    }
+
+    /// Returns whether the drain can wait for the end of pods.
+    pub(super) fn can_wait(&self) -> bool {
+        !self.timeout.is_zero()
     }
 
     fn new(

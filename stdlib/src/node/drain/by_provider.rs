@@ -1,0 +1,33 @@
+//! A provider deletes emptyDirs and pods without a controller when it drains a node, and asks nobody. So kup asks before.
+
+use futures::{StreamExt, TryStreamExt};
+
+use super::losses::Losses;
+use super::permissions::Permissions;
+use super::sort_pods;
+use crate::inventory;
+use crate::verb::*;
+
+/// How many nodes are read at the same time.
+const AT_ONCE: usize = 32;
+
+/// Fails if the upgrade of a node group would delete something that the step does not allow.
+pub async fn refuse_losses_in_group(cx: &Context, group: &str) -> Result<()> {
+    // The plans of older versions do not have this argument, and neither do steps for groups without nodes.
+    if !cx.args.contains_key("emptydir") {
+        return Ok(());
+    }
+
+    let kube = api::client(&cx.ports)?;
+    let mut nodes: Vec<Node> = inventory::cluster(&kube).await?.nodes.into_values().collect();
+    nodes.retain(|node| node.group() == group);
+    let reads: Vec<_> = nodes.iter().map(|node| sort_pods(&kube, &node.name, api::Source::Cache)).collect();
+    let all: Vec<_> = futures::stream::iter(reads).buffered(AT_ONCE).try_collect().await?;
+
+    let permissions = Permissions::of(cx)?.without_waits();
+    let mut losses = Losses::default();
+    for (node, pods) in nodes.iter().zip(all) {
+        pods.add_losses(&node.name, &permissions, &mut losses);
+    }
+    losses.refusal().map_or(Ok(()), Err)
+}
