@@ -4,7 +4,7 @@
 //! `etcd backup` does the same, even if no later step of the run needs it, and even if another member is down. A backup is then
 //! more important than usual.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use runtime::port::Encryption;
 
@@ -198,14 +198,31 @@ pub struct CopiedSnapshot {
 /// Copies a snapshot from its node to the local machine, and encrypts it if the step has a public
 /// key. Compares the received data with the hash of the original.
 pub async fn copy(cx: &Context, host: &Host, file: &str, seal: Option<Recipients>) -> Result<CopiedSnapshot> {
+    let into = local_path(cx, seal.as_ref())?;
+    let copied = fetch(cx, host, file, &into, seal).await?;
+
+    // This file has the format of `sha256sum -c`. It is written last, so a snapshot that has it is verified.
+    let CopiedSnapshot { path, sha256, .. } = &copied;
+    let name = into.file_name().map_or_else(|| path.clone(), |name| name.to_string_lossy().into_owned());
+    Host::here(cx).write(&format!("{path}.sha256"), &format!("{sha256}  {name}\n"), 0o600).await?;
+    Ok(copied)
+}
+
+/// Copies any file of a backup to a path on the local machine, and compares the hashes.
+pub async fn fetch(
+    cx: &Context,
+    host: &Host,
+    file: &str,
+    into: &Path,
+    seal: Option<Recipients>,
+) -> Result<CopiedSnapshot> {
     let origin = hash(host, file).await?;
     let here = Host::here(cx);
-    let into = local_path(cx, seal.as_ref())?;
     if let Some(folder) = into.parent() {
         here.ask(unprivileged(["mkdir".to_string(), "-p".to_string(), folder.display().to_string()])).await?;
     }
     let encryption = seal.as_ref().map(|seal| seal as &dyn Encryption);
-    let size = host.shell.fetch(file, &into, encryption).await;
+    let size = host.shell.fetch(file, into, encryption).await;
     let size = size.map_err(|error| failure::shell(&error))?;
     let path = into.display().to_string();
     let sha256 = hash(&here, &path).await?;
@@ -214,9 +231,6 @@ pub async fn copy(cx: &Context, host: &Host, file: &str, seal: Option<Recipients
         let text = format!("{path} is not what {} sent: its hash is {read}, not {origin}", host.name);
         return Err(Failure::transient(text));
     }
-    // This file has the format of `sha256sum -c`. It is written last, so a snapshot that has it is verified.
-    let name = into.file_name().map_or_else(|| path.clone(), |name| name.to_string_lossy().into_owned());
-    here.write(&format!("{path}.sha256"), &format!("{sha256}  {name}\n"), 0o600).await?;
     Ok(CopiedSnapshot { path, sha256, size })
 }
 

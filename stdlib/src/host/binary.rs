@@ -65,6 +65,11 @@ fn part(path: &str) -> String {
     format!("{path}.kup")
 }
 
+/// Returns the path of a verified download that a later step installs.
+fn next(path: &str) -> String {
+    format!("{path}.next")
+}
+
 /// Returns the path at which the previous binary is kept.
 pub(crate) fn previous(path: &str) -> String {
     format!("{path}.previous")
@@ -165,11 +170,7 @@ pub async fn follow(cx: &Context, host: &Host, handle: &Value, binaries: &[Binar
 }
 
 /// Starts the download of binaries. Returns its progress, unless it has finished.
-pub(crate) async fn start_download(
-    cx: &Context,
-    host: &Host,
-    binaries: &[Binary],
-) -> Result<Option<Progress>> {
+pub async fn start_download(cx: &Context, host: &Host, binaries: &[Binary]) -> Result<Option<Progress>> {
     if binaries.is_empty() {
         return Ok(None);
     }
@@ -185,11 +186,31 @@ pub(crate) async fn start_download(
 }
 
 /// Returns the progress of a download, unless it has finished.
-pub(crate) async fn poll_download(cx: &Context, host: &Host, handle: &Value) -> Result<Option<Progress>> {
+pub async fn poll_download(cx: &Context, host: &Host, handle: &Value) -> Result<Option<Progress>> {
     match background::poll(cx, host, handle, WHAT).await? {
         Unit::Ended(output) => failure::expect("curl", output).map(|_| None),
         unit => Ok(Some(background::pending(cx, handle, host, WHAT, &unit))),
     }
+}
+
+/// Verifies a finished download, and keeps it for a later step.
+pub async fn make_ready(host: &Host, binary: &Binary) -> Result<Progress> {
+    let verified = verify(host, binary).await?;
+    host.change(&["mv", "-f", &verified, &next(&binary.path)]).await?;
+    Ok(Progress::Done(Value::None))
+}
+
+/// Returns whether an earlier step has kept the download of a binary.
+pub async fn is_ready(host: &Host, binary: &Binary) -> Result<bool> {
+    let next = next(&binary.path);
+    let exists = host.run(Command::read(["test", "-e", &next])).await?.ok();
+    Ok(exists && version_of(host, &next).await? == binary.version)
+}
+
+/// Installs such a download.
+pub async fn install_ready(host: &Host, binary: &Binary) -> Result<Progress> {
+    swap(host, &next(&binary.path), &binary.path).await?;
+    Ok(Progress::Done(Value::Version(binary.version.clone())))
 }
 
 /// Verifies the hashes of all binaries before it replaces the first one.

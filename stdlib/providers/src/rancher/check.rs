@@ -6,9 +6,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams};
 
-use crate::rancher::ingress;
+use crate::rancher::{ingress, snapshot};
 use stdlib::etcd::releases;
 use stdlib::health::etcd;
+use stdlib::host::rancher::layout::Layout;
 use stdlib::host::rancher::{Distribution, K3S, RKE2, Release, embedded_etcd};
 use stdlib::host::{binary, everywhere, systemd};
 use stdlib::preflight::selects;
@@ -25,7 +26,8 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
         agent(&host).await?;
         let release = distribution.release(from, version, &host);
         binary::reaches(&host, &release.binary, distribution.name).await?;
-        let unclear = images(&host, distribution, &release, version).await?;
+        let layout = Layout::read(distribution, &host).await?;
+        let unclear = images(&host, &layout.data, &release, version).await?;
         Ok((unclear, other_units(&host, distribution).await?))
     });
     let nodes = nodes.await?;
@@ -34,9 +36,11 @@ pub(crate) async fn check(distribution: &'static Distribution, cx: &Context) -> 
     nodes.iter().flat_map(|(_, units)| units).for_each(|unit| findings.refuse(unit.clone()));
     if !unclear.is_empty() {
         let unclear = unclear.join(", ");
-        findings.note(format!(
+        let text = format!(
             "no release has archives of these names, so kup does not know whether they have the images of {version}: {unclear}"
-        ));
+        );
+        findings
+            .warn(nameless(text).with_hint("a node without a registry needs these images in that folder"));
     }
     let store = datastore(cx, distribution, version, &mut findings).await?;
     if *distribution == RKE2 {
@@ -109,13 +113,8 @@ async fn plans(cx: &Context, distribution: &Distribution) -> Result<()> {
 /// Rejects a node that loads its images from a local folder, if they belong to another release: the server would not start
 /// again. Returns the path of an archive if no release has one with this name.
 /// <https://docs.rke2.io/install/airgap>, <https://docs.k3s.io/installation/airgap>
-async fn images(
-    host: &Host,
-    distribution: &Distribution,
-    release: &Release,
-    version: &Version,
-) -> Result<Option<String>> {
-    let folder = format!("/var/lib/rancher/{}/agent/images", distribution.name);
+async fn images(host: &Host, data: &str, release: &Release, version: &Version) -> Result<Option<String>> {
+    let folder = format!("{data}/agent/images");
     let listed = host.run(Command::read(["ls", "-A", &folder]).as_root()).await?;
     let archives: BTreeSet<&str> = listed.stdout.lines().filter(|name| name.contains(".tar")).collect();
     let Some(first) = archives.first().filter(|_| listed.ok()) else { return Ok(None) };
@@ -138,7 +137,7 @@ async fn images(
 }
 
 /// Checks the datastore. An embedded etcd must have only voting members and must support the
-/// target. kup cannot back up any other datastore.
+/// target. Besides this, kup can only back up the SQLite of k3s.
 async fn datastore(
     cx: &Context,
     distribution: &Distribution,
@@ -150,13 +149,35 @@ async fn datastore(
         if args::is(cx, "unsaved", "allow") {
             return Ok("the datastore is not an embedded etcd, and kup does not save it".to_string());
         }
-        return Err(Failure::last(format!("no server of {} has an embedded etcd, so kup cannot save its datastore", distribution.name))
-            .with_hint(Advice::new("save it yourself first (of SQLite the folder server/db, of a database by its own tools), then allow it: ", Remedy::set("unsaved", "allow"), "")));
+        if *distribution == K3S && has_sqlite(cx).await? {
+            return Ok("the datastore is SQLite".to_string());
+        }
+        return Err(Failure::last(format!(
+            "no server of {} has an embedded etcd or SQLite, so kup cannot save its datastore",
+            distribution.name
+        ))
+        .with_hint(Advice::new(
+            "save it with the tools of its database first, then allow it: ",
+            Remedy::set("unsaved", "allow"),
+            "",
+        )));
     }
     let summary = etcd::check_embedded(cx, &members).await?;
     let servers: Vec<&Version> = members.iter().filter_map(|node| node.kubelet.as_ref()).collect();
     releases::judge_bundled(findings, &servers, to, distribution.mark);
     Ok(summary)
+}
+
+/// Returns whether the datastore of k3s is a file of SQLite. Only a cluster with one server can use this.
+async fn has_sqlite(cx: &Context) -> Result<bool> {
+    let servers: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.control_plane).collect();
+    let [server] = servers[..] else { return Ok(false) };
+
+    let host = Host::named(cx, server);
+    match Layout::read(&K3S, &host).await?.sqlite {
+        Some(file) => snapshot::exists(&host, &file).await,
+        None => Ok(false),
+    }
 }
 
 #[cfg(test)]
@@ -188,7 +209,9 @@ mod tests {
         let release =
             Release { binary: String::new(), hashes: "file:///srv/sums".into(), asset: String::new() };
         let version = version.parse().unwrap();
-        images(&host, distribution, &release, &version).await.map_err(|failure| failure.message)
+        images(&host, &format!("/var/lib/rancher/{}", distribution.name), &release, &version)
+            .await
+            .map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -23,18 +23,30 @@ impl Action for Install {
             let hint = "a server goes back only with its datastore from before the upgrade: restore its snapshot with the old version";
             return Err(Failure::last(text).with_hint(hint).for_certain());
         }
+        if args::is_true(cx, "in_place") && wanted.minor() != now.minor() {
+            let text = format!(
+                "{} has {now}, and a node needs a drain before it gets another minor version",
+                host.name
+            );
+            let hint = Advice::new("let kup drain it: ", Remedy::set("in_place", false), "");
+            return Err(Failure::last(text).with_hint(hint).for_certain());
+        }
         let before = record([("version", Value::Version(now.clone()))]);
         Ok(needs_with(now.to_string(), wanted.to_string(), before))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        binary::fetch(cx, &host, &[self.wanted(cx, &host).await?]).await
+        let binary = wanted(self.0, cx, &host).await?;
+        if binary::is_ready(&host, &binary).await? {
+            return binary::install_ready(&host, &binary).await;
+        }
+        binary::fetch(cx, &host, &[binary]).await
     }
 
     async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        binary::follow(cx, &host, handle, &[self.wanted(cx, &host).await?]).await
+        binary::follow(cx, &host, handle, &[wanted(self.0, cx, &host).await?]).await
     }
 
     async fn clean(&self, cx: &Context) {
@@ -42,7 +54,7 @@ impl Action for Install {
     }
 
     async fn downloads(&self, cx: &Context) -> Result<Vec<Download>> {
-        let binary = self.wanted(cx, &Host::of(cx)?).await?;
+        let binary = wanted(self.0, cx, &Host::of(cx)?).await?;
         let mut all = binary.downloads(args::text(cx, "from")?, self.0.releases).to_vec();
         all.push(Download::Unknown(format!(
             "kup does not know the images of {} {}; the page of this release lists them",
@@ -63,13 +75,19 @@ impl Action for Install {
     }
 }
 
-impl Install {
-    async fn wanted(&self, cx: &Context, host: &Host) -> Result<Binary> {
-        let version = self.0.version(cx, "version")?;
-        let Release { binary: address, hashes, asset } =
-            self.0.release(args::text(cx, "from")?, &version, host);
-        Ok(Binary { path: self.0.binary(host).await?, version, address, hashes, asset, hasher: "sha256sum" })
-    }
+/// Returns the binary that a step names.
+pub(super) async fn wanted(distribution: &Distribution, cx: &Context, host: &Host) -> Result<Binary> {
+    let version = distribution.version(cx, "version")?;
+    let Release { binary: address, hashes, asset } =
+        distribution.release(args::text(cx, "from")?, &version, host);
+    Ok(Binary {
+        path: distribution.binary(host).await?,
+        version,
+        address,
+        hashes,
+        asset,
+        hasher: "sha256sum",
+    })
 }
 
 #[cfg(test)]
@@ -135,6 +153,7 @@ mod tests {
             systemctl show k3s-agent -p ExecStart
             /usr/local/bin/k3s --version
             systemctl show k3s-agent -p ExecStart
+            test -e /usr/local/bin/k3s.next
             curl -fsSL --retry 3 --output /usr/local/bin/k3s.kup https://x/v1.34.2%2Bk3s1/k3s
             /usr/local/bin/k3s --version
             curl -fsSL --retry 3 https://x/v1.34.2%2Bk3s1/sha256sum-amd64.txt

@@ -5,6 +5,7 @@ use stdlib::host::rancher::{K3S, RKE2};
 use stdlib::verb::*;
 
 mod check;
+mod download;
 mod ingress;
 mod install;
 mod restart;
@@ -15,6 +16,7 @@ pub(crate) fn verbs() -> Vec<Verb> {
     vec![
         checks::check("check k3s", |cx| Box::pin(check::check(&K3S, cx))),
         verb("k3s snapshot", snapshot::Snapshot(&K3S)),
+        verb("k3s download", download::Download(&K3S)),
         verb("k3s install", install::Install(&K3S)),
         verb("k3s restart", restart::Restart(&K3S)),
         checks::check("check rke2", |cx| Box::pin(check::check(&RKE2, cx))),

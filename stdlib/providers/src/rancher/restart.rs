@@ -3,6 +3,7 @@
 
 use stdlib::host::binary::version_of;
 use stdlib::host::rancher::Distribution;
+use stdlib::host::rancher::layout::Layout;
 use stdlib::host::{freshness, systemd};
 use stdlib::node::restart_kubelet::{POLL_INTERVAL, before_restart, follow, other_version, running_version};
 use stdlib::verb::*;
@@ -21,7 +22,7 @@ impl Action for Restart {
             return Ok(other_version(running, &installed));
         }
         let name = self.0.name;
-        let settings = format!("/etc/rancher/{name}/config.yaml");
+        let settings = Layout::read(self.0, &host).await?.config;
         let files = [settings.as_str(), &format!("{settings}.d")];
         freshness::check(cx, &host, self.0.unit(&host), &files, format!("{name} {installed} runs")).await
     }

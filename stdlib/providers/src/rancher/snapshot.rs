@@ -1,8 +1,9 @@
-//! `k3s snapshot` and `rke2 snapshot`: save the embedded etcd with the server's own command, copy the snapshot to the local
-//! machine, and compare the hashes. The server's token is also copied, because a snapshot cannot be restored without it.
+//! `k3s snapshot` and `rke2 snapshot`: save the embedded etcd with the server's own command, or the SQLite of k3s. They copy the
+//! backup to the local machine, and compare the hashes. The server's token is also copied, because a restore needs it.
 
-use stdlib::etcd::snapshot::{copy, is_copied, target};
-use stdlib::host::rancher::Distribution;
+use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
+use stdlib::host::rancher::layout::Layout;
+use stdlib::host::rancher::{Distribution, K3S, sqlite};
 use stdlib::verb::*;
 
 /// Implements `k3s snapshot` and `rke2 snapshot`.
@@ -15,24 +16,33 @@ impl Action for Snapshot {
         if is_copied(&Host::here(cx), &path).await? {
             return Ok(done(format!("{path} is verified")));
         }
+
+        let host = Host::of(cx)?;
+        let token = Layout::read(self.0, &host).await?.token();
+        if !exists(&host, &token).await? {
+            let unit = self.0.unit(&host);
+            return Err(Failure::last(format!(
+                "{} has no {token}, so kup does not find its data",
+                host.name
+            ))
+            .with_hint(format!(
+                "kup takes `data-dir` from the unit {unit} and its configuration files; write it there"
+            )));
+        }
         Ok(needs("", path))
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
         let host = Host::of(cx)?;
-        let folder = format!("/var/lib/rancher/{}/server", self.0.name);
-        let base = format!("kup-{}", cx.run_id);
-        host.change(&[&self.0.binary(&host).await?, "etcd-snapshot", "save", "--name", &base]).await?;
-        let file = newest(&host, &format!("{folder}/db/snapshots"), &base).await?;
-        let copied = copy(cx, &host, &file, None).await;
-        // Delete the snapshot on the server, because only the local copy is needed.
-        if let Err(failure) = host.run(Command::change(["rm", "-f", &file])).await {
-            tracing::warn!(host = host.name, file, failure.message, "a snapshot is left on the server");
-        }
-        let copied = copied?;
-        let token = target(cx)?.with_extension("token");
-        let fetched = host.shell.fetch(&format!("{folder}/token"), &token, None).await;
-        fetched.map_err(|error| failure::shell(&error))?;
+        let layout = Layout::read(self.0, &host).await?;
+
+        // The token comes first, because the hash of the datastore marks the backup as complete.
+        fetch(cx, &host, &layout.token(), &target(cx)?.with_extension("token"), None).await?;
+        let has_etcd = cx.node.as_ref().is_some_and(|node| node.etcd);
+        let copied = match &layout.sqlite {
+            Some(database) if *self.0 == K3S && !has_etcd => sqlite::save(cx, &host, database).await?,
+            _ => self.save_etcd(cx, &host, &layout).await?,
+        };
         Ok(Progress::Done(record([
             ("path", Value::Text(copied.path)),
             ("sha256", Value::Text(copied.sha256)),
@@ -41,14 +51,36 @@ impl Action for Snapshot {
     }
 }
 
+impl Snapshot {
+    async fn save_etcd(&self, cx: &Context, host: &Host, layout: &Layout) -> Result<CopiedSnapshot> {
+        let base = format!("kup-{}", cx.run_id);
+        let binary = self.0.binary(host).await?;
+        let mut command = vec![binary.as_str(), "etcd-snapshot", "save", "--name", &base];
+        command.extend(layout.flags.iter().map(String::as_str));
+        host.change(&command).await?;
+
+        let file = newest(host, &layout.snapshots, &base).await?;
+        let copied = copy(cx, host, &file, None).await;
+        // Delete the snapshot on the server, because only the local copy is needed.
+        if let Err(failure) = host.run(Command::change(["rm", "-f", &file])).await {
+            tracing::warn!(host = host.name, file, failure.message, "a snapshot is left on the server");
+        }
+        copied
+    }
+}
+
+/// Returns whether a node has a file that only root may see.
+pub(super) async fn exists(host: &Host, path: &str) -> Result<bool> {
+    Ok(host.run(Command::read(["test", "-e", path]).as_root()).await?.ok())
+}
+
 /// Finds the saved file. The server adds the node's name and the time to the file name, and `.zip` if it is compressed.
 async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
     let listed = host.ask(Command::read(["ls", "-A", folder]).as_root()).await?;
     // All times in the names have the same number of digits, so the last name is the newest one.
     let newest = listed.lines().filter(|name| name.starts_with(base)).max();
     let text = format!("no snapshot {base} is in {folder} of {}", host.name);
-    let hint =
-        "if `etcd-snapshot-dir` or `data-dir` names another folder, save and copy the snapshot yourself";
+    let hint = "kup takes `etcd-snapshot-dir` and `data-dir` from the unit and its configuration files; write them there";
     newest.map(|name| format!("{folder}/{name}")).ok_or_else(|| Failure::last(text).with_hint(hint))
 }
 
@@ -77,6 +109,9 @@ mod tests {
             )
             .says(&format!("sha256sum {file}"), &format!("{HASH}  x\n"))
             .says(&format!("sha256sum {copy}"), &format!("{HASH}  x\n"))
+            .says("test -e /var/lib/rancher/rke2/server/token", "")
+            .says("sha256sum /var/lib/rancher/rke2/server/token", &format!("{HASH}  x\n"))
+            .says(&format!("sha256sum {}", copy.replace(".db", ".token")), &format!("{HASH}  x\n"))
             .file(&file, "snapshot")
             .file("/var/lib/rancher/rke2/server/token", "K10::server:x\n");
         let cx = fixture.step(&[("into", Value::Path("./snapshots".into()))]);

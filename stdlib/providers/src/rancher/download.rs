@@ -1,0 +1,45 @@
+//! `k3s download`: puts the verified binary of a release beside the installed one. So a drained node does not wait for the network.
+
+use stdlib::host::binary::{self, version_of};
+use stdlib::host::rancher::Distribution;
+use stdlib::verb::*;
+
+use super::install::wanted;
+
+/// Implements `k3s download`.
+pub(crate) struct Download(pub(crate) &'static Distribution);
+
+#[async_trait]
+impl Action for Download {
+    async fn check(&self, cx: &Context) -> Result<Check> {
+        let host = Host::of(cx)?;
+        let binary = wanted(self.0, cx, &host).await?;
+        if version_of(&host, &binary.path).await? == binary.version
+            || binary::is_ready(&host, &binary).await?
+        {
+            return Ok(done(format!("{} {} is there", self.0.name, binary.version)));
+        }
+        Ok(needs("", binary.version.to_string()))
+    }
+
+    async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
+        let host = Host::of(cx)?;
+        let binary = wanted(self.0, cx, &host).await?;
+        match binary::start_download(cx, &host, std::slice::from_ref(&binary)).await? {
+            Some(running) => Ok(running),
+            None => binary::make_ready(&host, &binary).await,
+        }
+    }
+
+    async fn poll(&self, cx: &Context, handle: &Value) -> Result<Progress> {
+        let host = Host::of(cx)?;
+        match binary::poll_download(cx, &host, handle).await? {
+            Some(running) => Ok(running),
+            None => binary::make_ready(&host, &wanted(self.0, cx, &host).await?).await,
+        }
+    }
+
+    async fn clean(&self, cx: &Context) {
+        background::clean(cx).await;
+    }
+}

@@ -1,0 +1,37 @@
+//! Saves the default datastore of k3s while it runs. k3s has no command for this, and nodes have no `sqlite3`.
+//! <https://docs.k3s.io/datastore/backup-restore>, <https://www.sqlite.org/fileformat2.html#walformat>
+
+use crate::basics::*;
+use crate::etcd::snapshot::{self, CopiedSnapshot};
+use crate::host::{Host, failure};
+use crate::scripts;
+
+/// Copies a database and its write-ahead log to the local machine.
+pub async fn save(cx: &Context, host: &Host, database: &str) -> Result<CopiedSnapshot> {
+    let copy = format!("{database}.kup-{}", cx.run_id);
+    let saved = save_through(cx, host, database, &copy).await;
+    if let Err(failure) = host.run(Command::change(["rm", "-f", &copy, &log(&copy)])).await {
+        tracing::warn!(
+            host = host.name,
+            copy,
+            failure.message,
+            "a copy of the datastore is left on the server"
+        );
+    }
+    saved
+}
+
+async fn save_through(cx: &Context, host: &Host, database: &str, copy: &str) -> Result<CopiedSnapshot> {
+    let output = host.run(Command::change(scripts::COPY_SQLITE.argv(&[database, copy]))).await?;
+    failure::expect("the copy of SQLite", output)?;
+
+    // The database comes last, because its hash marks the backup as complete.
+    let into = log(&snapshot::target(cx)?.display().to_string());
+    snapshot::fetch(cx, host, &log(copy), into.as_ref(), None).await?;
+    snapshot::copy(cx, host, copy, None).await
+}
+
+/// Returns the file in which SQLite looks for the write-ahead log of a database.
+fn log(database: &str) -> String {
+    format!("{database}-wal")
+}
