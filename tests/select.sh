@@ -12,26 +12,26 @@ while IFS= read -r path; do
     *.md) commands+=(docs::); continue ;;
     tests/support/* | tests/main.rs) commands+=(cli::upgrade:: support::) ;;
     tests/laws/*.kup) commands+=(laws::corpus::) ;;
-    tests/runbooks/*) commands+=(cli::judge::) ;;
+    tests/runbooks/*) commands+=(cli::plan::judge::) ;;
     tests/released/*) commands+=(released::) ;;
     tests/lint*) commands+=(tools::lint::) ;;
-    tests/select.sh) commands+=(selection::) ;;
+    tests/select.sh) commands+=(architecture::selection::) ;;
     tests/*.rs)
       module=${path#tests/} module=${module%.rs} module=${module%/mod}
       commands+=("${module//\//::}::")
       ;;
-    editors/*) commands+=(language:: tools::editors:: tools::treesitter::) ;;
-    playbooks/*) commands+=(cli::upgrade:: cli::test::the_shipped spelled_out::) ;;
+    editors/*) commands+=(docs::language:: tools::editors:: tools::treesitter::) ;;
+    playbooks/*) commands+=(cli::upgrade:: cli::test::the_shipped upgrades::spelled_out::) ;;
     stdlib/providers/*) crates+=(kup-providers) ;;
     dsl/* | engine/* | operations/* | runtime/* | sim/* | stdlib/*) crates+=("kup-${path%%/*}") ;;
     src/*) crates+=(kup) ;;
     Cargo.*) crates+=(kup-dsl) ;;
   esac
-  # The tests of a command or of a subject have the name of its file or folder.
+  # The tests of a command or of a subject have the name of its file or folder. They can be in a folder of tests/cli.
   if [[ $path =~ ^(.*/)?src/(.*)\.(rs|kup)$ ]]; then
     IFS=/ read -ra names <<< "${BASH_REMATCH[2]}"
     for name in "${names[@]}"; do
-      case $name in cli | commands | lib | mod | tests) ;; *) commands+=("cli::${name%s}") ;; esac
+      case $name in cli | commands | lib | mod | tests) ;; *) commands+=("cli::(\\w+::)?${name%s}\\w*::") ;; esac
     done
   fi
 done

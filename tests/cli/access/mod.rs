@@ -1,0 +1,11 @@
+//! How kup reaches a cluster and its nodes, and how it keeps their secrets.
+
+pub(super) mod cluster_name;
+mod hints;
+mod hosts;
+pub(super) mod kubeconfig;
+mod logins;
+mod run_access;
+mod secrets;
+mod ssh_destination;
+mod sudo;

@@ -1,0 +1,9 @@
+//! Arguments, parameters and files, as people write them.
+
+mod input_files;
+mod invalid_arguments;
+mod parameters;
+mod record_parameters;
+mod saved_files;
+mod settings;
+mod spellings;

@@ -1,0 +1,13 @@
+//! Playbooks and extensions that users write.
+
+mod before_after;
+mod extensions;
+mod hooks;
+mod http_requests;
+mod law_messages;
+mod laws;
+mod modules;
+mod runbooks;
+mod samples;
+mod scripts;
+mod step_results;

@@ -1,0 +1,19 @@
+//! What a plan finds, shows and proposes before a run.
+
+mod accept;
+mod advice;
+pub(super) mod change_request;
+mod downloads;
+mod drains;
+mod hidden_settings;
+mod judge;
+mod needs;
+mod offers;
+mod other_tools;
+mod plan_output;
+mod plan_review;
+mod plan_summary;
+mod preflight;
+mod sent_commands;
+mod snapshot_folder;
+mod warnings;

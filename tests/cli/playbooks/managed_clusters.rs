@@ -1,0 +1,136 @@
+//! The playbooks for managed clusters, on several shapes and with faults: the order of the node groups, the
+//! reasons for a pause, a second run, and what the plan says about a rollback.
+
+use serde_json::Value;
+
+use crate::cli::run_id;
+use crate::support::{Kup, Ran};
+
+/// The providers, each with the parameters of its playbook and the verb that upgrades a node group.
+const PROVIDERS: [(&str, &str, &str); 3] = [
+    ("eks", "--set cluster=sim --set target=v1.34", "eks upgrade node group"),
+    (
+        "gke",
+        "--set cluster=sim --set location=europe-west3 --set target=v1.34.2-gke.1036000",
+        "gke upgrade node pool",
+    ),
+    ("aks", "--set group=rg --set cluster=sim --set target=v1.34.2", "aks upgrade node pool"),
+];
+
+fn shape(provider: &str, pools: &[(&str, u32, u32)]) -> String {
+    let pool = |(name, count, gpu): &(&str, u32, u32)| {
+        format!("[[pool]]\nname = \"{name}\"\ncount = {count}\ngpu = {gpu}\nversion = \"v1.32.4\"\n")
+    };
+    let head = format!("version = \"v1.33.4\"\ncontrol_plane = 0\nmanaged = \"{provider}\"\n");
+    head + &pools.iter().map(pool).collect::<String>()
+}
+
+fn done(ran: &Ran, verb: &str) -> Vec<String> {
+    let events = ran.json();
+    let of = events.iter().filter(|e| e["type"] == "step_done" && e["action"] == verb);
+    of.map(|e| e["step"].as_str().unwrap_or_default().to_string()).collect()
+}
+
+#[test]
+fn node_groups_are_upgraded_after_the_control_plane_and_gpus_come_last() {
+    let shapes: [&[(&str, u32, u32)]; 3] =
+        [&[("web", 2, 0)], &[("ai", 1, 4), ("web", 2, 0)], &[("ai", 1, 4), ("db", 1, 0), ("web", 3, 0)]];
+    for (provider, given, verb) in PROVIDERS {
+        for pools in shapes {
+            let kup = Kup::new().with("shape.toml", shape(provider, pools));
+            let line = format!("run std/{provider} --sim shape.toml --yes --json {given}");
+            let ran = kup.run(&line).exits(0);
+            let groups = done(&ran, verb);
+            assert_eq!(groups.len(), pools.len(), "{provider}: {groups:?}");
+            if pools.len() > 1 {
+                assert!(groups.last().is_some_and(|last| last.contains("ai")), "{provider}: {groups:?}");
+            }
+            let events = ran.json();
+            let at = |wanted: &dyn Fn(&Value) -> bool| events.iter().position(wanted).expect("it happens");
+            let plane = at(&|e| {
+                e["type"] == "step_done" && e["action"] == format!("{provider} upgrade control plane")
+            });
+            let first = at(&|e| e["type"] == "attempt_started" && e["action"] == verb);
+            assert!(plane < first, "{provider}: a group started before the control plane was upgraded");
+        }
+    }
+}
+
+/// Returns an environment with the playbook for EKS, but without its check of disruption budgets. The check
+/// would report the problem before the run.
+fn blind() -> Kup {
+    let text = std::fs::read_to_string(crate::support::repository().join("playbooks/eks.kup")).unwrap();
+    Kup::new().with("up.kup", text.replace("  check disruption budgets\n", ""))
+}
+
+#[test]
+fn a_blocked_eviction_pauses_the_upgrade_of_a_node_group_unless_force_is_allowed() {
+    let line =
+        "run up.kup --sim 0+2@v1.33.4-eks --fault F26@w2 --yes --json --set cluster=sim --set target=v1.34";
+    let ran = blind().run(line).exits(3);
+    let failed = ran.json().into_iter().find(|e| e["type"] == "step_failed").expect("a step fails");
+    assert_eq!(failed["action"], "eks upgrade node group");
+    let text = failed["failure"].to_string();
+    assert!(text.contains("PodEvictionFailure") && text.contains("force=allow"), "{text}");
+    blind().run(&format!("{line} --set force=allow")).exits(0);
+}
+
+#[test]
+fn a_failed_node_group_can_be_left_out_but_not_one_of_its_nodes() {
+    let kup = Kup::new();
+    let line = "run std/eks --sim 0+3@v1.33.4-eks --fault F48@w2 --yes --set cluster=sim --set target=v1.34";
+    let ran = kup.run(line).exits(3).prints("a new run with `leave=[GROUP]` leaves the group out");
+    let ran = ran.says(&format!("next: kup resume {}\n", run_id(&kup)));
+    assert!(!ran.stderr.contains("--without"), "{}", ran.stderr);
+}
+
+#[test]
+fn a_proposed_command_has_no_placeholder_for_a_node_group() {
+    let line = "plan std/eks --sim 0+2@v1.33.4-eks --fault F33@w1 --set cluster=sim --set target=v1.34";
+    let ran = Kup::new().run(line).exits(4).says("`leave=[GROUP]` leaves a node group out");
+    let proposed: Vec<&str> = ran.stderr.lines().filter(|line| line.contains(": kup ")).collect();
+    assert!(proposed.iter().any(|line| line.contains("--accept check-eks")), "{proposed:?}");
+    assert!(!proposed.iter().any(|line| line.contains("GROUP")), "{proposed:?}");
+}
+
+#[test]
+fn the_plan_reports_that_a_rollback_is_not_possible() {
+    for (provider, given, _) in PROVIDERS {
+        let line = format!("plan std/{provider} --sim 0+2@v1.33.4-{provider} {given}");
+        let ran = Kup::new().run(&line).exits(0);
+        ran.prints("later: no way back: ");
+    }
+}
+
+#[test]
+fn a_control_plane_goes_back_before_its_node_groups_are_upgraded() {
+    for (provider, given, verb) in &PROVIDERS[..2] {
+        let kup = Kup::new();
+        let line = format!("run std/{provider} --sim 0+2@v1.33.4-{provider} --yes --set way_back=1h {given}");
+        kup.run(&line).exits(3).says("kup rollback");
+        let back = kup.run("rollback --yes --json").exits(0).json();
+        let undone = back.iter().filter(|event| event["type"] == "undo_done").count();
+        assert_eq!(undone, if *provider == "eks" { 4 } else { 1 }, "{provider}: {back:#?}");
+        assert!(!back.iter().any(|event| event["action"] == *verb), "{provider}");
+        kup.run(&line.replace("=1h", "=8d")).exits(4).says("7 days at most");
+    }
+}
+
+#[test]
+fn a_playbook_without_a_test_on_a_real_cluster_is_experimental() {
+    let (provider, given, _) = PROVIDERS[0];
+    let plan = format!("plan std/{provider} --sim 0+1@v1.33.4-{provider} {given}");
+    let plan = Kup::new().run(&plan).exits(0).stdout;
+    assert!(plan.lines().nth(2).is_some_and(|line| line.starts_with("experimental. ")), "{plan}");
+    let list = Kup::new().run("doc").exits(0).stdout;
+    let of = |name: &str| list.lines().find(|line| line.starts_with(name)).unwrap_or_default().to_string();
+    assert!(of("std/eks ").ends_with("experimental") && !of("std/kubeadm-minor ").contains("experimental"));
+}
+
+#[test]
+fn a_missing_command_of_a_provider_is_reported_before_any_change() {
+    // The simulation only has the command of the cluster's own provider.
+    let line =
+        "run std/aks --sim 0+2@v1.33.4-eks --yes --set group=rg --set cluster=sim --set target=v1.34.2";
+    Kup::new().run(line).exits(4).says("there is no `az` on this machine");
+}

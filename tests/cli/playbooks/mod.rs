@@ -1,0 +1,19 @@
+//! The shipped playbooks, on several kinds of clusters and with faults.
+
+mod addon;
+mod binaries;
+mod downgrade;
+mod etcd;
+mod k3s_rke2;
+mod kubeadm_config;
+mod layouts;
+mod managed_clusters;
+mod node_replace;
+mod os_patch;
+mod other_playbooks;
+mod provider_limits;
+mod safe_steps;
+mod signing_key;
+mod suse;
+mod take_over;
+mod windows_workers;

@@ -1,0 +1,13 @@
+//! A run after a failure: its cause, and the ways forwards and backwards.
+
+mod causes;
+mod culprits;
+mod exceptions;
+mod faults;
+mod later_runs;
+mod node_rollback;
+mod open_upgrade;
+pub(super) mod resume_settings;
+mod rollback;
+mod undo_again;
+mod way_back;

@@ -1,0 +1,14 @@
+//! A run at work: what it shows and sends, and how people control it.
+
+mod ahead;
+mod approval_codes;
+mod joined_nodes;
+mod live_view;
+mod maintenance_window;
+mod notify;
+pub(super) mod operator_commands;
+mod run_key;
+mod run_screen;
+mod signals;
+mod stops;
+mod telemetry;

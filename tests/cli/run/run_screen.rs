@@ -1,0 +1,210 @@
+//! What a run leaves on a real terminal: its results, its last screen, and `kup status`. The clusters are simulated.
+
+use expect_test::expect;
+
+use crate::cli::run_id;
+use crate::support::Kup;
+use crate::support::terminal::{Terminal, timeless};
+
+const SMALL: &str = "kup upgrade v1.37.3 --sim 1+3@v1.36.8 --yes";
+
+/// Returns a cluster with 43 nodes and 90 applications, of which 15 have only one pod.
+fn large_cluster() -> Kup {
+    let mut shape = "version = \"v1.36.8\"\ncontrol_plane = 3\n".to_string();
+    shape += "pool = [{ name = \"app\", count = 32 }, { name = \"db\", count = 8 }]\nworkload = [\n";
+    for number in 0..90 {
+        let replicas = if number % 6 == 0 { 1 } else { 2 };
+        shape +=
+            &format!("{{ name = \"service-{number}\", namespace = \"shop\", replicas = {replicas} }},\n");
+    }
+    Kup::new().with("large.toml", shape + "]\n")
+}
+
+/// Returns the rows from the first one that begins with a text on, without their times.
+#[track_caller]
+fn rows_from(terminal: &Terminal<'_>, first: &str) -> String {
+    let rows = terminal.rows();
+    let start = rows.iter().position(|row| row.starts_with(first));
+    timeless(&rows[start.unwrap_or_else(|| panic!("no `{first}` in {rows:#?}"))..].join("\n"))
+}
+
+#[test]
+fn the_upgrade_of_the_readme_leaves_at_most_40_rows() {
+    let kup = Kup::new();
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup upgrade v1.37 --sim") else { return };
+    terminal.shows("[y/N]");
+    terminal.types("y");
+    let screen = terminal.shows("exit 0");
+
+    // The last row is the exit code.
+    let rows = terminal.rows();
+    assert!(rows.len() - 1 <= 40, "{rows:#?}");
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+    for node in ["cp1", "cp2", "cp3", "w1", "w2", "w3", "w4", "w5"] {
+        assert!(screen.contains(&format!("✓ {node:<9}  v1.36.8 → v1.37.")), "{screen}");
+    }
+    assert!(
+        screen.contains("\n\nUpgraded 3+5@v1.36.8 to v1.37.") && screen.contains("The API always answered."),
+        "{screen}"
+    );
+    let all = terminal.scrolled();
+    assert_eq!(all.matches("(simulated)").count(), 1, "{all}");
+    assert!(all.contains("All times are simulated."), "{all}");
+}
+
+#[test]
+fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
+    let kup = Kup::new();
+    let Some(terminal) = Terminal::open(&kup, (80, 24), &format!("{SMALL} --fault F23@w2")) else { return };
+    terminal.shows("exit 3");
+    expect![[r#"
+        ✓ w1         v1.36.8 → v1.37.3 TIME
+        ✗ w2         restart kubelet failed TIME
+                     the kubelet of w2 does not stay up: activating (auto-restart): the
+                     kubelet does not know one of its flags
+                     <- its last error: failed to parse kubelet flag: unknown flag:
+                        --pod-infra-container-image
+                     hint: remove the flag from /var/lib/kubelet/kubeadm-flags.env,
+                           /etc/default/kubelet or /etc/sysconfig/kubelet
+
+        Paused after TIME. 2 of 4 nodes have v1.37.3.
+        cordoned by this run: w2
+        No application lacks pods now. The API did not answer for TIME, at most TIME at a
+        time. All times are simulated.
+
+          after you have repaired w2  kup resume
+          continue without w2         kup resume --without w2
+          undo the changes of w2      kup rollback --node w2
+        exit 3
+    "#]]
+    .assert_eq(&rows_from(&terminal, "✓ w1"));
+
+    let line = "kup rollback --node w2 --yes; kup resume --without w2 --yes";
+    let Some(terminal) = Terminal::open(&kup, (80, 50), line) else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(screen.contains("↩ w2         rolled back\n") && screen.contains("✓ w3 "), "{screen}");
+    assert!(screen.contains("Upgraded 3 of 4 nodes of 1+3@v1.36.8 to v1.37.3 in "), "{screen}");
+}
+
+#[test]
+fn a_command_names_the_run_only_if_it_is_not_the_last_one() {
+    let kup = Kup::new();
+    kup.run(&format!("{} --fault F23@w2", &SMALL[4..])).exits(3);
+    let run = run_id(&kup);
+    let Some(terminal) = Terminal::open(&kup, (80, 24), "kup status") else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(screen.contains("\nPaused after ") && screen.contains("  kup resume --without w2\n"), "{screen}");
+
+    kup.run("run std/validate --sim 1+1@v1.36.8 --yes").exits(0);
+    let Some(terminal) = Terminal::open(&kup, (60, 24), &format!("kup status {run}")) else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(
+        screen.contains(&format!("  continue without w2:\n    kup resume {run} --without w2\n")),
+        "{screen}"
+    );
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+}
+
+#[test]
+fn the_last_screen_of_a_large_cluster_has_the_result_and_the_next_commands() {
+    let kup = large_cluster();
+    let line = "kup upgrade v1.37.3 --sim large.toml --set batch=25% --set failures=2 --fault F23@app7 --fault F23@app9 --yes";
+    let Some(terminal) = Terminal::open(&kup, (80, 24), line) else { return };
+    let screen = terminal.shows("exit 3");
+    for piece in [
+        "restart kubelet failed",
+        "the same on app",
+        "41 of 43 nodes have v1.37.3.",
+        "kup resume --without app",
+    ] {
+        assert!(screen.contains(piece), "no `{piece}` in:\n{screen}");
+    }
+
+    let rows = rows_from(&terminal, "✓ preflight");
+    assert!(rows.contains("✓ db         8 nodes: v1.36.8 → v1.37.3"), "{rows}");
+    assert!(rows.contains("! app        30 of 32 nodes: v1.36.8 → v1.37.3"), "{rows}");
+    assert!(rows.lines().count() <= 35, "{rows}");
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+}
+
+#[test]
+fn a_narrow_terminal_without_colors_and_utf8_gets_whole_words_in_ascii() {
+    let kup = Kup::new();
+    let line = format!(
+        "export LC_ALL=C NO_COLOR=1\n{SMALL} --fault F25@w2 --set turn_off=node_test; kup status; kup why"
+    );
+    let Some(terminal) = Terminal::open(&kup, (60, 24), &line) else { return };
+    terminal.shows("exit 0");
+
+    let rows = rows_from(&terminal, "+ preflight");
+    assert!(rows.is_ascii() && rows.contains("+ w1         v1.36.8 -> v1.37.3"), "{rows}");
+    assert!(rows.contains("x w3         drain failed, undone"), "{rows}");
+    assert!(rows.contains("applications lack pods") && rows.contains("after you have repaired w2"), "{rows}");
+    assert_eq!(terminal.broken_rows(), Vec::<String>::new());
+}
+
+#[test]
+fn any_playbook_gets_a_row_for_each_lane_and_each_rolled_back_node() {
+    let playbook = r#"playbook "Mark"
+stage look { each node in workers { read command "uname -r" } }
+stage mark { each node in workers { write file "/etc/mark" text="a" } }
+stage ask {
+  approve "Keep it?"
+  run command "true" on=local
+}
+"#;
+    let kup = Kup::new().with("mark.kup", playbook);
+    let line =
+        "kup run mark.kup --sim 1+2@v1.36.8 --answer 'uname -r=6.1' --yes < /dev/null; kup rollback --yes";
+    let Some(terminal) = Terminal::open(&kup, (200, 60), line) else { return };
+    let screen = terminal.shows("exit 0");
+    for piece in [
+        "✓ w1         read command \"uname -r\": 6.1 ",
+        "✓ w2         write file /etc/mark",
+        "needs approval: Keep it?",
+        "say yes, and continue  kup approve\n",
+        "↩ w1         rolled back",
+        "↩ w2         rolled back",
+        "\nRolled back the run on 1+2@v1.36.8.\n",
+    ] {
+        assert!(screen.contains(piece), "no `{piece}` in:\n{screen}");
+    }
+}
+
+#[test]
+fn a_playbook_that_checks_gets_a_row_for_each_check() {
+    let kup = Kup::new();
+    let Some(terminal) = Terminal::open(&kup, (80, 40), "kup run std/validate --sim 1+1@v1.36.8 --yes")
+    else {
+        return;
+    };
+    let screen = terminal.shows("exit 0");
+    assert!(screen.contains("✓ validate   check health: the cluster is healthy\n✓ validate "), "{screen}");
+}
+
+#[test]
+fn verbose_shows_each_step_and_the_details_of_the_result() {
+    let kup = Kup::new();
+    let line = "kup upgrade v1.37.3 --sim 1+0@v1.36.8 --yes --verbose";
+    let Some(terminal) = Terminal::open(&kup, (100, 24), line) else { return };
+    terminal.shows("exit 0");
+    let all = terminal.scrolled();
+    for piece in
+        ["  ✓ cp1          install kubeadm version=v1.37.3", "\nharm:\n", "\njournal: ", "\nUpgraded "]
+    {
+        assert!(all.contains(piece), "no `{piece}` in:\n{all}");
+    }
+}
+
+#[test]
+fn a_log_has_a_wait_without_a_cause_only_after_a_while() {
+    let kup = Kup::new();
+    let ran = kup.run(&SMALL[4..]).exits(0).says("Upgraded 1+3@v1.36.8 to v1.37.3 in ");
+    let ran = ran.prints(" cp1 waits kubeadm upgrade apply to=v1.37.3: ").prints(" <- PDB shop/db ");
+    let short = " w1 waits wait healthy: node w1 looks healthy; is it stable?";
+    assert!(!ran.stdout.contains(short), "{}", ran.stdout);
+    assert!(ran.stdout.lines().map(|line| line.split(' ').next()).is_sorted(), "{}", ran.stdout);
+
+    kup.run("show").exits(0).prints(short);
+    kup.run(&format!("{} --verbose", &SMALL[4..])).exits(0).prints(short);
+}

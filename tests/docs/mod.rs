@@ -1,0 +1,333 @@
+//! Checks the documentation: every kup code block must be valid, kup must accept every command line, every example must
+//! have the current output, and the help must match the expected text.
+//!
+//! Commands for real clusters are in `sh` blocks. Examples are in `console` blocks, and run on simulated clusters:
+//!
+//! - Lines with `$ ` are commands. Those of a page run one after another in the same folder, at a terminal.
+//! - The lines below a command are its output. `...` stands for any text, and `[y/N] y` answers a question.
+//! - A command that fails needs `$ echo $?` after it.
+//! - A `kup`, `toml` or `yaml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
+
+mod commands;
+mod language;
+mod versions;
+
+use std::fs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use expect_test::expect_file;
+
+use crate::support::terminal::Terminal;
+use crate::support::tool;
+use crate::support::{Kup, binary, repository, side_by_side, snapshot};
+
+#[test]
+fn every_shipped_playbook_is_valid() {
+    for file in fs::read_dir(repository().join("playbooks")).unwrap() {
+        let path = file.unwrap().path();
+        if path.extension().is_some_and(|e| e == "kup") {
+            let ran = Kup::new().run_args(&["check", path.to_str().unwrap()]).exits(0);
+            assert_eq!(ran.stderr, "", "{}: a shipped playbook must have no warnings", path.display());
+        }
+    }
+}
+
+#[test]
+fn every_shipped_playbook_and_module_is_formatted() {
+    let folders = ["stdlib", "playbooks"].map(|f| repository().join(f).display().to_string());
+    let ran = Kup::new().run_args(&["fmt", "--check", &folders[0], &folders[1]]);
+    assert_eq!(ran.code, 0, "run `kup fmt stdlib playbooks`:\n{}{}", ran.stdout, ran.stderr);
+}
+
+#[test]
+fn every_playbook_in_the_documents_is_valid() {
+    for (place, language, text) in blocks() {
+        // A block without a playbook is a fragment. The tests of the language check those.
+        if language == "kup" && text.lines().any(|l| l.starts_with("playbook ")) {
+            let ran = Kup::new().with("block.kup", &text).run("check block.kup");
+            assert_eq!(ran.code, 0, "{place}:\n{text}\n{}", ran.stderr);
+        }
+    }
+}
+
+#[test]
+fn the_playbook_in_the_readme_is_an_excerpt_of_the_shipped_one() {
+    let blocks = blocks_of(&repository().join("README.md"));
+    let (.., excerpt) = blocks.iter().find(|(_, language, _)| language == "kup").expect("a playbook");
+    let playbook = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
+    let mut rest = words_of_code(&playbook).into_iter();
+    for word in words_of_code(excerpt) {
+        assert!(rest.any(|other| other == word), "the playbook does not have `{word}` at this place");
+    }
+}
+
+/// Returns the words of a playbook, without its comments.
+fn words_of_code(text: &str) -> Vec<&str> {
+    text.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace).collect()
+}
+
+#[test]
+fn every_hosts_file_in_the_documents_is_valid() {
+    let blocks =
+        blocks().into_iter().filter(|(_, language, text)| language == "toml" && text.contains("[[host]]"));
+    let read = blocks
+        .map(|(place, _, text)| stdlib::hosts::parse(&text).map(|_| place.clone()).map_err(|e| (place, e)));
+    let read: Result<Vec<String>, _> = read.collect();
+    assert!(read.as_ref().is_ok_and(|places| !places.is_empty()), "{read:?}");
+}
+
+#[test]
+fn every_command_line_in_the_documents_is_valid() {
+    let kup = Kup::new();
+    for (place, language, text) in blocks() {
+        for line in text.lines() {
+            let line = match language.as_str() {
+                "console" => line.strip_prefix("$ ").unwrap_or_default(),
+                "sh" | "bash" => line,
+                _ => continue,
+            };
+            // Only kup runs, and not the other commands of the line.
+            let ends = [" #", " | ", " > ", " < ", " && "].iter().filter_map(|mark| line.find(mark));
+            let line = &line[..ends.min().unwrap_or(line.len())];
+            if line.starts_with("kup ") {
+                // Even with `--help` at the end, clap rejects unknown options.
+                let script = format!("kup() {{ \"{}\" \"$@\" --help; }}\n{line}", binary());
+                let ran = kup.output(Command::new("bash").args(["-c", &script]));
+                assert_eq!(ran.code, 0, "{place}: `{line}`\n{}", ran.stderr);
+            }
+        }
+    }
+}
+
+#[test]
+fn every_link_in_the_documents_leads_to_a_file_and_its_heading() {
+    for page in documents() {
+        let text = fs::read_to_string(&page).unwrap();
+        let links = text.split("](").skip(1).filter_map(|rest| rest.split(')').next());
+        for link in links.filter(|link| !link.contains("://")) {
+            let (path, heading) = link.split_once('#').unwrap_or((link, ""));
+            let file = if path.is_empty() { page.clone() } else { page.parent().unwrap().join(path) };
+            let is_there = file.exists() && (heading.is_empty() || has_heading(&file, heading));
+            assert!(is_there, "{} links to `{link}`", page.display());
+        }
+    }
+}
+
+/// Returns whether a page has the heading that a link names after its `#`.
+fn has_heading(page: &Path, anchor: &str) -> bool {
+    let text = fs::read_to_string(page).unwrap().to_lowercase().replace(['`', ',', ':'], "");
+    let mut headings = text.lines().filter(|line| line.starts_with('#'));
+    headings.any(|line| line.trim_start_matches(['#', ' ']).replace(' ', "-") == anchor)
+}
+
+/// A command in a `console` block, and its output.
+struct Example {
+    place: String,
+    command: String,
+    output: String,
+}
+
+#[test]
+fn every_example_in_the_documents_has_the_current_output() {
+    if !tool::has(&["script"]) {
+        return;
+    }
+    let wrong = side_by_side(&documents(), |page| wrong_examples(page));
+    assert!(wrong.is_empty(), "{}", wrong.join("\n\n"));
+}
+
+/// Runs the examples of a page, and describes those with another output or an unexpected exit code.
+fn wrong_examples(page: &Path) -> Vec<String> {
+    // The snapshot is for examples that restore etcd, because a simulated cluster writes no files to this machine.
+    let mut kup = Kup::new().env("NO_COLOR", "1").env("LANG", "C.UTF-8").with("etcd.db", snapshot());
+    let mut examples: Vec<Example> = Vec::new();
+    for (place, language, text) in blocks_of(page) {
+        if language != "console" {
+            let name = text.lines().next().and_then(|line| line.strip_prefix("# "));
+            if let Some(name) = name.filter(|name| is_file_name(name)) {
+                kup = kup.with(name, &text);
+            }
+            continue;
+        }
+        for line in text.lines() {
+            match (line.strip_prefix("$ "), examples.last_mut()) {
+                (Some(command), _) => examples.push(Example {
+                    place: place.clone(),
+                    command: command.to_string(),
+                    output: String::new(),
+                }),
+                (None, Some(example)) => example.output.push_str(&format!("{line}\n")),
+                (None, None) => panic!("{place}: the first line must be a command"),
+            }
+        }
+    }
+    let mut wrong = Vec::new();
+    let mut code = 0;
+    for (i, Example { place, command, output }) in examples.iter().enumerate() {
+        let line = format!("(exit {code})\n{command}");
+        let (exit, found) = at_terminal(&kup, &line, output.matches("[y/N] y").count());
+        code = exit;
+        let is_expected = code == 0 || examples.get(i + 1).is_some_and(|next| next.command == "echo $?");
+        if !is_expected {
+            wrong.push(format!("{place}: `{command}` exits with {code}:\n{found}"));
+        } else if let Some(piece) = missing_piece(output.trim_end(), &found) {
+            wrong.push(format!(
+                "{place}: the output of `{command}` must continue with:\n{piece}\nIt is:\n{found}"
+            ));
+        }
+    }
+    wrong
+}
+
+fn is_file_name(text: &str) -> bool {
+    !text.contains(' ') && [".kup", ".toml", ".yaml"].iter().any(|ending| text.ends_with(ending))
+}
+
+/// Runs shell commands at a terminal, where `kup` is the tested binary, and answers some questions with yes. Returns the
+/// exit code and the output. The terminal has no size, so there is no live view.
+fn at_terminal(kup: &Kup, commands: &str, answers: usize) -> (i32, String) {
+    let script = format!("kup() {{ \"{}\" \"$@\"; }}\n{commands}\n", binary());
+    fs::write(kup.path(".commands"), script).unwrap();
+    let options = ["-E", "never", "-qec", "bash .commands", "/dev/null"];
+    let mut child = kup.speak(Command::new("script").args(options));
+    child.stdin.take().unwrap().write_all("y\n".repeat(answers).as_bytes()).unwrap();
+    let ran = kup.ended(child);
+    // The terminal does not show the answers.
+    let shown = ran.stdout.replace("[y/N] ", "[y/N] y\n");
+    let lines: Vec<&str> = shown.trim_end().lines().map(str::trim_end).collect();
+    (ran.code, lines.join("\n"))
+}
+
+/// Returns the first part of an expected text that an output does not have at its place. `...` stands for any text.
+fn missing_piece(expected: &str, output: &str) -> Option<String> {
+    // These marks bind the first part to the beginning of the output, and the last part to its end.
+    let expected = format!("\0{expected}\0");
+    let output = format!("\0{output}\0");
+    let mut rest = output.as_str();
+    for piece in expected.split("...") {
+        let Some(start) = rest.find(piece) else { return Some(piece.replace('\0', "").trim().to_string()) };
+        rest = &rest[start + piece.len()..];
+    }
+    None
+}
+
+#[test]
+fn an_example_with_another_output_is_found() {
+    let output = "plan\nw1 done 3s\nw2 done 4s\nend";
+    for expected in ["...", "plan\n...\nend", "plan\nw1 done ...\nw2...", output] {
+        assert_eq!(missing_piece(expected, output), None, "{expected}");
+    }
+    for (expected, piece) in [("", ""), ("w1...", "w1"), ("...w2 done", "w2 done"), ("...w2...w1...", "w1")] {
+        assert_eq!(missing_piece(expected, output).as_deref(), Some(piece), "{expected}");
+    }
+}
+
+#[test]
+fn the_help_has_the_expected_text() {
+    let kup = Kup::new();
+    let mut text = kup.run("-h").exits(0).stdout;
+    let commands: Vec<String> = text
+        .lines()
+        .skip_while(|l| *l != "Commands:")
+        .take_while(|l| *l != "Options:")
+        .filter_map(|l| l.strip_prefix("  ")?.split(' ').next().map(str::to_string))
+        .filter(|c| !c.is_empty() && c != "help")
+        .collect();
+    for command in commands {
+        let help = kup.run_args(&[&command, "-h"]).exits(0).stdout;
+        // The global options are the same for all commands.
+        let own = help.split("Global options:").next().unwrap_or_default();
+        text.push_str(&format!("\n--- kup {command} -h ---\n{}\n", own.trim_end()));
+    }
+    expect_file!["help.txt"].assert_eq(&text);
+}
+
+/// Returns the fenced code blocks of all documents: the place, the language and the text.
+fn blocks() -> Vec<(String, String, String)> {
+    documents().iter().flat_map(|page| blocks_of(page)).collect()
+}
+
+fn blocks_of(page: &Path) -> Vec<(String, String, String)> {
+    let mut found = Vec::new();
+    let text = fs::read_to_string(page).unwrap();
+    let mut open: Option<(usize, String, String)> = None;
+    for (i, line) in text.lines().enumerate() {
+        match (&mut open, line.trim_start().strip_prefix("```")) {
+            (None, Some(language)) => open = Some((i + 1, language.trim().to_string(), String::new())),
+            (Some(_), Some(_)) => {
+                if let Some((start, language, text)) = open.take() {
+                    found.push((format!("{}:{start}", page.display()), language, text));
+                }
+            }
+            (Some((.., text)), None) => text.push_str(&format!("{line}\n")),
+            (None, None) => {}
+        }
+    }
+    found
+}
+
+fn documents() -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for folder in ["", "docs", "docs/guides", "dsl"] {
+        let entries = fs::read_dir(repository().join(folder)).unwrap();
+        found.extend(entries.map(|e| e.unwrap().path()).filter(|p| p.extension().is_some_and(|e| e == "md")));
+    }
+    found
+}
+
+#[test]
+fn the_first_command_in_the_readme_upgrades_the_simulated_cluster_without_a_warning() {
+    let blocks = blocks_of(&repository().join("README.md"));
+    let commands: Vec<&str> = blocks[0].2.lines().collect();
+    assert_eq!(commands[1], "tests/run.sh");
+    let arguments = commands[0].strip_prefix("cargo run --release --locked -- ").expect("one command");
+    let playbook = "playbooks/kubeadm-minor.kup";
+    let kup = Kup::new().with(playbook, fs::read(repository().join(playbook)).unwrap());
+
+    let ran = kup.run(arguments).exits(0).prints("w5 done uncordon");
+
+    assert!(!ran.stderr.contains("warning") && !ran.stderr.contains("newer patch"), "{}", ran.stderr);
+}
+
+#[test]
+fn the_picture_in_the_readme_shows_the_current_output() {
+    let svg = fs::read_to_string(repository().join("docs/run.svg")).unwrap();
+    let mut rows: Vec<String> = Vec::new();
+    for line in svg.lines().filter(|line| line.starts_with("<text ")) {
+        let pieces = line.split('<').map(|piece| piece.split_once('>').map_or(piece, |(_, text)| text));
+        let text: String = pieces.collect();
+        rows.push(text.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"));
+    }
+
+    let kup = Kup::new();
+    let command = rows[0].strip_prefix("$ ").expect("a command");
+    let Some(terminal) = Terminal::open(&kup, (80, 24), command) else { return };
+    terminal.shows("[y/N]");
+    terminal.types("y");
+    terminal.shows("exit 0");
+
+    // Dates, times and the names of runs differ, and with them the ends of the rows.
+    let words = |rows: &[String]| {
+        let all = rows.iter().flat_map(|row| row.split_whitespace());
+        all.filter(|word| !word.contains(|c: char| c.is_ascii_digit())).collect::<Vec<_>>().join(" ")
+    };
+    let pictured = format!("{} exit", words(&rows[1..]));
+    assert_eq!(pictured, words(&terminal.rows()), "`tests/docs/picture.py` draws the picture again");
+}
+
+#[test]
+fn every_path_in_the_developer_documents_exists() {
+    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md"] {
+        let text = fs::read_to_string(repository().join(page)).unwrap();
+        let quoted = text.split('`').skip(1).step_by(2);
+        let is_path =
+            |w: &&str| w.contains('/') && w.chars().all(|c| c.is_alphanumeric() || "/_.-".contains(c));
+        let places: Vec<&str> = quoted.filter(is_path).collect();
+        assert!(places.len() > 3, "{page} names places");
+        for place in places {
+            assert!(repository().join(place).exists(), "{page} names `{place}`, which does not exist");
+        }
+    }
+}

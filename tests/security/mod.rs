@@ -1,0 +1,4 @@
+//! Text from outside is never executed, and a playbook needs only the rights that it declares.
+
+mod injection;
+mod rights;

@@ -1,0 +1,8 @@
+//! What the shipped upgrades do to the nodes of simulated clusters.
+
+mod container_runtime;
+mod joined_nodes;
+mod runtime_socket;
+mod spelled_out;
+mod unusual_hops;
+mod user_settings;
