@@ -1,4 +1,4 @@
-//! The pages of the documentation. They are part of the binary. `docs/README.md` sorts them by task.
+//! The pages of the documentation. They are part of the binary. `docs/README.md` sorts them into two books.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -16,7 +16,7 @@ pub(crate) struct Page {
     pub(crate) text: &'static str,
 }
 
-/// Pages for similar tasks.
+/// A book of the manual.
 pub(crate) struct Group {
     pub(crate) title: &'static str,
     /// Each page, with a few words about its use.
@@ -33,13 +33,14 @@ macro_rules! docs {
     };
 }
 
-/// All pages in the folder `docs`, except its table of pages. Add new pages here and to that table.
+/// All pages in the folder `docs`, except its table of pages and the pages for developers in `design`. Add new pages here and to
+/// that table.
 static PAGES: &[Page] = docs![
-    "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "fleet-file"
-    "forecast-rules" "gates" "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request"
-    "guides/customise" "guides/fleets" "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back"
-    "guides/run-in-a-job" "guides/runtime" "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "node-test"
-    "metrics" "security" "simulator" "troubleshooting" "tutorial"
+    "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "gates"
+    "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request" "guides/customise" "guides/fleets"
+    "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/runtime"
+    "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "metrics" "node-test" "run-rules" "security"
+    "simulator" "troubleshooting"
 ];
 
 /// The reference of the language. `language.md` is a link to it, because a package of kup has only files of its own folder.
@@ -58,7 +59,7 @@ pub(crate) fn all() -> impl Iterator<Item = &'static Page> {
     std::iter::once(&LANGUAGE).chain(PAGES)
 }
 
-/// Returns the pages as the table sorts them. It has a heading for each group, and rows such as
+/// Returns the pages as the table sorts them. It has a main heading for each book, and rows such as
 /// `| [Access](access.md) | set up ssh |`.
 pub(crate) fn groups() -> Vec<Group> {
     let mut groups: Vec<Group> = Vec::new();
@@ -173,7 +174,7 @@ mod tests {
     #[test]
     fn the_list_and_the_table_have_every_page_of_the_folder() {
         let mut expected = files("docs");
-        expected.remove(TABLE.0);
+        expected.retain(|path| path != TABLE.0 && !path.starts_with("docs/design/"));
         expected.insert(LANGUAGE.path.to_string());
         let listed: BTreeSet<String> = all().map(|page| page.path.to_string()).collect();
         assert_eq!(listed, expected, "the list in src/doc/pages.rs");
@@ -181,6 +182,14 @@ mod tests {
         let sorted = groups.iter().flat_map(|group| &group.pages);
         let sorted: BTreeSet<String> = sorted.map(|(page, _)| page.path.to_string()).collect();
         assert_eq!(sorted, expected, "the table in {}", TABLE.0);
+    }
+
+    #[test]
+    fn the_first_of_the_two_books_is_short() {
+        let books = groups();
+        let titles: Vec<&str> = books.iter().map(|book| book.title).collect();
+        assert_eq!(titles, ["For operators", "For authors and automation"]);
+        assert!(books[0].pages.len() <= 9, "move a rarer subject to the second book");
     }
 
     #[test]
