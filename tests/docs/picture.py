@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Writes docs/run.svg, the picture in the README: all that a terminal shows of an upgrade of the simulated cluster.
+"""Writes docs/run.svg, the picture in the README: all that a terminal shows of a simulated upgrade that pauses at a broken worker.
 
     tests/docs/picture.py            # with target/release/kup
     KUP=/usr/bin/kup tests/docs/picture.py
@@ -10,6 +10,7 @@ import html
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import tempfile
 import time
@@ -17,7 +18,9 @@ from pathlib import Path
 
 REPOSITORY = Path(__file__).resolve().parents[2]
 KUP = Path(os.environ.get("KUP", REPOSITORY / "target/release/kup")).resolve()
-ARGUMENTS = "upgrade v1.37 --sim"
+SHAPE = Path(__file__).with_name("prod-eu.toml")
+ARGUMENTS = f"upgrade v1.37 --sim {SHAPE.name} --fault F71@w1"
+PAUSED = 3  # the exit code
 COLUMNS, ROWS = 80, 24
 TIMEOUT = 120
 
@@ -44,12 +47,13 @@ def screen(folder):
         command = ["tmux", "-u", "-f", "/dev/null", "-S", f"{folder}/tmux", *words]
         return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=True).stdout
 
-    line = f"{shlex.quote(str(KUP))} {ARGUMENTS} && touch done; sleep {TIMEOUT}"
+    shutil.copy(SHAPE, folder)
+    line = f"{shlex.quote(str(KUP))} {ARGUMENTS}; [ $? = {PAUSED} ] && touch paused; sleep {TIMEOUT}"
     tmux("new-session", "-d", "-x", str(COLUMNS), "-y", str(ROWS), line)
     try:
         wait_until(lambda: "[y/N]" in tmux("capture-pane", "-p"), "kup does not ask")
         tmux("send-keys", "y", "Enter")
-        wait_until(Path(folder, "done").exists, "the upgrade does not end well")
+        wait_until(Path(folder, "paused").exists, "the upgrade does not pause")
         time.sleep(0.5)
         return tmux("capture-pane", "-p", "-e", "-S", "-").rstrip()
     finally:
@@ -90,7 +94,7 @@ def picture(screen):
     out = [
         f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width:.0f} {height}" role="img" aria-labelledby="title">',
         "<!-- written by tests/docs/picture.py -->",
-        '<title id="title">A terminal in which kup upgrades a cluster</title>',
+        '<title id="title">A terminal in which kup stops an upgrade at a broken worker</title>',
         f'<rect width="100%" height="100%" rx="8" fill="{BACKGROUND}"/>',
         f'<g fill="{TEXT}" font-family="ui-monospace, Menlo, Consolas, \'DejaVu Sans Mono\', monospace" font-size="14" xml:space="preserve">',
     ]
