@@ -100,17 +100,6 @@ fn is_named(name: &str, topic: &str) -> bool {
     name == topic || name.rsplit('/').next() == Some(topic)
 }
 
-/// Returns the pages with this text in a heading, or as the first word of a table row.
-pub(crate) fn with_heading(text: &str) -> Vec<&'static Page> {
-    let text = text.to_lowercase();
-    let row = format!("| `{text}");
-    let has_it = |line: &str| {
-        let line = line.to_lowercase();
-        line.starts_with(&row) || (line.starts_with('#') && line.contains(&text))
-    };
-    all().filter(|page| page.text.lines().any(has_it)).collect()
-}
-
 /// Returns the section of the concepts that defines a word. Such a word is bold there.
 pub(crate) fn definition(word: &str) -> Option<Page> {
     let forms = [word, word.strip_suffix('s').unwrap_or(word)].map(|form| format!("**{form}**"));
@@ -135,13 +124,6 @@ impl Page {
     /// Returns the name that users give to `kup doc`: the last word of the name.
     pub(crate) fn topic(&self) -> &'static str {
         self.name.rsplit('/').next().unwrap_or(self.name)
-    }
-
-    /// Returns the topic that always leads to this page. `kup doc install` prints the verb with this name.
-    pub(crate) fn clear_topic(&self) -> String {
-        let header = format!("task {} ", self.topic());
-        let is_verb = operations::library::modules().iter().any(|(_, text)| text.contains(&header));
-        if is_verb { format!("{}.md", self.topic()) } else { self.topic().to_string() }
     }
 
     /// Returns the first heading.
@@ -219,6 +201,5 @@ mod tests {
         }
         assert_eq!(find("dsl/reference.md").unwrap().name, "language");
         assert!(find("reference").is_none() && find("").is_none());
-        assert!(with_heading("SUDO").iter().any(|page| page.name == "access"));
     }
 }
