@@ -4,6 +4,7 @@
 mod cli;
 mod commands;
 mod doc;
+mod html;
 mod layout;
 mod lsp;
 mod mcp;

@@ -4,8 +4,8 @@ use std::cell::RefCell;
 
 use dsl::ide::{Analysis, TokenClass};
 
-use super::site::escaped;
 use super::{SHOWN, Shipped};
+use crate::html::escaped;
 use crate::style::{BOLD, CYAN, DIM, GREEN, RESET};
 
 thread_local! {

@@ -9,6 +9,7 @@ use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd, html};
 use super::links::target;
 use super::paint::painted;
 use super::{Module, Param, Playbook, Reference, Verb, code_block, pages};
+use crate::html::{ENTITIES, escaped};
 
 const SEARCH: &str = include_str!("search.js");
 /// The text of the start page, in Markdown.
@@ -86,11 +87,6 @@ fn link_to(verb: &Verb) -> String {
 fn anchor(heading: &str) -> String {
     let kept = heading.trim().chars().filter(|c| c.is_alphanumeric() || matches!(c, ' ' | '-' | '_'));
     kept.collect::<String>().to_lowercase().replace(' ', "-")
-}
-
-/// Escapes text for HTML.
-pub(super) fn escaped(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }
 
 /// Renders a heading with its anchor. The content is HTML.
@@ -171,7 +167,7 @@ fn without_tags(html: &str) -> String {
 fn searched(section: &Section) -> String {
     // Without the spaces, the last word of a cell and the first one of the next cell would become one word.
     let text = format!("{} {}", section.title, without_tags(&section.text.replace('<', " <"))).to_lowercase();
-    let text = ["&lt;", "&gt;", "&amp;", "&quot;"].iter().fold(text, |text, mark| text.replace(mark, " "));
+    let text = ENTITIES.iter().fold(text, |text, (_, entity)| text.replace(entity, " "));
     let words = text.split(|c: char| !c.is_alphanumeric() && !"-_./".contains(c));
     let words: BTreeSet<&str> = words.map(|word| word.trim_matches(['-', '.', '/'])).collect();
     words.into_iter().collect::<Vec<_>>().join(" ")

@@ -26,6 +26,7 @@ use self::history::{History, Pause};
 pub(crate) use self::live::Live;
 use super::text::Text;
 use super::{Pools, Snapshot, node_lines, state_text, warning_lines};
+use crate::html;
 use crate::report::why::Cause;
 
 /// The maximum number of rows in the timeline. The table contains all nodes.
@@ -148,8 +149,7 @@ fn escaped<const N: usize>(rows: &[[String; N]]) -> Vec<Vec<String>> {
 
 /// Escapes text from other sources for HTML.
 fn text(text: &str) -> String {
-    let entities = [('&', "&amp;"), ('<', "&lt;"), ('>', "&gt;"), ('"', "&quot;"), ('\'', "&#39;")];
-    entities.iter().fold(printable(text).into_owned(), |text, (c, entity)| text.replace(*c, entity))
+    html::escaped(&printable(text))
 }
 
 fn line(of: &str) -> String {
