@@ -281,13 +281,23 @@ fn words(line: &str) -> Vec<&str> {
     words
 }
 
-/// Breaks a text into at least one row. The first row has `first` columns, and the others have `further`.
+/// Breaks a paragraph of the manual into at least one row. Any space can end a row, because its code can be very long.
+pub(crate) fn prose_rows(text: &str, width: usize) -> Vec<String> {
+    rows_of_words(text, width, width, |line| line.split(' ').collect())
+}
+
+/// Breaks a message into at least one row. The first row has `first` columns, and the others have `further`.
 fn rows(text: &str, first: usize, further: usize) -> Vec<String> {
+    rows_of_words(text, first, further, words)
+}
+
+/// Fills rows with the words into which `split` divides each line of a text.
+fn rows_of_words(text: &str, first: usize, further: usize, split: fn(&str) -> Vec<&str>) -> Vec<String> {
     let mut rows: Vec<String> = Vec::new();
     for line in text.split('\n') {
         let mut row = String::new();
         let mut used = 0;
-        for (index, word) in words(line).into_iter().enumerate() {
+        for (index, word) in split(line).into_iter().enumerate() {
             let room = if rows.is_empty() { first } else { further };
             let width = width_of(word);
             if used > 0 && width > 0 && used + 1 + width > room {
@@ -346,6 +356,11 @@ mod tests {
         let proposals = proposals.map(|(purpose, command)| (purpose.to_string(), command.to_string()));
         let lines = Layout::new(20, false).proposals(&proposals).replace(CYAN, "").replace(RESET, "");
         assert_eq!(lines, "  go on  kup resume\n  go back:\n    kup rollback --node w2");
+    }
+
+    #[test]
+    fn a_paragraph_of_the_manual_can_break_inside_code() {
+        assert_eq!(prose_rows("so: kubectl has `a b`", 6), ["so:", "kubectl", "has `a", "b`"]);
     }
 
     #[test]

@@ -1,7 +1,6 @@
 //! Formats a page for a terminal: headings, paragraphs, lists, tables and code. After a link comes the command that
 //! prints its target. Addresses on the web are listed at the end, because they are long.
 
-use anstream::adapter::strip_str;
 use indexmap::IndexSet;
 use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag, TagEnd};
 
@@ -9,6 +8,7 @@ use super::code_block;
 use super::links::target;
 use super::pages::Page;
 use super::paint::colored;
+use crate::layout::{padded, prose_rows, width_of};
 use crate::style::{BOLD, CYAN, DIM, RESET};
 
 /// The number of columns before the text below a heading.
@@ -144,17 +144,10 @@ impl Writer {
         if matches!(self.lists.last(), Some(Some(_))) { "1. ".len() } else { "- ".len() }
     }
 
-    /// Adds text. Each word gets its own color codes, because lines are wrapped between words.
+    /// Adds text in a color.
     fn words(&mut self, text: &str, style: &str) {
-        for (i, word) in text.split([' ', '\n']).enumerate() {
-            if i > 0 {
-                self.text.push(' ');
-            }
-            match word.is_empty() || style.is_empty() {
-                true => self.text.push_str(word),
-                false => self.text.push_str(&format!("{style}{word}{RESET}")),
-            }
-        }
+        let text = text.replace('\n', " ");
+        self.text += &if style.is_empty() { text } else { format!("{style}{text}{RESET}") };
     }
 
     fn inline_code(&mut self, code: &str, style: &str) {
@@ -190,7 +183,9 @@ impl Writer {
     fn flush(&mut self) {
         let text = std::mem::take(&mut self.text);
         if !text.trim().is_empty() {
-            wrapped(&text, self.width.saturating_sub(self.indent)).iter().for_each(|line| self.line(line));
+            for line in prose_rows(&text, self.width.saturating_sub(self.indent)) {
+                self.line(&line);
+            }
         }
     }
 
@@ -213,7 +208,7 @@ impl Writer {
         let widths = column_widths(&rows, self.width.saturating_sub(self.indent));
         self.gap();
         let split =
-            |row: &Vec<String>| row.iter().zip(&widths).map(|(cell, max)| wrapped(cell, *max)).collect();
+            |row: &Vec<String>| row.iter().zip(&widths).map(|(cell, max)| prose_rows(cell, *max)).collect();
         let rows: Vec<Vec<Vec<String>>> = rows.iter().map(split).collect();
         // Without empty lines, it is hard to see where a long row ends.
         let has_long_rows = rows.iter().flatten().any(|cell| cell.len() > 2);
@@ -225,8 +220,7 @@ impl Writer {
                 let mut line = String::new();
                 for (cell, width) in cells.iter().zip(&widths) {
                     let part = cell.get(n).map_or("", String::as_str);
-                    line.push_str(part);
-                    line.push_str(&" ".repeat((width + GAP.len()).saturating_sub(columns(part))));
+                    line.push_str(&padded(part, width + GAP.len()));
                 }
                 self.line(&line);
             }
@@ -246,32 +240,6 @@ impl Writer {
     }
 }
 
-/// Splits a text into lines between its words.
-fn wrapped(text: &str, width: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    let mut line = String::new();
-    let mut used = 0;
-    for word in text.split(' ').filter(|word| !word.is_empty()) {
-        let length = columns(word);
-        if used > 0 && used + 1 + length > width {
-            lines.push(std::mem::take(&mut line));
-            used = 0;
-        } else if used > 0 {
-            line.push(' ');
-            used += 1;
-        }
-        line.push_str(word);
-        used += length;
-    }
-    lines.push(line);
-    lines
-}
-
-/// Returns the number of columns of a text, without its color codes.
-fn columns(text: &str) -> usize {
-    strip_str(text).map(|part| part.chars().count()).sum()
-}
-
 /// Returns the widths of the columns of a table. If the table is too wide, its widest columns become narrower, but not
 /// narrower than their longest words.
 fn column_widths(rows: &[Vec<String>], width: usize) -> Vec<usize> {
@@ -279,9 +247,9 @@ fn column_widths(rows: &[Vec<String>], width: usize) -> Vec<usize> {
     let widest = |column: usize, measure: &dyn Fn(&str) -> usize| {
         rows.iter().filter_map(|row| row.get(column)).map(|cell| measure(cell)).max().unwrap_or(0)
     };
-    let longest_word = |cell: &str| cell.split(' ').map(columns).max().unwrap_or(0);
+    let longest_word = |cell: &str| cell.split(' ').map(width_of).max().unwrap_or(0);
     let least: Vec<usize> = (0..count).map(|column| widest(column, &longest_word)).collect();
-    let mut widths: Vec<usize> = (0..count).map(|column| widest(column, &columns)).collect();
+    let mut widths: Vec<usize> = (0..count).map(|column| widest(column, &width_of)).collect();
     let space = width.saturating_sub(GAP.len() * count.saturating_sub(1));
     while widths.iter().sum::<usize>() > space {
         let shrinkable = (0..count).filter(|column| widths[*column] > least[*column]);
@@ -335,14 +303,5 @@ Part
         let text = "| a | b |\n| --- | --- |\n| x | one two three |\n| y | four |\n";
         let expected = "  a  b\n  -  -----\n  x  one\n     two\n     three\n\n  y  four\n";
         assert_eq!(shown(text, 10).trim_end(), expected.trim_end());
-    }
-
-    #[test]
-    fn color_codes_need_no_columns() {
-        assert_eq!(columns(&format!("{BOLD}ab{RESET}c")), 3);
-        assert_eq!(
-            wrapped(&format!("{CYAN}aa{RESET} bb c"), 5),
-            [format!("{CYAN}aa{RESET} bb"), "c".to_string()]
-        );
     }
 }
