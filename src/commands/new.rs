@@ -208,7 +208,7 @@ fn target(cluster: &ClusterListing) -> Result<String> {
             Ok(next.as_ref().unwrap_or(version).to_string())
         }
         _ => Err(Error::usage("kubeadm did not set up this cluster").hint(
-            "`kup upgrade` chooses the playbook for k3s, RKE2, EKS, GKE and AKS, and `kup doc` lists them",
+            "`kup upgrade` chooses the playbook for k3s, RKE2, EKS, GKE and AKS, and `kup doc playbooks` lists them",
         )),
     }
 }

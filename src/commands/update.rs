@@ -64,7 +64,7 @@ pub(crate) fn update(console: Console, args: &UpdateArgs) -> Result<Exit> {
 fn choose(project: &Project, args: &UpdateArgs) -> Result<Chosen> {
     if project.packages.is_empty() {
         return Err(Error::usage("there is no package in this folder or above it")
-            .hint("add one with `kup add URL@TAG`; to upgrade a cluster, see `kup doc`"));
+            .hint("add one with `kup add URL@TAG`; `kup upgrade` upgrades a cluster"));
     }
 
     let mut chosen = BTreeMap::new();

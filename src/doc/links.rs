@@ -28,7 +28,7 @@ pub(super) fn target(from: &str, link: &str) -> Target {
     }
     let path = resolved(from, file);
     if let Some(page) = pages::all().find(|page| page.path == path) {
-        return to(file_of(page.name) + anchor, format!("kup doc {}", page.clear_topic()));
+        return to(file_of(page.name) + anchor, format!("kup doc {}", page.topic()));
     }
     if matches!(path.as_str(), "README.md" | "docs/README.md" | "docs") {
         return to(file_of("index"), "kup doc".to_string());
@@ -73,7 +73,7 @@ mod tests {
         };
         assert_eq!(leads("docs/json.md", "access.md#roles"), "access.html#roles | kup doc access");
         assert_eq!(leads("docs/guides/a.md", "../../dsl/reference.md"), "language.html | kup doc language");
-        assert_eq!(leads("docs/tutorial.md", "install.md"), "install.html | kup doc install.md");
+        assert_eq!(leads("docs/json.md", "install.md"), "install.html | kup doc install");
         assert_eq!(leads("docs/access.md", "#sudo"), "#sudo | ");
         assert_eq!(leads("docs/access.md", "README.md"), "index.html | kup doc");
         let playbook = "playbook-std-os-patch.html | kup doc std/os-patch";

@@ -4,6 +4,7 @@
 mod links;
 pub(crate) mod pages;
 mod paint;
+pub(crate) mod search;
 pub(crate) mod site;
 pub(crate) mod terminal;
 

@@ -4,6 +4,7 @@ pub(crate) mod console;
 mod held_waits;
 mod live_view;
 mod notices;
+pub(crate) mod pager;
 pub(crate) mod questions;
 mod waiting;
 

@@ -117,7 +117,7 @@ fn doc_finds_verbs_by_their_name_or_its_beginning() {
     kup.run("doc upgrade worker").exits(0).prints("replace kubelet node to=to\n");
     kup.run("doc kubeadm").exits(0).prints("kubeadm upgrade apply").prints("kubeadm upgrade node");
     kup.run("doc drian").exits(2).says("did you mean `drain`?");
-    kup.run("doc frobnicate").exits(2).says("`kup doc` lists them all");
+    kup.run("doc frobnicate").exits(2).says("`kup doc` lists the topics");
 }
 
 #[test]

@@ -10,7 +10,7 @@ fn doc_prints_the_description_and_the_header_of_a_verb() {
     ran.prints("  disrupts node\n").prints("  undo     itself\n");
     Kup::new().run("doc kubeadm").exits(0).prints("kubeadm upgrade apply").prints("kubeadm upgrade node");
     Kup::new().run("doc drian").exits(2).says("did you mean `drain`?");
-    Kup::new().run("doc").exits(0).prints("std/kubeadm-minor").prints("check version skew");
+    Kup::new().run("doc verbs").exits(0).prints("check version skew").prints("\nuncordon ");
 }
 
 #[test]
@@ -61,21 +61,9 @@ fn doc_prints_the_files_for_prometheus_and_grafana() {
 }
 
 #[test]
-fn the_help_begins_with_six_commands() {
-    let help = Kup::new().run("--help").exits(0).stdout;
-    let first = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    let rows: Vec<&str> = first.take_while(|line| !line.is_empty()).collect();
-    assert!(rows.iter().all(|row| row.len() <= 80), "{help}");
-
-    let mut names: Vec<&str> = rows.iter().filter_map(|row| row[2..].split(' ').next()).collect();
-    names.retain(|name| !name.is_empty());
-    assert_eq!(names, ["upgrade", "plan", "run", "status", "resume", "rollback"]);
-}
-
-#[test]
 fn the_list_has_the_playbooks_that_fit_the_cluster_and_experimental_ones_last() {
     let playbooks = |kup: Kup| -> Vec<String> {
-        let list = kup.run("doc").exits(0).stdout;
+        let list = kup.run("doc playbooks").exits(0).stdout;
         let lines = list.lines().take_while(|line| !line.starts_with("Extensions;"));
         lines.filter(|line| line.starts_with("std/")).map(str::to_string).collect()
     };

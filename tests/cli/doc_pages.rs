@@ -34,11 +34,11 @@ fn a_guide_is_found_by_the_last_word_of_its_name() {
 #[test]
 fn a_name_with_two_meanings_leads_to_both() {
     let kup = Kup::new();
-    let verb =
-        kup.run("doc install").exits(0).says("there is also a page with this name: kup doc install.md");
+    let page = kup.run("doc install").exits(0).says("a verb with this name: `kup doc verb install`");
+    assert_eq!(page.stdout, kup.run("doc install.md").exits(0).stdout);
+    let verb = kup.run("doc verb install").exits(0);
     assert!(verb.stdout.starts_with("install  std/node\n"), "{}", verb.stdout);
-    let page = kup.run("doc install.md").exits(0);
-    assert!(!page.stdout.contains("std/node") && page.stderr.is_empty(), "{page:?}");
+    assert_eq!(kup.run("doc install --json").exits(0).json()[0]["type"], "verb");
     kup.run("doc std/preflight").exits(0).prints("kup doc std/preflight.kup").prints("check version skew");
 }
 
@@ -46,20 +46,23 @@ fn a_name_with_two_meanings_leads_to_both() {
 fn an_unknown_topic_leads_to_what_the_user_may_want() {
     let kup = Kup::new();
     kup.run("doc acess").exits(2).says("did you mean `access`?");
-    kup.run("doc sudo").exits(2).says("`kup doc access`");
     kup.run("doc k0801").exits(2).says("`kup explain K0801`");
-    kup.run("doc disk-space").exits(2).says("`kup doc findings`");
-    kup.run("doc F41").exits(2).says("`kup doc rehearse`");
     kup.run("doc os-patch").exits(2).says("did you mean `std/os-patch`?");
     kup.run("doc canary").exits(0).prints("canary  option").says("kup doc language");
 }
 
 #[test]
-fn the_list_has_pages_then_playbooks_then_verbs() {
-    let list = Kup::new().run("doc").exits(0).stdout;
-    let places = ["\ninstall.md ", "\ntroubleshooting ", "\nstd/os-patch ", "\nuncordon "];
-    let places = places.map(|name| list.find(name).unwrap_or_else(|| panic!("{name} is not in {list}")));
-    assert!(places.is_sorted(), "{places:?}");
+fn the_index_and_the_list_name_each_page() {
+    let guides = fs::read_dir(repository().join("docs/guides")).unwrap().map(|entry| entry.unwrap().path());
+    let mut names: Vec<String> = guides.map(|path| path.file_stem().unwrap().display().to_string()).collect();
+    names.extend(["first-upgrade", "install", "language"].map(String::from));
+
+    for line in ["doc", "doc pages"] {
+        let list = Kup::new().run(line).exits(0).stdout;
+        for name in &names {
+            assert!(list.split([' ', ',', '\n']).any(|word| word == name), "{name} is not in {list}");
+        }
+    }
 }
 
 #[test]
@@ -70,7 +73,7 @@ fn another_name_of_a_page_leads_to_it_in_the_terminal_and_on_the_site() {
     assert_eq!(page("upgrade"), page("upgrade-kubeadm"));
     assert_eq!(page("windows"), page("upgrade-kubeadm"));
     assert_eq!(page("maintenance window"), page("windows"));
-    kup.run("doc rollback").says("also verbs with this name: `kup doc std/run`");
+    kup.run("doc rollback").says("a verb with this name: `kup doc verb rollback`");
     assert_eq!(kup.run("doc rollback --json").exits(0).json()[0]["type"], "verb");
     // Both folders are new.
     kup.run("doc --site out/pages").exits(0);

@@ -8,6 +8,7 @@ mod check;
 mod check_apis;
 mod doc;
 mod doc_pages;
+mod doc_search;
 mod fleet;
 mod fleet_apply;
 mod fmt;

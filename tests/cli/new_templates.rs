@@ -94,7 +94,7 @@ fn a_cluster_without_kubeadm_gets_no_playbook_for_kubeadm() {
     let api = api("v1.33.4+k3s1");
     let kup = with_cluster(&api);
     let ran = kup.run("new up.kup --upgrade --ssh ops@InternalIP").exits(2);
-    ran.says("kubeadm did not set up this cluster").says("`kup doc`");
+    ran.says("kubeadm did not set up this cluster").says("`kup doc playbooks`");
     assert!(!kup.path("up.kup").exists());
 }
 

@@ -42,7 +42,10 @@ fn a_shipped_playbook_has_a_name_and_uses_the_current_directory() {
 #[test]
 fn doc_lists_the_playbooks_and_prints_one_as_a_template() {
     let kup = Kup::new();
-    kup.run("doc").exits(0).prints("std/workers-only").prints("Upgrades workers with an older version");
+    kup.run("doc playbooks")
+        .exits(0)
+        .prints("std/workers-only")
+        .prints("Upgrades workers with an older version");
     let text = kup.run("doc std/workers-only").exits(0).stdout;
     let kup = kup.with("mine.kup", text);
     kup.run("check mine.kup").exits(0);
