@@ -1,5 +1,6 @@
 //! The command line, as clap reads it.
 
+mod approved;
 mod plan;
 mod run;
 
@@ -13,6 +14,7 @@ use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::reviewed::Reviewed;
 use operations::{Context, Exit};
 
+use self::approved::ApprovedPlan;
 pub(crate) use self::plan::PlanForm;
 pub(crate) use self::run::RunArgs;
 use crate::cli::usage;
@@ -483,11 +485,11 @@ pub(crate) struct RunCommand {
     /// Does not ask before the start.
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Runs only if the plan still has this hash, which `kup plan` prints.
-    #[arg(long, value_name = "HASH")]
-    pub(crate) plan: Option<String>,
-    /// Runs only if the forecast is not worse than this one, which `kup plan` prints beside the hash.
-    #[arg(long, value_name = "VALUE", requires = "plan")]
+    /// Runs only the approved plan: the steps must be the same, and the forecast not worse. `kup plan` prints the value.
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) plan: Option<ApprovedPlan>,
+    /// The second part of `--plan`, as kup 0.4.0 and 0.5.0 have printed it.
+    #[arg(long, value_name = "VALUE", requires = "plan", hide = true)]
     pub(crate) forecast: Option<Reviewed>,
     /// Names the run. The same command later continues it, or reports how it ended.
     #[arg(long, value_name = "NAME")]

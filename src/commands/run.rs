@@ -38,6 +38,7 @@ const ROWS_BEFORE_QUESTION: usize = 20;
 pub(super) struct NewRun {
     pub(super) args: RunOptions,
     pub(super) yes: bool,
+    /// The hash in `--plan`.
     pub(super) plan: Option<String>,
     pub(super) forecast: Option<Reviewed>,
     pub(super) key: Option<String>,
@@ -46,7 +47,8 @@ pub(super) struct NewRun {
 
 impl From<RunCommand> for NewRun {
     fn from(RunCommand { args, yes, plan, forecast, key, stay }: RunCommand) -> NewRun {
-        NewRun { args: args.options(), yes, plan, forecast, key, stay }
+        let forecast = forecast.or_else(|| plan.clone()?.forecast);
+        NewRun { args: args.options(), yes, plan: plan.map(|plan| plan.hash), forecast, key, stay }
     }
 }
 

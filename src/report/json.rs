@@ -91,7 +91,7 @@ struct PlanLine {
     /// How long the run will take, if it changes something.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     estimate: Option<EstimateLine>,
-    /// The value for `--forecast`, if the plan drains nodes.
+    /// The second part of the value for `--plan`, if the plan drains nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     forecast: Option<String>,
     /// The applications that lose pods, the worst one first.

@@ -18,6 +18,7 @@ use super::plan;
 use super::run::{self, NewRun};
 use crate::cli::Cli;
 use crate::cli::args::UpgradeArgs;
+use crate::report::plan::plan_value;
 use crate::run::findings::shows_summary;
 use crate::style::{CYAN, RESET, Style};
 
@@ -107,11 +108,9 @@ fn with_target(args: &RunOptions, typed: &str, target: &Target, options: &Option
 /// Returns the `kup run` command with all its options.
 fn run_line(cli: &Cli, command: &NewRun) -> String {
     let mut line = command.args.as_playbook().command("run", &cli.context.global);
-    if let Some(forecast) = &command.forecast {
-        line += &format!(" --forecast {forecast}");
-    }
+    let plan = command.plan.as_deref().map(|hash| plan_value(hash, command.forecast.as_ref()));
 
-    let options = [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)];
+    let options = [("plan", &plan), ("key", &command.key), ("journal", &cli.context.global.journal)];
     for (option, value) in options {
         if let Some(value) = value {
             line += &format!(" --{option} {}", shell_word(value));

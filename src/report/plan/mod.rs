@@ -32,6 +32,14 @@ use operations::wording::{count, first_of};
 pub(crate) use self::change_request::People;
 use crate::layout::Layout;
 
+/// Returns the value of `--plan` for the hash of a plan and its forecast.
+pub(crate) fn plan_value(hash: &str, forecast: Option<&Reviewed>) -> String {
+    match forecast {
+        Some(forecast) => format!("{hash}.{forecast}"),
+        None => hash.to_string(),
+    }
+}
+
 /// A plan with all that its texts need.
 pub(crate) struct PlanView<'a> {
     pub(crate) global: &'a GlobalOptions,
@@ -48,8 +56,10 @@ impl PlanView<'_> {
     /// Returns the command that runs only this plan, and only if its forecast has not become worse.
     pub(crate) fn run_command(&self) -> String {
         let run = self.args.command("run", self.global);
-        let forecast = Reviewed::of(self.planned).map(|forecast| format!(" --forecast {forecast}"));
-        format!("{run}{} --plan {}", forecast.unwrap_or_default(), &self.planned.hash()[..12])
+        format!(
+            "{run} --plan {}",
+            plan_value(&self.planned.hash()[..12], Reviewed::of(self.planned).as_ref())
+        )
     }
 
     /// Returns each step, and why drains are slow.

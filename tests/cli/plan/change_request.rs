@@ -119,11 +119,24 @@ fn a_loss_of_data_is_at_the_top() {
 }
 
 #[test]
+fn the_proposed_option_for_emptydirs_has_the_same_risk_as_an_accepted_finding() {
+    let kup = Kup::new().with("c.toml", database("emptydir = true"));
+    let refused = kup.enter(&format!("{UP} --yes")).exits(4).stderr;
+    let proposed = refused.lines().find_map(|line| line.strip_prefix("next: kup ")).expect(&refused);
+    assert!(proposed.contains("--set emptydir=delete"), "{proposed}");
+
+    for line in [proposed, &format!("{UP} --accept data-loss --why caches")] {
+        has(&request(&kup, line), &["**medium**. Accepted loss of data in db/postgres."]);
+    }
+}
+
+#[test]
 fn the_command_refuses_a_worse_forecast_although_the_steps_are_the_same() {
     let with_budget =
         |startup: &str| database(&format!("startup = \"{startup}\"\none_per_node = true\n{BUDGET}"));
     let mut kup = Kup::new().with("c.toml", with_budget("2m"));
     let run = command(&request(&kup, &format!("{UP} --set health=warn")), "upgrade v1.3") + " --yes";
+    assert!(run.contains(" --plan ") && !run.contains("--forecast"), "{run}");
     for (shape, why) in [
         (database("startup = \"2m\"\none_per_node = true"), "db/postgres has no ready pod"),
         (with_budget("10m"), "the run takes about "),
@@ -140,7 +153,7 @@ fn the_command_refuses_a_worse_forecast_although_the_steps_are_the_same() {
     assert!(!kup.state().join("runs").exists());
     // Clusters change a little between the review and the run.
     kup = kup.with("c.toml", with_budget("130s"));
-    kup.enter(&run.replace("--forecast ", "--forecast x")).exits(2).says("copy the whole value");
+    kup.enter(&run.replace(".v2.", ".x2.")).exits(2).says("copy the whole value");
     kup.enter(&format!("{run} --set batch=2")).exits(4).says("the plan has changed");
     kup.enter(&run).exits(0);
 }

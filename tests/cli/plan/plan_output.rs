@@ -86,9 +86,11 @@ fn a_plan_as_markdown_fits_into_a_change_request() {
     let kup = Kup::new();
     let plan = kup.run(&format!("plan {MINOR} --markdown")).exits(0);
     assert!(plan.stdout.starts_with("# 3+5@v1.33.4 (simulated): Kubernetes v1.33.4 to"), "{}", plan.stdout);
-    let hash = kup.run(&format!("plan {MINOR} --json")).json()[0]["hash"].as_str().unwrap().to_string();
+    let json = kup.run(&format!("plan {MINOR} --json")).json().remove(0);
+    let hash = json["hash"].as_str().unwrap();
+    let forecast = json["forecast"].as_str().unwrap();
     plan.prints("| preflight | ready with warnings |\n")
-        .prints(&format!(" --plan {}\n", &hash[..12]))
+        .prints(&format!(" --plan {}.{forecast}\n", &hash[..12]))
         .prints(&format!("The SHA-256 of the plan is {hash}.\n"))
         .prints("| cluster | 3+5@v1.33.4 (simulated), 8 nodes |\n")
         .prints("| parameters | target=v1.34.2 (--set) |\n")

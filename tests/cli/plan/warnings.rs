@@ -96,7 +96,7 @@ fn the_forecast_of_500_applications_is_short_and_notices_one_that_suffers_more()
     let value = plan["forecast"].as_str().unwrap();
     assert!(value.len() <= 80, "{value}");
 
-    let run = format!("run {JOB} --forecast {value} --plan {}", plan["hash"].as_str().unwrap());
+    let run = format!("run {JOB} --plan {}.{value}", plan["hash"].as_str().unwrap());
     for (shape, why) in [
         (apps(499, &["name = \"db\""]), "default/db has no ready pod"),
         (apps(498, &["name = \"db\""]), "the forecast is worse"),
