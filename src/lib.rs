@@ -4,6 +4,7 @@
 mod cli;
 mod commands;
 mod doc;
+mod html;
 mod layout;
 mod lsp;
 mod mcp;
@@ -22,7 +23,7 @@ use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::args::{Args, Command, FleetAction};
-use crate::cli::{Cli, usage};
+use crate::cli::{Cli, help, usage};
 use crate::terminal::{Console, console};
 
 /// Runs the command of this process.
@@ -38,7 +39,8 @@ pub fn start() -> ExitCode {
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
 
-    let Args { global, mut command } = args;
+    let Args { global, command } = args;
+    let mut command = command.resolved();
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
         return Exit::Bug.into();
@@ -65,9 +67,11 @@ pub fn start() -> ExitCode {
 }
 
 /// Prints the mistake in the arguments, or the text for `--help` or `--version`, which clap also returns as an error.
-fn explain_arguments(mut error: clap::Error) -> Exit {
-    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    let hint = usage::explain(&mut error, &words.collect::<Vec<_>>());
+fn explain_arguments(error: clap::Error) -> Exit {
+    let words: Vec<String> =
+        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let mut error = help::instead_of(error, &words);
+    let hint = usage::explain(&mut error, &words);
 
     if !error.use_stderr() {
         console::to_stdout(|| error.print());

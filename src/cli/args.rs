@@ -1,5 +1,6 @@
 //! The command line, as clap reads it.
 
+mod approved;
 mod plan;
 mod run;
 
@@ -13,17 +14,19 @@ use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::reviewed::Reviewed;
 use operations::{Context, Exit};
 
+use self::approved::ApprovedPlan;
 pub(crate) use self::plan::PlanForm;
 pub(crate) use self::run::RunArgs;
-use crate::cli::usage;
 
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
 
-/// Upgrades Kubernetes clusters from a playbook.
+/// The name of the argument of `kup plan`.
+pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
+
+/// Upgrades Kubernetes clusters, and checks each step.
 #[derive(Debug, Parser)]
-#[command(name = "kup", version, about, after_help = Exit::table(), max_term_width = 100)]
-#[command(help_template = usage::template())]
+#[command(name = "kup", version, after_help = Exit::table(), max_term_width = 100)]
 pub(crate) struct Args {
     /// Options of every command.
     #[command(flatten)]
@@ -112,7 +115,7 @@ pub(crate) enum Color {
 /// A command with its options.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Upgrades the cluster; without a version, lists the versions that it can reach.
+    /// Upgrades the cluster, or lists the versions that it can reach.
     Upgrade(UpgradeArgs),
     /// Converts an Ansible inventory to a hosts file, and prints it.
     Hosts(HostsArgs),
@@ -153,7 +156,8 @@ pub(crate) enum Command {
         #[arg(long)]
         update: bool,
     },
-    /// Shows what a run would do, and changes nothing.
+    /// Shows what an upgrade or a playbook would do, and changes nothing.
+    #[command(mut_args(for_plan))]
     Plan {
         /// The playbook, the cluster and the parameters.
         #[command(flatten)]
@@ -249,7 +253,7 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Shows the progress of a run, what it waits for, and the next command.
+    /// Shows how far a run is, what it waits for, and the next command.
     Status {
         /// The run [default: the last one].
         run: Option<String>,
@@ -323,10 +327,10 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Prints a page of the documentation, a verb, a module or a playbook, or lists them.
+    /// Prints a page of the manual, or searches it.
     Doc {
-        /// A page, e.g. `troubleshooting`; a verb, e.g. `kubeadm upgrade apply`; a module, e.g. `std/kubeadm`;
-        /// or a playbook, e.g. `std/kubeadm-minor`.
+        /// A page, e.g. `troubleshooting`; a playbook, e.g. `std/kubeadm-minor`; a module, e.g. `std/kubeadm`;
+        /// a verb, e.g. `drain`; or words to search for.
         #[arg(value_name = "TOPIC")]
         words: Vec<String>,
         /// Prints the source of the module or the page.
@@ -355,7 +359,7 @@ pub(crate) enum Command {
         /// The code of the mistake, e.g. K0203.
         code: Option<String>,
     },
-    /// Prints the completions of commands and options for a shell; see `kup doc install.md`.
+    /// Prints the completions of commands and options for a shell; see `kup doc install`.
     Completion {
         /// The shell.
         #[arg(value_enum)]
@@ -391,6 +395,23 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Turns `kup plan VERSION` into the plan of `kup upgrade VERSION`, and returns other commands as they are.
+    pub(crate) fn resolved(self) -> Command {
+        match self {
+            Command::Plan { args, form, untrusted } if args.names_a_version() => {
+                let run = RunCommand { args, ..RunCommand::default() };
+                Command::Upgrade(UpgradeArgs {
+                    dry_run: true,
+                    form,
+                    untrusted,
+                    run,
+                    ..UpgradeArgs::default()
+                })
+            }
+            other => other,
+        }
+    }
+
     /// Chooses the cluster of a `--sim` without a shape, so that all messages and proposed commands name it.
     pub(crate) fn choose_shape(&mut self, cx: &Context) {
         match self {
@@ -420,7 +441,7 @@ impl Command {
 }
 
 /// The options of `kup upgrade`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(mut_args(for_upgrade))]
 pub(crate) struct UpgradeArgs {
     /// When nodes may change, e.g. "Thu 22:00-02:00 Europe/Berlin". Downloads and checks run before.
@@ -439,6 +460,9 @@ pub(crate) struct UpgradeArgs {
     /// How the plan is shown.
     #[command(flatten)]
     pub(crate) form: PlanForm,
+    /// The option of `kup plan VERSION`.
+    #[arg(skip)]
+    pub(crate) untrusted: bool,
     /// The options of `kup run`. The version is in the place of the playbook.
     #[command(flatten)]
     pub(crate) run: RunCommand,
@@ -453,6 +477,12 @@ fn for_upgrade(arg: Arg) -> Arg {
         "steps" | "markdown" | "downloads" => arg.conflicts_with_all(["plan", "key"]),
         _ => arg,
     }
+}
+
+/// Adapts the playbook of `kup run` to `kup plan`, which also takes a version.
+fn for_plan(arg: Arg) -> Arg {
+    let about = "A version such as v1.37, a file, or `std/NAME`";
+    if arg.get_id() == "file" { arg.value_name(VERSION_OR_FILE).help(about) } else { arg }
 }
 
 /// The options of `kup hosts`.
@@ -475,7 +505,7 @@ pub(crate) struct HostsArgs {
 }
 
 /// The options of `kup run`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct RunCommand {
     /// The playbook, the cluster and the parameters.
     #[command(flatten)]
@@ -483,11 +513,11 @@ pub(crate) struct RunCommand {
     /// Does not ask before the start.
     #[arg(long, short)]
     pub(crate) yes: bool,
-    /// Runs only if the plan still has this hash, which `kup plan` prints.
-    #[arg(long, value_name = "HASH")]
-    pub(crate) plan: Option<String>,
-    /// Runs only if the forecast is not worse than this one, which `kup plan` prints beside the hash.
-    #[arg(long, value_name = "VALUE", requires = "plan")]
+    /// Runs only the approved plan: the steps must be the same, and the forecast not worse. `kup plan` prints the value.
+    #[arg(long, value_name = "VALUE")]
+    pub(crate) plan: Option<ApprovedPlan>,
+    /// The second part of `--plan`, as kup 0.4.0 and 0.5.0 have printed it.
+    #[arg(long, value_name = "VALUE", requires = "plan", hide = true)]
     pub(crate) forecast: Option<Reviewed>,
     /// Names the run. The same command later continues it, or reports how it ended.
     #[arg(long, value_name = "NAME")]
@@ -704,7 +734,7 @@ pub(crate) enum FleetAction {
         #[arg(long, conflicts_with = "json")]
         metrics: bool,
     },
-    /// Lets a wave with a gate start, after the wave before it is done.
+    /// Lets a closed wave start, after the wave before it is done.
     Open {
         /// The wave.
         wave: String,

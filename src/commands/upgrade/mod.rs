@@ -18,6 +18,7 @@ use super::plan;
 use super::run::{self, NewRun};
 use crate::cli::Cli;
 use crate::cli::args::UpgradeArgs;
+use crate::report::plan::plan_value;
 use crate::run::findings::shows_summary;
 use crate::style::{CYAN, RESET, Style};
 
@@ -26,7 +27,7 @@ type Options = Vec<(&'static str, String)>;
 
 /// Upgrades the cluster, or lists its possible versions.
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
-    let UpgradeArgs { window, failures, way_back, dry_run, form, run } = args;
+    let UpgradeArgs { window, failures, way_back, dry_run, form, untrusted, run } = args;
     let mut command = NewRun::from(run);
     let options = [("window", window), ("failures", failures.map(|n| n.to_string())), ("way_back", way_back)];
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
@@ -75,7 +76,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     let plan_line = command.args.as_playbook().command("plan", &cli.context.global);
     if dry_run || form.is_set() {
         same_as(&format!("{plan_line}{}", form.words()));
-        return plan::plan(cli, &command.args, &form, false);
+        return plan::plan(cli, &command.args, &form, untrusted);
     }
     same_as(&run_line(cli, &command));
     cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;
@@ -107,11 +108,9 @@ fn with_target(args: &RunOptions, typed: &str, target: &Target, options: &Option
 /// Returns the `kup run` command with all its options.
 fn run_line(cli: &Cli, command: &NewRun) -> String {
     let mut line = command.args.as_playbook().command("run", &cli.context.global);
-    if let Some(forecast) = &command.forecast {
-        line += &format!(" --forecast {forecast}");
-    }
+    let plan = command.plan.as_deref().map(|hash| plan_value(hash, command.forecast.as_ref()));
 
-    let options = [("plan", &command.plan), ("key", &command.key), ("journal", &cli.context.global.journal)];
+    let options = [("plan", &plan), ("key", &command.key), ("journal", &cli.context.global.journal)];
     for (option, value) in options {
         if let Some(value) = value {
             line += &format!(" --{option} {}", shell_word(value));
