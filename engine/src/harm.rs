@@ -216,7 +216,10 @@ impl Harm {
             let Reading::Low { ready, before } = period.state else { continue };
             let lasted = self.length(period);
             match &mut lowest {
-                Some(known) if known.ready == ready => known.lasted += lasted,
+                Some(known) if known.ready == ready => {
+                    known.lasted += lasted;
+                    known.before = known.before.max(before);
+                }
                 Some(known) if known.ready < ready => {}
                 _ => lowest = Some(Lowest { ready, before, from: period.from, lasted }),
             }

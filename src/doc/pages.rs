@@ -38,7 +38,7 @@ macro_rules! docs {
 static PAGES: &[Page] = docs![
     "access" "commands" "compatibility" "concepts" "control-plane-steps" "drain-rules" "findings" "first-upgrade" "gates"
     "guides/air-gap" "guides/applications" "guides/control-plane" "guides/change-request" "guides/customise" "guides/fleets"
-    "guides/maintain" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/runtime"
+    "guides/maintain" "guides/managed" "guides/monitoring" "guides/rehearse" "guides/roll-back" "guides/run-in-a-job" "guides/runtime"
     "guides/upgrade-kubeadm" "guides/write-a-playbook" "hosts" "install" "json" "metrics" "node-test" "run-rules" "security"
     "simulator" "troubleshooting"
 ];

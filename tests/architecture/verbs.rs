@@ -18,7 +18,7 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     // Without drains, the watch follows the pods only for this verb.
     ("stdlib/src/applications/baseline.rs", &["wait pods", "wait workloads"]),
     // The forecast is a model of what these verbs do, and of what they wait for.
-    ("stdlib/src/drain_forecast/mod.rs", &["drain", "run command", "run script"]),
+    ("stdlib/src/drain_forecast/mod.rs", &["run command", "run script"]),
     (
         "stdlib/src/drain_forecast/timeline/mod.rs",
         &["kubeadm upgrade", "wait healthy", "wait pods", "wait workloads"],
@@ -34,6 +34,7 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
             "restore kubelet configuration",
             "restore static pods",
             "run script",
+            "try new node",
             "write kubelet configuration",
             "write static pods",
         ],

@@ -12,8 +12,6 @@ use crate::world::{Node, Packages};
 
 /// The directory of the binaries on a Linux node.
 pub(super) const BIN: &str = "/usr/local/bin";
-/// The download address of releases: <https://kubernetes.io/releases/download/>
-const RELEASE_PAGE: &str = "https://dl.k8s.io/release/";
 
 /// Returns the content of a binary.
 pub(crate) fn content(name: &str, version: &str) -> String {
@@ -43,7 +41,7 @@ pub(super) fn is_released(node: &mut Node, version: &str) -> bool {
     Release::parse(version).is_some_and(|release| release.exists() && mirror::has(node, release.minor))
 }
 
-/// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum. On Linux, every
+/// Returns the file at a URL of a release page or at a `file://` URL of this node: a binary or its checksum. Every
 /// mirror and every folder has the releases, so that a rehearsal works with the addresses of a real cluster.
 pub(crate) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
     if !node.windows && !node.has_plain_binaries() {
@@ -56,7 +54,7 @@ pub(crate) fn download(node: &mut Node, url: &str) -> Option<Vec<u8>> {
     }
     let folder = if node.windows { "/bin/windows/amd64/" } else { "/bin/linux/amd64/" };
     let (start, file) = url.split_once(folder)?;
-    let version = if node.windows { start.strip_prefix(RELEASE_PAGE)? } else { start.rsplit('/').next()? };
+    let version = start.rsplit('/').next()?;
     let (name, bits) = file.split_once(".sha").unzip();
     let name = name.unwrap_or(file);
     let is_known = if node.windows { windows::is_program(name) } else { self_built::is_program(name) };

@@ -348,6 +348,19 @@ impl Managed for Part {
         args::text(cx, "group").ok().filter(|_| *self == Part::NodeGroup)
     }
 
+    /// EKS chooses the patch, so only the new nodes show the version of a group.
+    async fn result(&self, cx: &Context) -> Value {
+        let (Some(group), Ok(kube), Ok((to, _))) =
+            (self.drained_group(cx), api::client(&cx.ports), target(cx))
+        else {
+            return Value::None;
+        };
+        let nodes = api::nodes(&kube).await.unwrap_or_default();
+        let own = nodes.iter().filter(|node| api::label(&node.metadata, Part::LABEL) == Some(group));
+        let newest = own.filter_map(|node| api::kubelet_version(node).parse::<Version>().ok()).max();
+        newest.filter(|version| version.minor() == to).map_or(Value::None, Value::Version)
+    }
+
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
         match self.start_update(cx, old, &format!("{}-back", token(cx))).await {
             Err(failure) if *self == Part::ControlPlane => Err(explain_refusal(cx, failure).await),

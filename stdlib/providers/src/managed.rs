@@ -39,6 +39,11 @@ pub(crate) trait Managed: Send + Sync {
     /// Returns the name of the node group whose nodes the provider drains for this part.
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
 
+    /// Returns the result of a finished upgrade.
+    async fn result(&self, _: &Context) -> Value {
+        Value::None
+    }
+
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
     /// whose header says `undo itself`.
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
@@ -132,7 +137,7 @@ impl<M: Managed> Action for Upgrade<M> {
             Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
             Ok(Operation::Failed(failure)) => Err(failure),
             Ok(Operation::Done) => match self.0.versions(cx).await {
-                Ok(seen) if seen.done().is_some() => Ok(Progress::Done(Value::None)),
+                Ok(seen) if seen.done().is_some() => Ok(Progress::Done(self.0.result(cx).await)),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
                 Ok(_) if was_found => Ok(following("", true, "another operation has ended")),

@@ -71,7 +71,7 @@ pub(crate) fn warn_of_old_ones(nodes: &[String], findings: &mut Findings) {
     let text =
         format!("the old version stays on {}: {}", count(nodes.len(), "node"), first_of(nodes, MOST_NAMED));
     findings.warn(nameless(text).with_hint(
-        "kup has not upgraded them, because they are left out or in no group; `kubectl get nodes` shows when they are replaced",
+        "they are left out, or in no group: upgrade them yourself, unless Karpenter or the provider replaces them",
     ));
 }
 

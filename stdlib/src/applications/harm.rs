@@ -270,6 +270,10 @@ impl State {
                 }
             }
             _ if ready >= before => Reading::Ok,
+            // The pods that a provider has evicted look scaled away, until their successors exist.
+            Reading::Low { ready: known, before: seen } if known == ready && seen < before => {
+                Reading::Low { ready, before }
+            }
             Reading::Low { ready: known, .. } | Reading::Short { ready: known, .. } if known == ready => last,
             _ if workload.lowest.is_none_or(|lowest| ready <= lowest) => {
                 workload.lowest = Some(ready);

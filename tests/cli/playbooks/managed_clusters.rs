@@ -60,7 +60,7 @@ fn node_groups_are_upgraded_after_the_control_plane_and_gpus_come_last() {
 /// would report the problem before the run.
 fn blind() -> Kup {
     let text = std::fs::read_to_string(crate::support::repository().join("playbooks/eks.kup")).unwrap();
-    Kup::new().with("up.kup", text.replace("  check disruption budgets\n", ""))
+    Kup::new().with("up.kup", text.replace("drained_by=provider", "drained_by=nobody"))
 }
 
 #[test]
@@ -133,4 +133,112 @@ fn a_missing_command_of_a_provider_is_reported_before_any_change() {
     let line =
         "run std/aks --sim 0+2@v1.33.4-eks --yes --set group=rg --set cluster=sim --set target=v1.34.2";
     Kup::new().run(line).exits(4).says("there is no `az` on this machine");
+}
+
+/// Returns a shape with the groups `a` and `b`, and these workloads.
+fn with_workloads(provider: &str, workloads: &str) -> Kup {
+    Kup::new().with("shape.toml", shape(provider, &[("a", 1, 0), ("b", 1, 0)]) + workloads)
+}
+
+const DATABASE: &str =
+    "[[workload]]\nname = \"db\"\nkind = \"StatefulSet\"\nreplicas = 2\none_per_node = true\n";
+
+#[test]
+fn a_node_that_starts_no_pod_stops_the_run_before_the_next_group() {
+    for (provider, given, verb) in PROVIDERS {
+        let line = format!("run std/{provider} --sim shape.toml --fault F70@a1 --yes --json {given}");
+        let ran = with_workloads(provider, DATABASE).run(&line).exits(3);
+        assert_eq!(done(&ran, verb).len(), 1, "{provider}");
+        let failed = ran.json().into_iter().find(|e| e["type"] == "step_failed").expect("a step fails");
+        assert_eq!(failed["action"], "try new node", "{provider}");
+    }
+}
+
+#[test]
+fn an_application_that_does_not_recover_stops_the_run_before_the_next_group_and_at_the_end() {
+    for (provider, given, verb) in PROVIDERS {
+        for (node, groups) in [("a1", 1), ("b1", 2)] {
+            let options = format!("--fault F70@{node} --set turn_off=node_test --yes --json {given}");
+            let ran = with_workloads(provider, DATABASE)
+                .run(&format!("run std/{provider} --sim shape.toml {options}"));
+            let ran = ran.exits(3);
+            assert_eq!(done(&ran, verb).len(), groups, "{provider}");
+            let failed = ran.json().into_iter().find(|e| e["type"] == "step_failed").expect("a step fails");
+            assert_eq!(failed["action"], "wait workloads", "{provider}");
+            assert!(failed["failure"].to_string().contains("default/db"), "{failed}");
+        }
+    }
+}
+
+#[test]
+fn the_plan_names_what_a_provider_stops_and_the_run_measures_it() {
+    let front = "[[workload]]\nname = \"front\"\nreplicas = 2\npools = [\"a\"]\n";
+    for (provider, given, _) in PROVIDERS {
+        let kup = with_workloads(provider, front);
+        let options = format!("std/{provider} --sim shape.toml {given}");
+        kup.run(&format!("plan {options}"))
+            .exits(0)
+            .prints("default/front")
+            .prints("only disruption budgets");
+        kup.run(&format!("run {options} --yes"))
+            .exits(0)
+            .says("Upgraded")
+            .says("default/front")
+            .says("lowest 0 of 2 ready");
+    }
+}
+
+#[test]
+fn a_provider_deletes_an_emptydir_only_with_permission() {
+    let cache = "[[workload]]\nname = \"cache\"\nreplicas = 2\nemptydir = true\n";
+    for (provider, given, _) in PROVIDERS {
+        let kup = with_workloads(provider, cache);
+        let line = format!("run std/{provider} --sim shape.toml --yes {given}");
+        kup.run(&line).exits(4).says("default/cache").says("--set emptydir=delete");
+        kup.run(&format!("{line} --set emptydir=delete")).exits(0);
+    }
+}
+
+#[test]
+fn the_plan_and_the_end_name_the_nodes_that_stay_old() {
+    let own = "[[pool]]\nname = \"own\"\ncount = 2\ngroup = \"\"\n";
+    for (provider, given, _) in PROVIDERS {
+        let kup = with_workloads(provider, own);
+        let options = format!("std/{provider} --sim shape.toml {given}");
+        kup.run(&format!("plan {options}")).exits(0).prints("self-managed nodes");
+        let ran = kup.run(&format!("run {options} --yes")).exits(0);
+        ran.says("Upgraded 2 of 4 nodes").says("the old version stays on 2 nodes: own1");
+    }
+}
+
+#[test]
+fn the_copy_of_a_managed_cluster_has_any_name_and_any_version_of_gke() {
+    for (provider, given, _) in PROVIDERS {
+        let given = given.replace("cluster=sim", "cluster=prod").replace("gke.1036000", "gke.200");
+        let pools = shape(provider, &[("a", 1, 0)]) + "group = \"Web_1\"\n";
+        let kup = Kup::new().with("shape.toml", format!("copied = true\n{pools}"));
+        let plan = kup.run(&format!("plan std/{provider} --sim shape.toml {given}")).exits(0).stdout;
+        assert!(!plan.contains("rehearsal stopped"), "{plan}");
+        kup.run(&format!("run std/{provider} --sim shape.toml --yes {given}")).exits(0);
+    }
+}
+
+#[test]
+fn the_checks_before_and_after_an_upgrade_work_on_each_kind_of_cluster() {
+    for (cluster, target) in [
+        ("0+2@v1.33.4-eks", "v1.34.2"),
+        ("0+2@v1.33.4-gke", "v1.34.2-gke.1036000"),
+        ("0+2@v1.33.4-aks", "v1.34.2"),
+        ("1+2@v1.33.13+k3s1", "v1.34.2+k3s1"),
+        ("1+2@v1.33.13+rke2r1", "v1.34.2+rke2r1"),
+    ] {
+        Kup::new().run(&format!("run std/preflight --sim {cluster} --set target={target} --yes")).exits(0);
+        Kup::new().run(&format!("run std/validate --sim {cluster} --yes")).exits(0);
+    }
+}
+
+#[test]
+fn k3s_gets_no_minor_version_without_a_drain() {
+    let line = "run std/k3s --sim 1+0@v1.33.13+k3s1 --yes --set target=v1.34.2+k3s1 --set in_place=true";
+    Kup::new().run(line).exits(4).says("needs a drain before it gets another minor version");
 }

@@ -1,6 +1,8 @@
 //! The short scripts of verbs. The tests move the folders of a node into the working directory.
 
+use std::io::{BufRead, BufReader};
 use std::net::UdpSocket;
+use std::process::{Command, Stdio};
 
 use super::{Shell, script, shells};
 use crate::support::tool;
@@ -214,5 +216,51 @@ fn the_real_kubeadm_prints_its_static_pods_and_leaves_nothing() {
             assert!(pods.contains(flag), "{flag}");
         }
         assert_eq!(sh.ask("ls -A tmp", &[]), "");
+    }
+}
+
+/// Moves money between accounts without a pause, until its input ends. The small log begins again often.
+const SQLITE_WRITER: &str = r#"
+import select, sqlite3, sys
+db = sqlite3.connect("state.db", isolation_level=None)
+db.executescript("pragma journal_mode=wal; pragma wal_autocheckpoint=200; create table account(id, money, text)")
+db.execute("begin")
+db.executemany("insert into account values (?, 0, zeroblob(2000))", [(id,) for id in range(2000)])
+db.execute("commit")
+print("ready", flush=True)
+turn = 0
+while not select.select([sys.stdin], [], [], 0.001)[0]:
+    turn += 7
+    db.executescript(f"begin; update account set money = money + 1 where rowid = {turn % 1000 + 1};"
+                     f"update account set money = money - 1 where rowid = {2000 - turn % 1000}; commit")
+"#;
+
+const SQLITE_READER: &str = r#"
+import sqlite3
+db = sqlite3.connect("copy.db")
+print(*db.execute("pragma integrity_check").fetchone(), *db.execute("select count(*), sum(money) from account").fetchone())
+"#;
+
+#[test]
+fn the_copy_of_a_sqlite_in_use_has_only_whole_transactions() {
+    if !tool::has(&["python3"]) {
+        return;
+    }
+    let copy = script("stdlib/src/host/rancher/copy_sqlite.sh");
+    for sh in shells() {
+        assert_ne!(sh.run(&copy, &["missing.db", "copy.db"]).code, 0);
+
+        let mut python = Command::new("python3");
+        python.args(["-c", SQLITE_WRITER]).current_dir(sh.path(""));
+        let mut writer = python.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        let ready = BufReader::new(writer.stdout.take().unwrap()).lines().next();
+        assert_eq!(ready.unwrap().unwrap(), "ready");
+
+        for _ in 0..5 {
+            sh.ask(&copy, &["state.db", "copy.db"]);
+            assert_eq!(sh.ask(r#"python3 -c "$1""#, &[SQLITE_READER]), "ok 2000 0\n");
+        }
+        drop(writer.stdin.take());
+        assert!(writer.wait().unwrap().success());
     }
 }

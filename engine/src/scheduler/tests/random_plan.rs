@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use super::*;
-use dsl::program::{HookEvent, HookSubject};
+use dsl::program::{HookEvent, HookSubject, Kind};
 
 use crate::plan::tests::dice::Dice;
 use crate::plan::{Gate, Hook};
@@ -84,5 +84,22 @@ pub(super) fn random_plan(dice: &mut Dice) -> Arc<Plan> {
     for id in plan.ids().filter(|_| dice.chance(3)) {
         plan.windows.insert(Gate::Step(id), WINDOWS[id.0 as usize % 2].to_string());
     }
+    if dice.chance(50) {
+        add_overlaps(&mut plan);
+    }
     Arc::new(plan)
+}
+
+/// Turns the last step of some lanes into a wait for applications, during which the next lane may begin.
+fn add_overlaps(plan: &mut Plan) {
+    plan.applications = Some(crate::applications::Settings { overlaps: true, ..Default::default() });
+    for (lane, steps) in plan.scope_ids().zip(plan.step_ranges()).collect::<Vec<_>>() {
+        let (Some(node), Some(last)) = (plan.node_of(lane).map(str::to_string), steps.last()) else {
+            continue;
+        };
+        let step = &mut plan.steps[last as usize];
+        if step.scope == lane && step.gives.is_none() && step.work == Work::Runs && !step.preflight {
+            (step.kind, step.effect, step.node) = (Kind::Recovery, Effect::Reads, Some(node));
+        }
+    }
 }

@@ -133,6 +133,11 @@ impl World {
             },
             Operation::Start { step, attempt, .. } | Operation::Follow { step, attempt, .. } => {
                 let is_start = matches!(operation, Operation::Start { .. });
+                if self.plan.step(step).kind == dsl::program::Kind::Recovery {
+                    let mut reason = crate::problem::Reason::from("a pod is starting");
+                    reason.lets_next_begin = self.dice.chance(80);
+                    self.send(Input::Waiting(step, attempt, reason));
+                }
                 // The failure may have happened before or after the change was made.
                 if failure.is_none() || self.dice.chance(50) {
                     self.done[step.0 as usize] = true;
@@ -345,7 +350,17 @@ impl World {
             left -= lanes.batches[window];
             window += 1;
         }
-        assert!(opened - closed < lanes.batches[window], "the window is exceeded");
+        // After the canary, a lane that only waits for its pods lends its place, but only to the next batch.
+        let lends = |lane: &&ScopeId| {
+            let is_own_wait = |e: &Event| {
+                matches!(e, Event::StepWaiting { step, reason, .. }
+                    if reason.lets_next_begin && self.plan.step(*step).scope == **lane)
+            };
+            count(&is_own_wait) > 0 && count(&|e| *e == Event::ScopeClosed { scope: **lane }) == 0
+        };
+        let lent = if counted.is_empty() { 0 } else { lanes.lanes.iter().filter(lends).count() };
+        let batch = lanes.batches[window];
+        assert!(opened - closed < batch + lent.min(batch), "the window is exceeded");
         if opened >= lanes.canary && lanes.canary > 0 {
             assert!(closed >= lanes.canary, "canaries first");
         }

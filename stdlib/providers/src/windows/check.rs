@@ -30,7 +30,7 @@ pub(crate) async fn check(cx: &Context) -> Result<String> {
     }
     Ok(match hosts.len() {
         0 => format!("no Windows node is older than {version}"),
-        count => format!("{count} Windows nodes reach {version}"),
+        nodes => format!("{} can download {version}", count(nodes, "Windows node")),
     })
 }
 
