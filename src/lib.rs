@@ -39,7 +39,8 @@ pub fn start() -> ExitCode {
     rustls::crypto::ring::default_provider().install_default().expect("only this line installs a provider");
     report_panics();
 
-    let Args { global, mut command } = args;
+    let Args { global, command } = args;
+    let mut command = command.resolved();
     let context = Cli::new(&global, global.options(&command)).context;
     if catch_unwind(AssertUnwindSafe(|| command.choose_shape(&context))).is_err() {
         return Exit::Bug.into();

@@ -22,7 +22,10 @@ use crate::cli::usage;
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
 
-/// Upgrades Kubernetes clusters from a playbook.
+/// The name of the argument of `kup plan`.
+pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
+
+/// Upgrades Kubernetes clusters, and checks each step.
 #[derive(Debug, Parser)]
 #[command(name = "kup", version, about, after_help = Exit::table(), max_term_width = 100)]
 #[command(help_template = usage::template())]
@@ -155,7 +158,8 @@ pub(crate) enum Command {
         #[arg(long)]
         update: bool,
     },
-    /// Shows what a run would do, and changes nothing.
+    /// Shows what an upgrade or a playbook would do, and changes nothing.
+    #[command(mut_args(for_plan))]
     Plan {
         /// The playbook, the cluster and the parameters.
         #[command(flatten)]
@@ -393,6 +397,23 @@ pub(crate) enum Command {
 }
 
 impl Command {
+    /// Turns `kup plan VERSION` into the plan of `kup upgrade VERSION`, and returns other commands as they are.
+    pub(crate) fn resolved(self) -> Command {
+        match self {
+            Command::Plan { args, form, untrusted } if args.names_a_version() => {
+                let run = RunCommand { args, ..RunCommand::default() };
+                Command::Upgrade(UpgradeArgs {
+                    dry_run: true,
+                    form,
+                    untrusted,
+                    run,
+                    ..UpgradeArgs::default()
+                })
+            }
+            other => other,
+        }
+    }
+
     /// Chooses the cluster of a `--sim` without a shape, so that all messages and proposed commands name it.
     pub(crate) fn choose_shape(&mut self, cx: &Context) {
         match self {
@@ -422,7 +443,7 @@ impl Command {
 }
 
 /// The options of `kup upgrade`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 #[command(mut_args(for_upgrade))]
 pub(crate) struct UpgradeArgs {
     /// When nodes may change, e.g. "Thu 22:00-02:00 Europe/Berlin". Downloads and checks run before.
@@ -441,6 +462,9 @@ pub(crate) struct UpgradeArgs {
     /// How the plan is shown.
     #[command(flatten)]
     pub(crate) form: PlanForm,
+    /// The option of `kup plan VERSION`.
+    #[arg(skip)]
+    pub(crate) untrusted: bool,
     /// The options of `kup run`. The version is in the place of the playbook.
     #[command(flatten)]
     pub(crate) run: RunCommand,
@@ -455,6 +479,12 @@ fn for_upgrade(arg: Arg) -> Arg {
         "steps" | "markdown" | "downloads" => arg.conflicts_with_all(["plan", "key"]),
         _ => arg,
     }
+}
+
+/// Adapts the playbook of `kup run` to `kup plan`, which also takes a version.
+fn for_plan(arg: Arg) -> Arg {
+    let about = "A version such as v1.37, a file, or `std/NAME`";
+    if arg.get_id() == "file" { arg.value_name(VERSION_OR_FILE).help(about) } else { arg }
 }
 
 /// The options of `kup hosts`.
@@ -477,7 +507,7 @@ pub(crate) struct HostsArgs {
 }
 
 /// The options of `kup run`.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, Default, clap::Args)]
 pub(crate) struct RunCommand {
     /// The playbook, the cluster and the parameters.
     #[command(flatten)]

@@ -6,7 +6,7 @@ use operations::library::shipped;
 use operations::playbook::compile;
 use operations::shell_word;
 
-use crate::cli::args::Command;
+use crate::cli::args::{Command, VERSION_OR_FILE};
 use crate::layout::Layout;
 use crate::style::{BOLD, RESET};
 
@@ -61,6 +61,9 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
     {
         error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(vec![command.to_string()]));
     }
+    if error.kind() == ErrorKind::MissingRequiredArgument && lacks_version(error) {
+        return Some("name a version, as in `kup plan v1.37`; `kup upgrade` lists the versions".to_string());
+    }
     if error.kind() != ErrorKind::UnknownArgument {
         return None;
     }
@@ -76,6 +79,11 @@ pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<Strin
         let is_pair = word.contains('=') && !word.starts_with('-');
         is_pair.then(|| format!("to set a parameter: --set {}", shell_word(&word)))
     }
+}
+
+/// Returns whether `kup plan` has neither a version nor a playbook.
+fn lacks_version(error: &clap::Error) -> bool {
+    error.get(ContextKind::InvalidArg).is_some_and(|missing| missing.to_string().contains(VERSION_OR_FILE))
 }
 
 /// Returns the hint for an unknown option that is a parameter of a shipped playbook, such as `--target v1.34.2`.

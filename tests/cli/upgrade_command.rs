@@ -56,6 +56,32 @@ fn a_dry_run_has_the_plan_of_the_equal_command_and_changes_nothing() {
 }
 
 #[test]
+fn the_plan_of_a_version_is_that_of_its_upgrade() {
+    let kup = Kup::new();
+    let upgrade = kup.run(&format!("upgrade v1.34 {SIM} --set batch=2 --dry-run --json")).exits(0).json();
+    let plan = kup.run(&format!("plan v1.34 {SIM} --set batch=2 --json")).exits(0).json();
+    assert_eq!(plan[0]["hash"], upgrade[0]["hash"]);
+
+    kup.run("plan --sim v1.34").exits(0).says("next: kup upgrade v1.34 ");
+    kup.run("plan --steps").exits(2).says("name a version, as in `kup plan v1.");
+    assert!(!kup.state().join("runs").exists());
+}
+
+#[test]
+fn a_file_with_the_name_of_a_version_is_a_playbook() {
+    let kup = Kup::new().with("v1.34", "playbook \"Mine\"\nstage s { each node in workers { cordon } }\n");
+    kup.run(&format!("plan v1.34 {SIM}")).exits(0).prints("Mine");
+}
+
+#[test]
+fn the_plan_of_a_version_can_distrust_an_extension() {
+    let extension = "at canary { after { run command \"touch a\" unless=\"test -e a\" } }\n";
+    let kup = Kup::new().with("own.kup", extension);
+    let ran = kup.run(&format!("plan v1.34 {SIM} --with own.kup --untrusted")).exits(4);
+    ran.says("a person who trusts the playbook");
+}
+
+#[test]
 fn the_window_and_the_failures_are_parameters_of_the_playbook() {
     let window = "Thu 22:00-02:00 Europe/Berlin";
     for version in ["v1.33.5", "v1.34.2", "v1.35.1"] {

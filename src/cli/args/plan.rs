@@ -5,9 +5,9 @@ use operations::shell_word;
 use crate::report::plan::People;
 
 /// The form of a plan.
-#[derive(Clone, Debug, clap::Args)]
+#[derive(Clone, Debug, Default, clap::Args)]
 pub(crate) struct PlanForm {
-    /// Only shows the plan, with each step, application and warning.
+    /// Only shows the plan, with each step and command.
     #[arg(long, conflicts_with = "markdown")]
     pub(crate) steps: bool,
     /// Only shows the plan, as a change request in Markdown.

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 
+use dsl::written::Release;
 use operations::Context;
 use operations::options::RunOptions;
 use operations::options::sim::DEFAULT_SHAPE;
@@ -36,7 +37,7 @@ pub(crate) struct RunArgs {
     /// Runs an `each` only for these nodes, for example new ones: w6,w7.
     #[arg(long, value_name = "NODES", value_delimiter = ',')]
     pub(crate) only: Vec<String>,
-    /// Uses a simulated cluster in virtual time: CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID for the cluster of a simulated run.
+    /// Uses a simulated cluster, e.g. 1+2@v1.36.8. A shape is CONTROL_PLANES+WORKERS@VERSION, hosts:NAME,NAME, a .toml file, or run:ID for the cluster of a simulated run.
     #[arg(long, value_name = "SHAPE", num_args = 0..=1, default_missing_value = DEFAULT_SHAPE)]
     pub(crate) sim: Option<String>,
     /// Adds a fault to the simulated cluster, e.g. F26@w2. Can be repeated.
@@ -70,6 +71,12 @@ pub(crate) struct RunArgs {
 }
 
 impl RunArgs {
+    /// Returns whether a version is in the place of the playbook. A file with such a name is still a playbook.
+    pub(super) fn names_a_version(&self) -> bool {
+        let Some(word) = self.options().with_version().file else { return false };
+        !word.is_file() && Release::read(&word.to_string_lossy()).is_ok()
+    }
+
     /// Gives `--sim` its shape, if it has none. `correct` moves a word after `--sim` that is not a shape.
     pub(super) fn choose_shape(
         &mut self,

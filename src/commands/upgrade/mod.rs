@@ -27,7 +27,7 @@ type Options = Vec<(&'static str, String)>;
 
 /// Upgrades the cluster, or lists its possible versions.
 pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
-    let UpgradeArgs { window, failures, way_back, dry_run, form, run } = args;
+    let UpgradeArgs { window, failures, way_back, dry_run, form, untrusted, run } = args;
     let mut command = NewRun::from(run);
     let options = [("window", window), ("failures", failures.map(|n| n.to_string())), ("way_back", way_back)];
     let options: Options = options.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
@@ -76,7 +76,7 @@ pub(crate) fn upgrade(cli: &Cli, args: UpgradeArgs) -> Result<Exit> {
     let plan_line = command.args.as_playbook().command("plan", &cli.context.global);
     if dry_run || form.is_set() {
         same_as(&format!("{plan_line}{}", form.words()));
-        return plan::plan(cli, &command.args, &form, false);
+        return plan::plan(cli, &command.args, &form, untrusted);
     }
     same_as(&run_line(cli, &command));
     cli.console.must_be_able_to_ask(command.yes, &command.args.command("plan", &cli.context.global))?;
