@@ -23,7 +23,7 @@ use runtime::secret::without_secrets;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::cli::args::{Args, Command, FleetAction};
-use crate::cli::{Cli, usage};
+use crate::cli::{Cli, help, usage};
 use crate::terminal::{Console, console};
 
 /// Runs the command of this process.
@@ -67,9 +67,11 @@ pub fn start() -> ExitCode {
 }
 
 /// Prints the mistake in the arguments, or the text for `--help` or `--version`, which clap also returns as an error.
-fn explain_arguments(mut error: clap::Error) -> Exit {
-    let words = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned());
-    let hint = usage::explain(&mut error, &words.collect::<Vec<_>>());
+fn explain_arguments(error: clap::Error) -> Exit {
+    let words: Vec<String> =
+        std::env::args_os().skip(1).map(|word| word.to_string_lossy().into_owned()).collect();
+    let mut error = help::instead_of(error, &words);
+    let hint = usage::explain(&mut error, &words);
 
     if !error.use_stderr() {
         console::to_stdout(|| error.print());

@@ -17,7 +17,6 @@ use operations::{Context, Exit};
 use self::approved::ApprovedPlan;
 pub(crate) use self::plan::PlanForm;
 pub(crate) use self::run::RunArgs;
-use crate::cli::usage;
 
 /// The file of a fleet, if no other one is named.
 pub(crate) const FLEET: &str = "fleet.toml";
@@ -27,8 +26,7 @@ pub(crate) const VERSION_OR_FILE: &str = "VERSION|FILE";
 
 /// Upgrades Kubernetes clusters, and checks each step.
 #[derive(Debug, Parser)]
-#[command(name = "kup", version, about, after_help = Exit::table(), max_term_width = 100)]
-#[command(help_template = usage::template())]
+#[command(name = "kup", version, after_help = Exit::table(), max_term_width = 100)]
 pub(crate) struct Args {
     /// Options of every command.
     #[command(flatten)]
@@ -117,7 +115,7 @@ pub(crate) enum Color {
 /// A command with its options.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Upgrades the cluster; without a version, lists the versions that it can reach.
+    /// Upgrades the cluster, or lists the versions that it can reach.
     Upgrade(UpgradeArgs),
     /// Converts an Ansible inventory to a hosts file, and prints it.
     Hosts(HostsArgs),
@@ -255,7 +253,7 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Shows the progress of a run, what it waits for, and the next command.
+    /// Shows how far a run is, what it waits for, and the next command.
     Status {
         /// The run [default: the last one].
         run: Option<String>,
@@ -329,10 +327,10 @@ pub(crate) enum Command {
         #[arg(long, short)]
         yes: bool,
     },
-    /// Prints a page of the documentation, a verb, a module or a playbook, or lists them.
+    /// Prints a page of the manual, or searches it.
     Doc {
-        /// A page, e.g. `troubleshooting`; a verb, e.g. `kubeadm upgrade apply`; a module, e.g. `std/kubeadm`;
-        /// or a playbook, e.g. `std/kubeadm-minor`.
+        /// A page, e.g. `troubleshooting`; a playbook, e.g. `std/kubeadm-minor`; a module, e.g. `std/kubeadm`;
+        /// a verb, e.g. `drain`; or words to search for.
         #[arg(value_name = "TOPIC")]
         words: Vec<String>,
         /// Prints the source of the module or the page.
@@ -361,7 +359,7 @@ pub(crate) enum Command {
         /// The code of the mistake, e.g. K0203.
         code: Option<String>,
     },
-    /// Prints the completions of commands and options for a shell; see `kup doc install.md`.
+    /// Prints the completions of commands and options for a shell; see `kup doc install`.
     Completion {
         /// The shell.
         #[arg(value_enum)]
@@ -736,7 +734,7 @@ pub(crate) enum FleetAction {
         #[arg(long, conflicts_with = "json")]
         metrics: bool,
     },
-    /// Lets a wave with a gate start, after the wave before it is done.
+    /// Lets a closed wave start, after the wave before it is done.
     Open {
         /// The wave.
         wave: String,

@@ -1,6 +1,7 @@
 //! The command line: its arguments, and the context and the console that result from them.
 
 pub(crate) mod args;
+pub(crate) mod help;
 pub(crate) mod stdin;
 pub(crate) mod usage;
 

@@ -1,28 +1,11 @@
-//! The groups of commands in `kup --help`, and the hints for a command line that clap refuses.
+//! The hints for a command line that clap refuses.
 
-use clap::Subcommand;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use operations::library::shipped;
 use operations::playbook::compile;
 use operations::shell_word;
 
-use crate::cli::args::{Command, VERSION_OR_FILE};
-use crate::layout::Layout;
-use crate::style::{BOLD, RESET};
-
-/// The width of the list of commands. clap does not wrap a template.
-const COLUMNS: usize = 80;
-
-/// The groups of `kup --help`, each with its commands. Add a new command here.
-const GROUPS: [(&str, &str); 7] = [
-    ("Commands", "upgrade plan run status resume rollback"),
-    ("Prepare and practise", "hosts rbac check-apis rehearse capture tables"),
-    ("Control a run", "approve pause retry skip abort takeover"),
-    ("Look at runs", "why watch report show runs"),
-    ("Upgrade many clusters", "fleet"),
-    ("Write playbooks", "new check fmt test add update remove explain"),
-    ("Documentation and tools", "doc completion man lsp mcp"),
-];
+use crate::cli::args::VERSION_OR_FILE;
 
 /// Words that other tools use for a command of kup.
 const FOREIGN_WORDS: [(&str, &str); 9] = [
@@ -36,21 +19,6 @@ const FOREIGN_WORDS: [(&str, &str); 9] = [
     ("ls", "runs"),
     ("logs", "show"),
 ];
-
-/// Returns the template of `kup --help`, because clap has no groups for commands.
-pub(super) fn template() -> String {
-    let all = Command::augment_subcommands(clap::Command::new("kup"));
-    let mut text = String::from("{about}\n\n{usage-heading} {usage}\n");
-    for (title, names) in GROUPS {
-        text += &format!("\n{BOLD}{title}:{RESET}\n");
-        for command in names.split(' ').filter_map(|name| all.find_subcommand(name)) {
-            let about = command.get_about().cloned().unwrap_or_default();
-            let name = format!("  {BOLD}{:<10}{RESET}  ", command.get_name());
-            text += &(Layout::new(COLUMNS, false).wrap(&name, &about.to_string()) + "\n");
-        }
-    }
-    text + &format!("\n{BOLD}Options:{RESET}\n{{options}}{{after-help}}")
-}
 
 /// Corrects the tips of clap, and returns a hint of kup if there is one. `words` are those after `kup`.
 pub(crate) fn explain(error: &mut clap::Error, words: &[String]) -> Option<String> {
@@ -99,19 +67,4 @@ fn for_option(option: &str, words: &[String]) -> Option<String> {
     let next = words.iter().skip_while(|word| *word != option).nth(1).filter(|word| !word.starts_with('-'));
     let value = joined.or(next.map(String::as_str)).unwrap_or("VALUE");
     Some(format!("to set a parameter: --set {}", shell_word(&format!("{name}={value}"))))
-}
-
-#[cfg(test)]
-mod tests {
-
-    use super::*;
-
-    #[test]
-    fn every_command_is_in_one_group() {
-        let all = Command::augment_subcommands(clap::Command::new("kup"));
-        for name in all.get_subcommands().filter(|one| !one.is_hide_set()).map(clap::Command::get_name) {
-            let found = GROUPS.iter().flat_map(|(_, names)| names.split(' ')).filter(|one| *one == name);
-            assert_eq!(found.count(), 1, "add `{name}` to one of the GROUPS");
-        }
-    }
 }

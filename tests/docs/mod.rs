@@ -1,5 +1,5 @@
-//! Checks the documentation: every kup code block must be valid, kup must accept every command line, every example must
-//! have the current output, and the help must match the expected text.
+//! Checks the documentation: every kup code block must be valid, kup must accept every command line, and every example
+//! must have the current output.
 //!
 //! Commands for real clusters are in `sh` blocks. Examples are in `console` blocks, and run on simulated clusters:
 //!
@@ -9,6 +9,8 @@
 //! - A `kup`, `toml` or `yaml` block whose first line is a comment with a file name, such as `# restart.kup`, is a file in the folder.
 
 mod commands;
+mod examples;
+mod help;
 mod language;
 mod versions;
 
@@ -16,8 +18,6 @@ use std::fs;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-
-use expect_test::expect_file;
 
 use crate::support::terminal::Terminal;
 use crate::support::tool;
@@ -222,26 +222,6 @@ fn an_example_with_another_output_is_found() {
     for (expected, piece) in [("", ""), ("w1...", "w1"), ("...w2 done", "w2 done"), ("...w2...w1...", "w1")] {
         assert_eq!(missing_piece(expected, output).as_deref(), Some(piece), "{expected}");
     }
-}
-
-#[test]
-fn the_help_has_the_expected_text() {
-    let kup = Kup::new();
-    let mut text = kup.run("-h").exits(0).stdout;
-    let commands: Vec<String> = text
-        .lines()
-        .skip_while(|l| *l != "Commands:")
-        .take_while(|l| *l != "Options:")
-        .filter_map(|l| l.strip_prefix("  ")?.split(' ').next().map(str::to_string))
-        .filter(|c| !c.is_empty() && c != "help")
-        .collect();
-    for command in commands {
-        let help = kup.run_args(&[&command, "-h"]).exits(0).stdout;
-        // The global options are the same for all commands.
-        let own = help.split("Global options:").next().unwrap_or_default();
-        text.push_str(&format!("\n--- kup {command} -h ---\n{}\n", own.trim_end()));
-    }
-    expect_file!["help.txt"].assert_eq(&text);
 }
 
 /// Returns the fenced code blocks of all documents: the place, the language and the text.

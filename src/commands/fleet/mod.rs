@@ -144,7 +144,7 @@ fn apply(cli: &Cli, mut fleet: Fleet, again: &[String]) -> Result<Exit> {
     Ok(progress.exit())
 }
 
-/// Opens the gate of a wave.
+/// Opens a closed wave.
 fn open_wave(cli: &Cli, fleet: &Fleet, name: &str) -> Result<Exit> {
     let wave = fleet.wave(name)?;
     if !Progress::read(&cli.context, fleet)?.can_open(wave)? {
