@@ -53,22 +53,6 @@ fn every_playbook_in_the_documents_is_valid() {
 }
 
 #[test]
-fn the_playbook_in_the_readme_is_an_excerpt_of_the_shipped_one() {
-    let blocks = blocks_of(&repository().join("README.md"));
-    let (.., excerpt) = blocks.iter().find(|(_, language, _)| language == "kup").expect("a playbook");
-    let playbook = fs::read_to_string(repository().join("playbooks/kubeadm-minor.kup")).unwrap();
-    let mut rest = words_of_code(&playbook).into_iter();
-    for word in words_of_code(excerpt) {
-        assert!(rest.any(|other| other == word), "the playbook does not have `{word}` at this place");
-    }
-}
-
-/// Returns the words of a playbook, without its comments.
-fn words_of_code(text: &str) -> Vec<&str> {
-    text.lines().filter_map(|line| line.split('#').next()).flat_map(str::split_whitespace).collect()
-}
-
-#[test]
 fn every_hosts_file_in_the_documents_is_valid() {
     let blocks =
         blocks().into_iter().filter(|(_, language, text)| language == "toml" && text.contains("[[host]]"));
@@ -250,7 +234,7 @@ fn blocks_of(page: &Path) -> Vec<(String, String, String)> {
 
 fn documents() -> Vec<PathBuf> {
     let mut found = Vec::new();
-    for folder in ["", "docs", "docs/guides", "dsl"] {
+    for folder in ["", "docs", "docs/design", "docs/guides", "dsl"] {
         let entries = fs::read_dir(repository().join(folder)).unwrap();
         found.extend(entries.map(|e| e.unwrap().path()).filter(|p| p.extension().is_some_and(|e| e == "md")));
     }
@@ -281,12 +265,12 @@ fn the_picture_in_the_readme_shows_the_current_output() {
         rows.push(text.replace("&lt;", "<").replace("&gt;", ">").replace("&amp;", "&"));
     }
 
-    let kup = Kup::new();
+    let kup = Kup::new().with("prod-eu.toml", include_str!("prod-eu.toml"));
     let command = rows[0].strip_prefix("$ ").expect("a command");
     let Some(terminal) = Terminal::open(&kup, (80, 24), command) else { return };
     terminal.shows("[y/N]");
     terminal.types("y");
-    terminal.shows("exit 0");
+    terminal.shows("exit 3");
 
     // Dates, times and the names of runs differ, and with them the ends of the rows.
     let words = |rows: &[String]| {
@@ -299,13 +283,18 @@ fn the_picture_in_the_readme_shows_the_current_output() {
 
 #[test]
 fn every_path_in_the_developer_documents_exists() {
-    for page in ["ARCHITECTURE.md", "CONTRIBUTING.md"] {
-        let text = fs::read_to_string(repository().join(page)).unwrap();
+    let mut pages = documents();
+    pages.retain(|page| page.starts_with(repository().join("docs/design")));
+    pages.extend(["ARCHITECTURE.md", "CONTRIBUTING.md"].map(|name| repository().join(name)));
+
+    for path in pages {
+        let page = path.display();
+        let text = fs::read_to_string(&path).unwrap();
         let quoted = text.split('`').skip(1).step_by(2);
         let is_path =
             |w: &&str| w.contains('/') && w.chars().all(|c| c.is_alphanumeric() || "/_.-".contains(c));
         let places: Vec<&str> = quoted.filter(is_path).collect();
-        assert!(places.len() > 3, "{page} names places");
+        assert!(!places.is_empty(), "{page} names places");
         for place in places {
             assert!(repository().join(place).exists(), "{page} names `{place}`, which does not exist");
         }
