@@ -1,4 +1,4 @@
-//! The exit codes, which are stable so that scripts can use them. `kup --help` and
+//! The exit codes, which are stable so that scripts can use them. `kup help --all` and
 //! `docs/troubleshooting.md` contain this table.
 
 use std::process::ExitCode;
@@ -76,7 +76,7 @@ impl Exit {
         }
     }
 
-    /// Returns the table of exit codes for `--help`.
+    /// Returns the table of exit codes for `kup help --all`.
     pub fn table() -> String {
         let line = |exit: Exit| format!("\n  {}  {}", exit.code(), exit.meaning());
         format!("Exit codes:{}", Exit::ALL.map(line).concat())

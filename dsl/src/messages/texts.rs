@@ -113,7 +113,7 @@ impl Problem<'_> {
             // K02: names
             Problem::UnknownVerb(verb) => error(code::K0201, format!("unknown verb `{verb}`"))
                 .label("no verb begins with this")
-                .hint("`kup doc` lists the verbs; `use` imports the verbs of a module"),
+                .hint("`kup doc verbs` lists the verbs; `use` imports the verbs of a module"),
             Problem::UnknownName { name, hint } => {
                 error(code::K0202, format!("unknown name `{name}`")).label("not defined here").hint(hint)
             }
@@ -555,7 +555,7 @@ impl Problem<'_> {
             Problem::UnknownPlaybook { path, why } => {
                 error(code::K0908, format!("cannot base a playbook on `{path}`: {why}"))
                     .label("this is no playbook")
-                    .hint("`kup doc` lists the shipped playbooks; a file of your own begins with `./`")
+                    .hint("`kup doc playbooks` lists the shipped ones; a file of your own begins with `./`")
             }
             Problem::CircularValue(cycle) => {
                 error(code::K0909, format!("the value of a parameter depends on itself: {cycle}"))

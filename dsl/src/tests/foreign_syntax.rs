@@ -61,7 +61,7 @@ fn a_program_suggests_the_verb_that_runs_it() {
             8:2 `ctr` K0112 a program needs a verb to run it
                 write `run command "ctr ..."`, or `read command` if it changes nothing
             10:1 `kubect` K0201 unknown verb `kubect`
-                `kup doc` lists the verbs; `use` imports the verbs of a module
+                `kup doc verbs` lists the verbs; `use` imports the verbs of a module
         "#]],
     );
 }

@@ -47,7 +47,7 @@ fn an_unknown_verb_without_a_similar_one_gets_a_general_hint() {
         "run command \"x\" on=local\nfrobnicate the cluster",
         expect![[r#"
         4:1 `frobnicate` K0201 unknown verb `frobnicate`
-            `kup doc` lists the verbs; `use` imports the verbs of a module
+            `kup doc verbs` lists the verbs; `use` imports the verbs of a module
     "#]],
     );
 }

@@ -18,7 +18,7 @@ pub(crate) static BATCH: LineOption = LineOption {
     name: "batch",
     lines: &["each"],
     ty: Type::Batch,
-    doc: "`batch=10%`: how many lanes can be out of service at the same time. The default is one",
+    doc: "`batch=10%`: how many lanes can be out of service at the same time. The default of `each` is one; the shipped upgrades have 10%",
 };
 
 pub(crate) static CANARY: LineOption = LineOption {

@@ -141,7 +141,7 @@ pub fn find(path: &Path) -> Option<Result<Shipped>> {
         }
         let hint = match dsl::nearest(wanted, all().map(|playbook| playbook.name)) {
             Some(name) => format!("did you mean `{STD}{name}`?"),
-            None => "`kup doc` lists them all; a file of your own ends in `.kup`".to_string(),
+            None => "`kup doc playbooks` lists them; a file of your own ends in `.kup`".to_string(),
         };
         Error::usage(format!("kup ships no playbook `{STD}{wanted}`")).hint(hint)
     }))

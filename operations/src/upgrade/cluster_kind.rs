@@ -52,7 +52,7 @@ impl KnownCluster {
             let (ports, name) = environment.connect_named(&cx).await?;
             let kube = ports.kube.ok_or_else(|| {
                 Error::usage("without a cluster, kup cannot choose a playbook")
-                    .hint("name the playbook with `kup run`; `kup doc` lists them")
+                    .hint("name the playbook with `kup run`; `kup doc playbooks` lists them")
             })?;
             Ok((stdlib::inventory::cluster(&kube).await.map_err(Error::of_failure)?, name))
         })?;
@@ -122,7 +122,7 @@ impl ClusterKind {
 
 fn unknown(why: &str) -> Error {
     Error::environment(format!("cannot choose a playbook for this cluster: {why}"))
-        .hint("if one of the playbooks in `kup doc` fits, name it with `kup run`")
+        .hint("if one in `kup doc playbooks` fits, name it with `kup run`")
 }
 
 /// Reads the cluster. If its API shows no control plane, only a hosts file can show that the cluster is self-built.

@@ -124,6 +124,7 @@ fn the_proposed_option_for_emptydirs_has_the_same_risk_as_an_accepted_finding() 
     let refused = kup.enter(&format!("{UP} --yes")).exits(4).stderr;
     let proposed = refused.lines().find_map(|line| line.strip_prefix("next: kup ")).expect(&refused);
     assert!(proposed.contains("--set emptydir=delete"), "{proposed}");
+    assert!(!refused.contains("--accept"), "{refused}");
 
     for line in [proposed, &format!("{UP} --accept data-loss --why caches")] {
         has(&request(&kup, line), &["**medium**. Accepted loss of data in db/postgres."]);

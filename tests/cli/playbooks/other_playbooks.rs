@@ -36,7 +36,10 @@ fn a_shipped_playbook_has_a_name_and_uses_the_current_directory() {
         "{path}"
     );
     kup.run("plan std/kubeadm-minr --sim").exits(2).says("did you mean `std/kubeadm-minor`?");
-    kup.run("plan std/moon --sim").exits(2).says("kup ships no playbook `std/moon`").says("`kup doc`");
+    kup.run("plan std/moon --sim")
+        .exits(2)
+        .says("kup ships no playbook `std/moon`")
+        .says("`kup doc playbooks`");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The value of `--forecast`: a short form of the forecast that a person has reviewed. The hash of a plan covers only its steps, and
+//! The second part of `--plan`: a short form of the forecast that a person has reviewed. The hash of a plan covers only its steps, and
 //! the same steps can stop a database after someone has deleted its disruption budget.
 //!
 //! The value has its format, the longest duration in minutes, and then one part for each risk: `v2.95m.3fa9c12.07be41`. A part has

@@ -255,7 +255,6 @@ impl Losses {
                 if names.len() > NAMED { count(names.len(), "application") } else { names.join(", ") };
             texts.push(format!("the emptyDirs of {names}"));
             hints.push(allow_emptydir());
-            hints.push("`--accept data-loss@NAME --why TEXT` allows this for one application, and `--accept data-loss` for all, unless you have set `emptydir` yourself".into());
         }
         if !bare.is_empty() {
             let pods: Vec<String> = bare.iter().flat_map(|loss| loss.pods.clone()).collect();
