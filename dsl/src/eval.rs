@@ -13,9 +13,12 @@ use crate::diagnostic::Diagnostic;
 use crate::messages::Problem;
 use crate::node_command::for_node;
 use crate::program::{Expr, ExprKind, Func, Op, Set};
-use crate::value::{Batch, Secret, Type, Value, Version};
+use crate::value::{Batch, Minor, Secret, Type, Value, Version};
 
 pub use crate::given_value::{Data, parse_value, read_data};
+
+/// The name under which [`Facts::fact`] has the `apiserver` of a control plane that the cluster does not show.
+pub const HIDDEN_SERVER: &str = "";
 
 /// The information about the cluster that expressions can use.
 pub trait Facts {
@@ -89,6 +92,7 @@ pub fn eval_ref<'e>(expr: &'e Expr, env: &Env<'e>) -> Result<Cow<'e, Value>, Dia
             None => return Err(Problem::LabelOutsideWhere.at(expr.span)),
         },
         ExprKind::Set(set) => return convert(env.facts.nodes(*set), &expr.ty, expr),
+        ExprKind::Fact(of, fact) if let Some(version) = hidden_apiserver(of, fact, env) => version,
         ExprKind::Fact(of, fact) => match &*eval_ref(of, env)? {
             Value::Node(node) => env.facts.fact(node, fact).unwrap_or(Value::None),
             _ => Value::None,
@@ -203,6 +207,14 @@ fn call(func: Func, args: &[Expr], expr: &Expr, env: &Env<'_>) -> Result<Value, 
     }
 }
 
+/// Returns the value of `first(control_plane).apiserver` in a cluster that shows no control plane node. Playbooks ask for the
+/// version of a cluster with these words.
+fn hidden_apiserver(node: &Expr, fact: &str, env: &Env<'_>) -> Option<Value> {
+    let ExprKind::Call(Func::First, args) = &node.kind else { return None };
+    let is_control_plane = matches!(args.first()?.kind, ExprKind::Set(Set::ControlPlane));
+    if is_control_plane && fact == "apiserver" { env.facts.fact(HIDDEN_SERVER, fact) } else { None }
+}
+
 /// Evaluates the call of a function with one argument.
 fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<Value, Diagnostic> {
     let fact = |node: &str, fact: &str| env.facts.fact(node, fact);
@@ -239,6 +251,13 @@ fn call_with_one(func: Func, arg: &Expr, expr: &Expr, env: &Env<'_>) -> Result<V
         }
         Func::Bare => match &*value {
             Value::Version(version) => Value::Text(version.bare()),
+            _ => Value::None,
+        },
+        Func::FirstPatch => match &*value {
+            Value::Minor(Minor { major, minor }) => {
+                let (pre, vendor) = Default::default();
+                Value::Version(Version { major: *major, minor: *minor, patch: 0, pre, vendor })
+            }
             _ => Value::None,
         },
         // They can have several arguments, and are evaluated above.

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use dsl::eval::Facts;
+use dsl::eval::{Facts, HIDDEN_SERVER};
 use dsl::program::Set;
 use dsl::value::{Secret, Value, Version};
 use indexmap::IndexMap;
@@ -307,6 +307,9 @@ impl Facts for Inventory {
     }
 
     fn fact(&self, node: &str, fact: &str) -> Option<Value> {
+        if node == HIDDEN_SERVER && self.hides_control_plane() {
+            return self.version.clone().map(Value::Version);
+        }
         let n = self.nodes.get(node)?;
         let text = |s: &str| Value::Text(s.to_string());
         Some(match fact {
@@ -335,7 +338,6 @@ impl Facts for Inventory {
             "ready" => Value::Bool(n.ready),
             "schedulable" => Value::Bool(!n.unschedulable),
             "kubelet" => Value::Version(n.kubelet.clone()?),
-            "apiserver" if self.hides_control_plane() => Value::Version(self.version.clone()?),
             "apiserver" => Value::Version(self.apiserver_version(n)?.clone()),
             "kubeadm" => Value::Bool(n.has_server_of_kubeadm()),
             "package_manager" => text(match n.packages? {

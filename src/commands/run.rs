@@ -17,7 +17,7 @@ use operations::record::run_record::RunRecord;
 use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::key::RunKey;
 use operations::run::{launch, stay};
-use operations::{Error, Exit, Result, one_line};
+use operations::{Error, Exit, Result, one_line, printable};
 
 use super::open_upgrade;
 use crate::cli::Cli;
@@ -194,6 +194,24 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     })
 }
 
+/// Says how to fix a simulated cluster that blocks a plan. A command in a hint would reach the real cluster of the user.
+fn explain_simulated_fix(console: Console, findings: &Findings<'_>, entered: &Entered) {
+    let view = findings.view();
+    let Some(sim) = &view.args.sim else { return };
+
+    if !view.args.fault.is_empty() {
+        let fixed = RunOptions { fault: Vec::new(), ..view.args.clone() };
+        let command = fixed.command("run", view.global) + if entered.yes { " --yes" } else { "" };
+        console.say("kubectl and ssh do not reach a simulated cluster. To continue as after the fix:");
+        console.say(&format!("  {}", printable(&command)));
+    } else if sim.ends_with(".toml") {
+        console.say(&format!(
+            "kubectl and ssh do not reach a simulated cluster; to change it, edit {}",
+            printable(sim)
+        ));
+    }
+}
+
 /// Fails if something blocks a plan, or if it is not the reviewed one.
 fn must_be_ready(
     console: Console,
@@ -207,6 +225,7 @@ fn must_be_ready(
         } else {
             findings.print(entered);
         }
+        explain_simulated_fix(console, findings, entered);
         console.say("nothing was changed");
         return Err(Error::reported(Exit::Blocked));
     }

@@ -137,6 +137,6 @@ fn repair(cli: &Cli, node: &str, run: Option<&str>) -> Result<Exit> {
         printable(node),
         printable(saved.id())
     ));
-    cli.console.next(&saved.command("status"));
+    cli.console.next(&saved.command(if saved.pause().is_some() { "resume" } else { "status" }));
     Ok(Exit::Done)
 }

@@ -8,11 +8,13 @@ use operations::options::RunOptions;
 use operations::options::stored::load_run_options;
 use operations::plan::verdict::{Verdict, only_checks};
 use operations::playbook::compile::{self, own_digest};
+use operations::record::culprits;
 use operations::record::open_runs;
 use operations::record::proposal::Proposal;
 use operations::record::run_record::RunRecord;
 use operations::wording::count;
 use operations::{one_line, printable};
+use stdlib::finding::{OLD_NODES, OTHER_TOOL};
 
 use crate::cli::Cli;
 use crate::report::plan::verdict::verdict_line;
@@ -96,6 +98,7 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
         facts.push(format!("{YELLOW}{line}{RESET}"));
     }
     facts.extend(explanation(saved).map(str::to_string));
+    facts.extend(simulated_repair(saved));
     lines.extend(facts.iter().map(|fact| layout.line(fact)));
 
     // The effects, the time and the command for the report share a paragraph.
@@ -156,7 +159,25 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if let Some(text) = explanation(saved) {
         cli.console.say(text);
     }
+    if let Some(text) = simulated_repair(saved) {
+        cli.console.say(&text);
+    }
     print_next_commands(cli, saved);
+}
+
+/// Names the command that repairs a simulated node, if its fault has paused the run. ssh and kubectl do not reach it.
+fn simulated_repair(saved: &RunRecord) -> Option<String> {
+    if !saved.is_simulated() || saved.pause().is_none() {
+        return None;
+    }
+
+    let faults = saved.run_options()?.fault;
+    let has_fault = |node: &String| faults.iter().any(|fault| fault.rsplit('@').next() == Some(node));
+    let node = culprits::of_run(saved)
+        .into_iter()
+        .flat_map(|culprit| [culprit.name, culprit.blocks])
+        .find(has_fault)?;
+    Some(format!("in the simulator, `kup runs repair {node}` does the repair"))
 }
 
 fn print_last_screen(cli: &Cli, saved: &RunRecord) {
@@ -166,12 +187,20 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     }
 
     // A run can be done although a part of its work is missing, for example because a node was left out.
-    let mut notes = Vec::new();
+    let mut notes = work_for_others(saved);
     let warnings = warning_lines(saved).len();
     if warnings > 0 && !console.verbose {
         notes.push(format!("The run has {}: see `kup status`.", count(warnings, "warning")));
     }
     console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes)));
+}
+
+/// Returns the warnings about the part of an upgrade that kup leaves to a person or to another tool.
+fn work_for_others(saved: &RunRecord) -> Vec<String> {
+    let late = saved.summary().steps.iter().filter(|(id, _)| !saved.plan().step(**id).preflight);
+    let warnings = late.flat_map(|(_, step)| step.outcome.findings());
+    let left = warnings.filter(|warning| OLD_NODES.is(warning) || OTHER_TOOL.is(warning));
+    left.map(|warning| one_line(&format!("! {}", warning.text))).collect()
 }
 
 /// Leads back to the run that has waited for a repair.

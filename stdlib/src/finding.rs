@@ -74,6 +74,8 @@ kinds! {
     UNPROVEN_CLUSTER: "unproven-cluster", Cluster;
     /// Another tool keeps its own record of the version, and would undo the change.
     OTHER_TOOL: "other-tool", Cluster;
+    /// Nodes of a managed cluster still have the old version after its upgrade.
+    OLD_NODES: "old-nodes", Cluster;
     /// The repository of a node does not have the packages.
     NO_PACKAGES: "no-packages", Node, never "the node cannot be upgraded without them";
     /// The repository of a node cannot be read.

@@ -138,6 +138,8 @@ pub enum Func {
     Minor,
     /// `bare(version) -> string`, without the `v`
     Bare,
+    /// `first_patch(minor) -> version`
+    FirstPatch,
     /// `nodes("name", ...) -> nodes`
     Nodes,
     /// `pools(nodes) -> [{ name: string, nodes: nodes }]`

@@ -157,7 +157,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if ¦",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch"
         ],
     );
     completes(
@@ -170,7 +170,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "run command \"echo ${¦\" on=local",
         expect![
-            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node"
+            "box, target, mode, nodes, control_plane, workers, etcd, local, here, first, rest, count, minor, bare, pools, zones, groups, hops, contains, for_node, first_patch"
         ],
     );
     completes("run command \"echo ¦\"", expect![]);
@@ -182,13 +182,13 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "each x in nodes where ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops, contains, for_node"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, kubeadm, box, target, mode, nodes, workers, local, here, first, rest, count, minor, label, bare, pools, zones, groups, hops, contains, for_node, first_patch"
         ],
     );
     completes(
         "each x in nodes order by ¦",
         expect![
-            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip"
+            "name, role, control_plane, etcd, stacked, worker, taints, gpu, zone, pool, os, arch, kernel, cgroup, runtime, runtime_version, ready, schedulable, kubelet, apiserver, package_manager, windows, kernel_version, internal_ip, external_ip, kubeadm"
         ],
     );
     completes("each x in nodes ¦", expect!["where, order by, batch=, canary=, soak="]);

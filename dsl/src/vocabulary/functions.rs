@@ -16,7 +16,7 @@ pub(crate) struct Function {
 
 impl Func {
     /// All functions, in the order of the reference.
-    pub(crate) const ALL: [Func; 16] = [
+    pub(crate) const ALL: [Func; 17] = [
         Func::First,
         Func::Rest,
         Func::Count,
@@ -33,6 +33,7 @@ impl Func {
         Func::Command,
         Func::Contains,
         Func::ForNode,
+        Func::FirstPatch,
     ];
 
     /// Returns the function with this name.
@@ -85,6 +86,13 @@ impl Func {
                 argument: Some(Type::Version),
                 result: Type::Text,
                 doc: "`bare(version)`: a version as a text without its `v`, as apt and dnf need it",
+            },
+            Func::FirstPatch => Function {
+                name: "first_patch",
+                takes: "one minor version",
+                argument: Some(Type::Minor),
+                result: Type::Version,
+                doc: "`first_patch(minor)`: the first version of a minor release, such as `v1.37.0`",
             },
             Func::Nodes => Function {
                 name: "nodes",

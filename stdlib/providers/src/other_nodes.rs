@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::node_groups::{NodeGroups, is_older};
+use stdlib::finding::OLD_NODES;
 use stdlib::verb::*;
 
 /// How many nodes a warning names.
@@ -70,7 +71,7 @@ pub(crate) fn warn_of_old_ones(nodes: &[String], findings: &mut Findings) {
     }
     let text =
         format!("the old version stays on {}: {}", count(nodes.len(), "node"), first_of(nodes, MOST_NAMED));
-    findings.warn(nameless(text).with_hint(
+    findings.warn(OLD_NODES.here(text).with_hint(
         "they are left out, or in no group: upgrade them yourself, unless Karpenter or the provider replaces them",
     ));
 }

@@ -10,7 +10,7 @@ use kube::api::ObjectMeta;
 use crate::api::{images_of, without_tag};
 use crate::dated_table::{DatedTable, table};
 use crate::finding::ADDON;
-use crate::host::rancher::{self, RKE2};
+use crate::host::rancher::RKE2;
 use crate::release::{Dated, numbers};
 use crate::scheduling::kured::reboots;
 use crate::verb::*;
@@ -84,7 +84,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
         found.extend(addons_of(&deployment.metadata, &deployment.spec.template));
     })
     .await?;
-    let to_rke2 = cx.inventory.nodes.values().any(|node| rancher::distribution(node) == Some(&RKE2));
+    let to_rke2 = args::version(cx, "to").is_ok_and(|to| to.vendor.starts_with(RKE2.mark));
     let mut known = Vec::new();
     for Found { addon, release, is_of_rancher } in found {
         let addon = &TABLE.addon[addon];

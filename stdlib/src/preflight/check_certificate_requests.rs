@@ -57,7 +57,7 @@ mod tests {
         let spec = json!({ "request": "", "signerName": "kubernetes.io/kubelet-serving", "username": "system:node:w1", "usages": [] });
         let request = json!({ "metadata": metadata, "spec": spec, "status": status });
         fixture.cluster.put("/apis/certificates.k8s.io/v1/certificatesigningrequests/csr-1", request);
-        super::check(&fixture.step(&[])).await.map_err(|failure| failure.message)
+        super::check(&fixture.step(&[])).await.map(|note| note.to_string()).map_err(|failure| failure.message)
     }
 
     #[tokio::test]

@@ -139,3 +139,15 @@ fn an_old_failure_does_not_hide_the_node_for_which_a_law_holds_the_resumed_run()
     kup.run("runs repair cp3").exits(0);
     kup.run("resume --yes").exits(0);
 }
+
+#[test]
+fn each_screen_of_a_simulated_drill_names_a_command_that_works_there() {
+    let kup = Kup::new();
+    let upgrade = "upgrade v1.34.2 --sim 1+2@v1.33.4";
+    let blocked = kup.run(&format!("{upgrade} --fault F26@w2 --yes")).exits(4);
+    blocked.says(&format!("as after the fix:\n  kup {upgrade} --yes\n"));
+
+    kup.run(&format!("{upgrade} --fault F71@w2 --yes")).exits(3).says("`kup runs repair w2` does the repair");
+    kup.run("runs repair w2").exits(0).says("next: kup resume ");
+    kup.run("resume --yes").exits(0);
+}
