@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# tests/get-tools.sh [conda]: installs the programs that the full check needs, unless they exist. With `conda`, it installs
-# only those from conda-forge, which include the linters and cargo-nextest, and need no root.
+# tests/get-tools.sh [PART]: installs the programs that the full check needs, unless they exist. With a PART, it installs only:
+#   conda    those from conda-forge, which include the linters and cargo-nextest, and need no root
+#   clouds   aws, gcloud and az, which only the long tier needs
+#   windows  PowerShell, which only the long tier needs
 set -euo pipefail
 cd "$(dirname "$0")/.."
 . tests/setup.sh
@@ -20,13 +22,13 @@ once() {
 # Later versions of helm send protobuf, which the simulated API server does not support.
 conda_packages=(cargo-nextest=0.9.132 cargo-deny=0.19.0 actionlint=1.7.12 shellcheck=0.11.0 ruff=0.16.9 mypy=2.3.0
   kubernetes-helm=3.16.4 kubernetes-server=1.34.3 kubernetes-client=1.34.3 tree-sitter-cli=0.26.7)
-from_conda() {
+from_conda() { # from_conda PACKAGE... FOLDER
   local conda
   conda=$(command -v micromamba || command -v conda) || {
     echo "micromamba or conda is missing; see https://mamba.readthedocs.io/en/latest/installation/micromamba-installation.html" >&2
     exit 1
   }
-  "$conda" create --yes --quiet --prefix "$1" --override-channels --channel conda-forge "${conda_packages[@]}"
+  "$conda" create --yes --quiet --prefix "${*: -1}" --override-channels --channel conda-forge "${@:1:$#-1}"
 }
 
 debian_packages=(gcc libc6-dev git openssh-client openssh-server sudo util-linux procps iproute2 e2fsprogs jq gpg gpg-agent openssl
@@ -73,7 +75,21 @@ collector() {
   GOGC=800 go build -C tests/lab/tools/otelcol -trimpath -gcflags=all=-dwarf=false -ldflags "-s -w" -o "$1/otelcol" .
 }
 
-once conda "${conda_packages[*]}" from_conda
+case ${1:-} in
+  clouds)
+    once aws-2 2.36.47 from_conda awscli=2.36.47
+    once gcloud 588.0.0 from_conda google-cloud-sdk=588.0.0
+    # conda-forge does not have `az`.
+    once az 2.91.0 from_pip azure-cli==2.91.0
+    exit 0
+    ;;
+  windows)
+    once pwsh 7.6.6 from_conda powershell=7.6.6
+    exit 0
+    ;;
+esac
+
+once conda "${conda_packages[*]}" from_conda "${conda_packages[@]}"
 [ "${1:-}" != conda ] || exit 0
 
 from_debian
