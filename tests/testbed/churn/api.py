@@ -43,6 +43,15 @@ class Api:
             path += f"/namespaces/{manifest['metadata']['namespace']}"
         return self.send("POST", f"{path}/{manifest['kind'].lower()}s", manifest)
 
+    def evict(self, pod: Json) -> bool:
+        """Asks for the eviction of a pod. Returns false if a budget refuses it."""
+        namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+        eviction = {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"namespace": namespace, "name": name}}
+        with self._ask("POST", f"/api/v1/namespaces/{namespace}/pods/{name}/eviction", eviction) as response:
+            if response.status not in (201, 404, 429):
+                raise RuntimeError(f"the eviction of {name}: {response.read().decode()}")
+            return response.status != 429
+
     def watch(self, path: str, handle: Callable[[str, Json], None], first: str = "") -> None:
         """Calls a function with the type and the object of each event, in a thread of its own. It begins after the version `first`."""
 

@@ -7,7 +7,8 @@ from api import Api, Json
 
 
 def app_of(pod: Json) -> str:
-    return str(pod["metadata"]["labels"]["app"])
+    """Returns the application of a pod. A test pod of kup has none."""
+    return str(pod["metadata"]["labels"].get("app", ""))
 
 
 def has_condition(pod: Json, kind: str) -> bool:
