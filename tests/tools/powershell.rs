@@ -1,6 +1,6 @@
 //! Parses the scripts for Windows nodes with an independent PowerShell grammar. Every script must be valid,
-//! and its syntax tree must not depend on the content of the arguments. The scripts are not executed, because
-//! the tests have neither Windows nor PowerShell.
+//! and its syntax tree must not depend on the content of the arguments. The scripts are not executed here;
+//! `tests/testbed/windows.sh` runs those of an upgrade in the real PowerShell.
 
 use std::os::unix::fs::PermissionsExt;
 
