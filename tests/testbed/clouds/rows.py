@@ -1,7 +1,6 @@
 """rows.py KUP FOLDER ADDRESS TOKEN COMMAND PROVIDER ROW: runs one row of the bench for clouds. clouds.sh starts it."""
 
 import json
-import re
 import signal
 import sys
 import threading
@@ -26,7 +25,7 @@ POLL = 25
 BUDGETS = f"/apis/policy/v1/namespaces/{NAMESPACE}/poddisruptionbudgets"
 
 # What the plan must say about a budget that blocks, and the cause that a failed operation must show.
-BUDGET_RULES = {Eks: r"EKS[^.]*15\s+minutes", Gke: r"GKE[^.]*(hour|60\s+minutes)", Aks: r"AKS[^.]*30\s+minutes"}
+BUDGET_RULES = {Eks: "EKS gives up", Gke: "GKE deletes its pods", Aks: "AKS gives up"}
 BUDGET_CAUSES = {Eks: "PodEvictionFailure", Aks: "failed when evicting pod ledger-"}
 
 
@@ -103,9 +102,10 @@ def blocking_budget(bench: Bench) -> None:
     bench.nodes.start_time = lambda app, _: POLL if app == "ledger" else START
     add_budget(bench)
 
-    said = bench.run().ends_with(BLOCKED)
+    said = bench.plan().ends_with(BLOCKED)
     expect_text(said, "shop/ledger", "the plan does not name the budget")
-    expect(re.search(BUDGET_RULES[type(provider)], said), f"the plan does not say what the provider does with the budget:\n{said}")
+    expect_text(said, BUDGET_RULES[type(provider)], "the plan does not say what the provider does with the budget")
+    bench.run().ends_with(BLOCKED)
     expect(not provider.requested, "a blocked run has started an upgrade")
     bench.api.send("DELETE", f"{BUDGETS}/ledger")
 
