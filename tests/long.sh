@@ -4,7 +4,7 @@
 #   install     installs kup from its packages and from git, and checks the packages for users
 #   seeds       the random tests with many more seeds
 #   timing      the tests that measure time; nothing else should run on the machine
-#   clusters    the tests on a real API server and on a real cluster
+#   clusters    the tests on a real API server, also with the commands of the clouds and with PowerShell, and on a real cluster
 # Without a PART, it runs all five.
 set -euo pipefail
 cd "$(dirname "$0")/.."
@@ -34,6 +34,10 @@ for part in "$@"; do
     clusters)
       tests/testbed/run.sh
       tests/testbed/churn.sh
+      tests/get-tools.sh clouds
+      tests/testbed/clouds.sh
+      tests/get-tools.sh windows
+      tests/testbed/windows.sh
       tests/lab/run.sh
       KUP=$(realpath "$built_kup") tests/lab/careful.sh
       ;;
