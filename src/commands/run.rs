@@ -18,6 +18,7 @@ use operations::record::state::{final_exit, waits_for_a_person};
 use operations::run::key::RunKey;
 use operations::run::{launch, stay};
 use operations::{Error, Exit, Result, one_line, printable};
+use stdlib::finding::blocks_drains;
 
 use super::open_upgrade;
 use crate::cli::Cli;
@@ -194,19 +195,21 @@ fn begin(cli: &Cli, command: &NewRun, request: &RunRequest, key: Option<&RunKey>
     })
 }
 
-/// Says how to fix a simulated cluster that blocks a plan. A command in a hint would reach the real cluster of the user.
+/// Says how to fix a disruption budget of a simulated cluster. The command in its hint would reach the real cluster of the user.
 fn explain_simulated_fix(console: Console, findings: &Findings<'_>, entered: &Entered) {
     let view = findings.view();
-    let Some(sim) = &view.args.sim else { return };
+    let has_budget =
+        view.planned.blockers.iter().flat_map(|(_, failure)| &failure.findings).any(blocks_drains);
+    let Some(sim) = view.args.sim.as_ref().filter(|_| has_budget) else { return };
 
     if !view.args.fault.is_empty() {
         let fixed = RunOptions { fault: Vec::new(), ..view.args.clone() };
         let command = fixed.command("run", view.global) + if entered.yes { " --yes" } else { "" };
-        console.say("kubectl and ssh do not reach a simulated cluster. To continue as after the fix:");
+        console.say("kubectl does not reach a simulated cluster. To continue as after the fix:");
         console.say(&format!("  {}", printable(&command)));
     } else if sim.ends_with(".toml") {
         console.say(&format!(
-            "kubectl and ssh do not reach a simulated cluster; to change it, edit {}",
+            "kubectl does not reach a simulated cluster; to change it, edit {}",
             printable(sim)
         ));
     }

@@ -103,6 +103,9 @@ struct PlanLine {
     /// The forecast for each drain.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     drains: Vec<DrainForecast>,
+    /// The same for the drains of a provider, which are no steps of the plan.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    provider_drains: Vec<DrainForecast>,
     /// An order that disrupts less.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     better_order: Option<BetterOrder>,
@@ -280,7 +283,20 @@ pub(crate) fn plan_line(planned: &Planned, sources: &Sources, verdict: &Verdict)
         forecast: Reviewed::of(planned).map(|forecast| forecast.to_string()),
         applications: planned.drains.applications.clone(),
         dangers: planned.drains.dangers.clone(),
-        drains: planned.drains.drains.clone(),
+        drains: planned
+            .drains
+            .drains
+            .iter()
+            .filter(|_| planned.drains.replacement.is_none())
+            .cloned()
+            .collect(),
+        provider_drains: planned
+            .drains
+            .drains
+            .iter()
+            .filter(|_| planned.drains.replacement.is_some())
+            .cloned()
+            .collect(),
         better_order: planned.drains.order.clone(),
         attachments: plan.attachments.iter().map(attachment_line).collect(),
         extras: planned.own_steps(),

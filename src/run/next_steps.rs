@@ -4,6 +4,7 @@ use operations::advice::next_command::{
     accepting, explanation, for_person, for_run, node_rollbacks, proposals, verb_for_person,
 };
 use operations::advice::remaining;
+use operations::environment::simulation;
 use operations::options::RunOptions;
 use operations::options::stored::load_run_options;
 use operations::plan::verdict::{Verdict, only_checks};
@@ -171,12 +172,9 @@ fn simulated_repair(saved: &RunRecord) -> Option<String> {
         return None;
     }
 
-    let faults = saved.run_options()?.fault;
-    let has_fault = |node: &String| faults.iter().any(|fault| fault.rsplit('@').next() == Some(node));
-    let node = culprits::of_run(saved)
-        .into_iter()
-        .flat_map(|culprit| [culprit.name, culprit.blocks])
-        .find(has_fault)?;
+    let faulty = simulation::faulty_nodes(saved);
+    let mut blamed = culprits::of_run(saved).into_iter().flat_map(|culprit| [culprit.name, culprit.blocks]);
+    let node = blamed.find(|node| faulty.contains(node))?;
     Some(format!("in the simulator, `kup runs repair {node}` does the repair"))
 }
 

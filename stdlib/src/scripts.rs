@@ -15,7 +15,7 @@ macro_rules! scripts {
 scripts! {
     ARCHIVE: sh, "kup-archive", "container_runtime/archive.sh";
     ASK: sh, "kup-ask", "packages/ask.sh";
-    COPY_SQLITE: sh, "kup-copy-sqlite", "host/rancher/copy_sqlite.sh";
+    COPY_SQLITE: sh, "kup-copy-sqlite", "etcd/copy_sqlite.sh";
     DNS: bash, "kup-dns", "validate/dns.sh";
     ETCD_LOG: sh, "kup-etcd-log", "kubeadm/etcd_log.sh";
     KEEP: sh, "kup-keep", "packages/keep.sh";

@@ -68,7 +68,7 @@ const CHART: &[(&str, &str)] =
     &[("version", "1.18.2"), ("migration", "a.yaml"), ("takeover", "b.yaml"), ("values", "c.yaml")];
 
 /// Steps that change something but cannot break a law at any place. They and all steps that only read are not mutated.
-const HARMLESS: [(&str, &str); 29] = [
+const HARMLESS: [(&str, &str); 31] = [
     ("apply manifest", "the laws are not about add-ons"),
     ("crio repository", "a repository changes nothing that runs"),
     ("delete node", "the node was drained and reset before"),
@@ -78,6 +78,8 @@ const HARMLESS: [(&str, &str); 29] = [
     ("download packages", "a download changes nothing that runs"),
     ("download runtime", "a download changes nothing that runs"),
     ("eks upgrade addon", "EKS chooses a release for the version of the cluster"),
+    ("eks upgrade other addons", "EKS chooses a release for the version of the cluster"),
+    ("k3s download", "a download changes nothing that runs"),
     ("etcd backup", "it changes nothing in the cluster"),
     ("etcd move leader", "each healthy member can lead"),
     ("etcd remove member", "it fails if the other members would lose their quorum"),

@@ -23,9 +23,12 @@ async fn starts(program: &Program, node: &str) -> BTreeSet<u64> {
 
     let mut times = BTreeSet::new();
     for (at, event) in store.open(Some(world.run)).unwrap().read(&world.stored).unwrap().events {
-        if let Event::AttemptStarted { step, .. } = event
-            && world.stored.plan.step(step).node.as_deref().is_none_or(|own| own == node)
-        {
+        let Event::AttemptStarted { step, .. } = event else { continue };
+        let step = world.stored.plan.step(step);
+        // A member that is already away must stop the run in its checks.
+        if step.action == "check etcd" {
+            times.clear();
+        } else if step.node.as_deref().is_none_or(|own| own == node) {
             times.insert(at);
         }
     }

@@ -193,7 +193,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
     Rehearsal {
         playbook: "gke",
         own_given: None,
-        shapes: [("0+1@v1.33.4-gke", 2), ("0+4@v1.34.1-gke", 2), (GKE_POOLS, 4)],
+        shapes: [("0+1@v1.33.4-gke", 3), ("0+4@v1.34.1-gke", 3), (GKE_POOLS, 5)],
         again: [0; 3],
         rollback: [
             Rollback::Refused("control_plane/gke-upgrade-control-plane"),
@@ -207,7 +207,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
     Rehearsal {
         playbook: "aks",
         own_given: None,
-        shapes: [("0+1@v1.33.4-aks", 2), ("0+4@v1.34.1-aks", 2), (AKS_POOLS, 4)],
+        shapes: [("0+1@v1.33.4-aks", 3), ("0+4@v1.34.1-aks", 3), (AKS_POOLS, 5)],
         again: [0; 3],
         rollback: [
             Rollback::Refused("control_plane/aks-upgrade-control-plane"),
@@ -246,7 +246,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
     Rehearsal {
         playbook: "k3s",
         own_given: Some(&[("target", "v1.34.2+k3s1"), ("unsaved", "allow")]),
-        shapes: [(K3S_BEHIND, 9), ("3+2@v1.33.13+k3s1", 21), (K3S_EXTERNAL, 16)],
+        shapes: [(K3S_BEHIND, 11), ("3+2@v1.33.13+k3s1", 26), (K3S_EXTERNAL, 20)],
         again: [0; 3],
         rollback: [Rollback::Nodes("w"), Rollback::Refused("servers/cp1/k3s-restart")],
         faults: &[
@@ -258,7 +258,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
     Rehearsal {
         playbook: "eks",
         own_given: None,
-        shapes: [("0+1@v1.33.4-eks", 5), ("0+4@v1.33.4-eks", 5), (EKS_POOLS, 7)],
+        shapes: [("0+1@v1.33.4-eks", 6), ("0+4@v1.33.4-eks", 6), (EKS_POOLS, 8)],
         again: [0; 3],
         rollback: [
             Rollback::Refused("control_plane/eks-upgrade-control-plane"),

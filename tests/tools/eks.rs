@@ -304,7 +304,10 @@ async fn service(world: &Shared) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_eks_verbs_work_with_the_real_aws_command() {
     let Some(aws) = aws() else { return };
-    let cluster = cluster("0+1@v1.33.4-eks");
+    // The provider's minutes take no time here, so no pod could move within them.
+    let mut shape = sim::Shape::parse("0+1@v1.33.4-eks").unwrap();
+    shape.workloads = Some(Vec::new());
+    let cluster = sim::Cluster::start(shape, 7, Vec::new());
     let world = &cluster.world;
     let machine = Machine { aws, url: service(world).await };
     let cx = |more: &[(&str, &str)]| {

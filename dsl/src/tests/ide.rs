@@ -78,7 +78,7 @@ fn completion_proposes_arguments_by_name_and_type() {
         ],
     );
     completes("install kubeadm, ¦", expect!["kubeadm, kubelet, kubectl"]);
-    completes("package repository minor=¦", expect!["target, minor, v1.34"]);
+    completes("package repository minor=¦", expect!["target, minor, first_patch, v1.34"]);
     completes("wait healthy ¦", expect!["node, control_plane, etcd, cluster, scope=, node="]);
     completes("calm note=¦", expect![[r#"box, mode, local, here, first, bare, for_node, "text""#]]);
 }
@@ -89,7 +89,7 @@ fn completion_in_a_record_proposes_values_but_no_field_names() {
     completes(
         "calm note={ a: bo¦",
         expect![
-            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`, contains for `bo`, for_node for `bo`"
+            "box for `bo`, target for `bo`, mode for `bo`, nodes for `bo`, control_plane for `bo`, workers for `bo`, etcd for `bo`, local for `bo`, here for `bo`, first for `bo`, rest for `bo`, count for `bo`, minor for `bo`, bare for `bo`, pools for `bo`, zones for `bo`, groups for `bo`, hops for `bo`, contains for `bo`, for_node for `bo`, first_patch for `bo`"
         ],
     );
     completes(
@@ -163,7 +163,7 @@ fn completion_proposes_the_names_in_scope() {
     completes(
         "if box.z¦",
         expect![
-            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, schedulable for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`, kernel_version for `z`, internal_ip for `z`, external_ip for `z`"
+            "name for `z`, role for `z`, control_plane for `z`, etcd for `z`, stacked for `z`, worker for `z`, taints for `z`, gpu for `z`, zone for `z`, pool for `z`, os for `z`, arch for `z`, kernel for `z`, cgroup for `z`, runtime for `z`, runtime_version for `z`, ready for `z`, schedulable for `z`, kubelet for `z`, apiserver for `z`, package_manager for `z`, windows for `z`, kernel_version for `z`, internal_ip for `z`, external_ip for `z`, kubeadm for `z`"
         ],
     );
     completes("if mode == ¦", expect!["refuse, delete, mode"]);

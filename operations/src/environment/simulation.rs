@@ -274,6 +274,12 @@ pub fn repair(cx: &Context, saved: &RunRecord, node: &str) -> Result<()> {
     simulation.history.get().map_or(Ok(()), |history| history.repair(cx, node))
 }
 
+/// Returns the nodes that have got a fault in a simulated run.
+pub fn faulty_nodes(saved: &RunRecord) -> Vec<String> {
+    let faults = Simulation::load(&saved.folder).map(|simulation| simulation.faults).unwrap_or_default();
+    faults.into_iter().map(|fault| fault.node).collect()
+}
+
 /// Returns the folder of another run on the same simulated cluster.
 fn other_run(folder: &RunDir, run: &str) -> Result<RunDir> {
     store_of(folder).and_then(|root| Store::new(root).get(run)).ok_or_else(|| {

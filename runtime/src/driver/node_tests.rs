@@ -36,7 +36,9 @@ impl Executor {
         let Some(tests) = &self.node_tests else { return };
         let Some(node) = tests.untested_node(step) else { return };
 
-        let reason = Reason::from(format!("kup tests {node} before its first change"));
+        let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);
+        let tested = if is_group { format!("a node of {node}") } else { node.to_string() };
+        let reason = Reason::from(format!("kup tests {tested} before its first change"));
         self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
         tests.test_before(cx, node).await;
         self.send(Input::Waiting(step, attempt, Reason::default()));

@@ -7,8 +7,8 @@ use indoc::formatdoc;
 use serde_json::{Value, json};
 
 use super::{Server, discovery};
-use crate::command::kubectl;
 use crate::node::rancher;
+use crate::node::symptoms::removed_api;
 use crate::shape;
 use crate::world::{emulation, lock};
 
@@ -21,7 +21,7 @@ pub(super) fn about_server(server: &Server, uri: &Uri) -> Option<Response> {
     let parts: Vec<&str> = uri.path().split('/').skip(1).collect();
     Some(match parts.as_slice() {
         ["version"] => Json(version(server)).into_response(),
-        ["metrics"] => kubectl::metrics_of(&mut lock(&server.world), &server.node).into_response(),
+        ["metrics"] => removed_api::metrics(&mut lock(&server.world), &server.node).into_response(),
         // A running process answers `ok` even without etcd. On a real apiserver, `livez` fails without etcd only
         // after a while.
         ["livez", ..] => "ok".into_response(),

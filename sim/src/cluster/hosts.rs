@@ -91,6 +91,10 @@ fn add_node<'w>(
     if node.control_plane {
         start_control_plane(world, &mut node, version);
     }
+    if world.shape.managed.is_some() {
+        // Without ssh, kup learns the image of its test pod from the status of the node.
+        node.images.insert("registry.k8s.io/pause:3.10".to_string());
+    }
     if node.control_plane && world.shape.sqlite {
         node.files.write("/var/lib/rancher/k3s/server/db/state.db", "SQLite format 3\n", 0o600);
     }

@@ -1,14 +1,11 @@
 //! `kubectl get --raw=/metrics` on a control plane, sent to its own apiserver. Only the metric about
 //! deprecated APIs and the start time are simulated. The `kubectl` of k3s and RKE2 only asks for `/readyz`.
 
-use indoc::formatdoc;
 use runtime::port::Output;
 
 use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, success, unsupported};
 use crate::node::process::Process;
 use crate::node::symptoms::removed_api;
-use crate::release::removed::RemovedApi;
-use crate::world::World;
 
 pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
     let raw = args.iter().find_map(|arg| arg.strip_prefix("--raw="));
@@ -24,18 +21,8 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         if !w.component_up(&process.node, "kube-apiserver") {
             return failure(1, CONNECTION_REFUSED);
         }
-        success(metrics_of(w, &process.node))
+        success(removed_api::metrics(w, &process.node))
     })
-}
-
-/// Returns the metrics of the apiserver on a node.
-pub(crate) fn metrics_of(world: &mut World, node: &str) -> String {
-    // The apiserver has been running for 90 days when the simulation starts.
-    let since = world.clock.wall().as_secs() - world.now().as_secs() - 90 * 24 * 3600;
-    let minor = world.shape.minor();
-    let used = world.nodes.get_mut(node).and_then(|node| removed_api::used_api(node, minor));
-    let metric = used.map(deprecated_api_metric).unwrap_or_default();
-    format!("{metric}process_start_time_seconds {since}\n")
 }
 
 /// Runs `kubectl get --raw /readyz` of k3s and RKE2, against the server's own apiserver.
@@ -50,14 +37,6 @@ pub(super) async fn ready(process: &Process, args: &[&str]) -> ToolResult {
         true => Err(etcd_failed()),
         false => Err(failure(1, CONNECTION_REFUSED)),
     })
-}
-
-fn deprecated_api_metric(RemovedApi { group, version, resource, removed }: RemovedApi) -> String {
-    formatdoc! {r#"
-        # HELP apiserver_requested_deprecated_apis [STABLE] Gauge of deprecated APIs that have been requested, broken out by API group, version, resource, subresource, and removed_release.
-        # TYPE apiserver_requested_deprecated_apis gauge
-        apiserver_requested_deprecated_apis{{group="{group}",removed_release="{removed}",resource="{resource}",subresource="",version="{version}"}} 1
-    "#}
 }
 
 fn etcd_failed() -> Output {

@@ -18,7 +18,7 @@ pub(crate) mod helm;
 mod installation;
 mod journalctl;
 mod kubeadm;
-pub(crate) mod kubectl;
+mod kubectl;
 mod named;
 mod node_test;
 mod old_packages;

@@ -82,10 +82,6 @@ fn add_node(world: &mut World, name: &str, index: usize) {
     if let Some((pool, index)) = shape.pool_of(name) {
         add_pool_settings(&mut node, pool, shape.managed, index);
     }
-    if shape.managed.is_some() {
-        // Without ssh, kup learns the image of its test pod from this list.
-        node["status"]["images"] = json!([{"names": ["registry.k8s.io/pause:3.10"], "sizeBytes": 320_368}]);
-    }
     node["status"]["allocatable"] = node["status"]["capacity"].clone();
     world.store.insert("nodes", node);
 }

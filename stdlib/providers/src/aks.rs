@@ -6,10 +6,9 @@
 
 use std::collections::BTreeSet;
 
-use k8s_openapi::api::core::v1::{Node, Pod};
-use k8s_openapi::api::policy::v1::PodDisruptionBudget;
-use kube::api::{Api, ListParams};
+use k8s_openapi::api::core::v1::Node;
 
+use crate::budgets::protected_pod;
 use crate::managed::{
     Managed, Operation, PartVersions, ask, change, cluster_version, items, target, text, too_old, version,
     warn_of_unknown_offer,
@@ -17,7 +16,6 @@ use crate::managed::{
 use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
 use crate::same_cluster::{self, ProviderCluster};
 use crate::{other_nodes, owner};
-use stdlib::preflight::selects;
 use stdlib::release::skew::lag;
 use stdlib::verb::*;
 
@@ -305,24 +303,6 @@ impl Managed for Part {
     }
 }
 
-/// Names a pod on a node whose disruption budget allows no eviction.
-async fn protected_pod(cx: &Context, node: &str) -> Option<String> {
-    let kube = api::client(&cx.ports).ok()?;
-    let budgets: Vec<PodDisruptionBudget> = api::all("list the disruption budgets", &kube).await.ok()?;
-    let on_node = ListParams::default().fields(&format!("spec.nodeName={node}"));
-    let pods = api::list("list the pods of a node", &Api::<Pod>::all(kube), on_node).await.ok()?;
-    budgets.iter().find_map(|budget| {
-        budget.status.as_ref().filter(|status| status.disruptions_allowed.unwrap_or(0) == 0)?;
-        let selector = api::budget_selector(budget)?;
-        let mut pods =
-            pods.iter().map(|pod| &pod.metadata).filter(|pod| pod.namespace == budget.metadata.namespace);
-        let pod = pods.find(|pod| selects(selector, pod.labels.as_ref()))?;
-        let budget = api::full_name(&budget.metadata);
-        let pod = api::full_name(pod);
-        Some(format!(": the disruption budget {budget} protects its pod {pod}"))
-    })
-}
-
 /// Reads the version and the state. AKS shows the target version as soon as an upgrade starts, even
 /// if it fails later: <https://github.com/Azure/AKS/issues/3558>
 fn seen(shown: &Json, field: &str, wanted: String) -> PartVersions {
@@ -341,7 +321,7 @@ impl NodeGroups for Part {
     async fn given_up(&self, cx: &Context, node: &Node) -> Option<Finding> {
         let status = api::label(&node.metadata, "kubernetes.azure.com/upgrade-status");
         let name = node.metadata.name.as_deref().filter(|_| status == Some("Quarantined"))?;
-        let cause = protected_pod(cx, name).await.unwrap_or_default();
+        let cause = protected_pod(cx, &[name]).await;
         let text = format!(
             "AKS could not drain node {name}, and has left it in quarantine with the old version{cause}"
         );

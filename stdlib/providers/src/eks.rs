@@ -5,6 +5,7 @@
 //! With `way_back`, the undo returns a control plane to the previous minor release, as long as its node groups have the old one:
 //! <https://docs.aws.amazon.com/eks/latest/userguide/rollback-cluster.html>
 
+use crate::budgets::protected_pod;
 use crate::managed::{
     Managed, Operation, PartVersions, ask, change, check_way_back, cluster_version, items, text, too_old,
     warn_of_unknown_offer, way_back,
@@ -250,7 +251,7 @@ fn failed(id: &str, state: &str, answer: &Json) -> Failure {
     let said: Vec<String> = items(answer, "/update/errors").map(line).collect();
     let hint = match text(answer, "/update/errors/0/errorCode") {
         "PodEvictionFailure" => {
-            "a disruption budget never allows a pod to be evicted: change it, or give the step force=allow, which deletes such pods"
+            "repair the application or change its disruption budget, then `kup resume`; a new run with `force=allow` deletes such pods"
         }
         "NodeCreationFailure" => {
             "nodes of the new version did not join: see the group's health, its subnets and its role; a new run with `leave=[GROUP]` leaves the group out"
@@ -373,7 +374,16 @@ impl Managed for Part {
         // An unknown state counts as running.
         Ok(match text(&answer, "/update/status") {
             "Successful" => Operation::Done,
-            state @ ("Failed" | "Cancelled") => Operation::Failed(failed(id, state, &answer)),
+            state @ ("Failed" | "Cancelled") => {
+                let mut failure = failed(id, state, &answer);
+                let is_blocked = text(&answer, "/update/errors/0/errorCode") == "PodEvictionFailure";
+                if let Some(group) = self.drained_group(cx).filter(|_| is_blocked) {
+                    let nodes = cx.inventory.nodes.values().filter(|node| node.group() == group);
+                    let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
+                    failure.message += &protected_pod(cx, &names).await;
+                }
+                Operation::Failed(failure)
+            }
             state => Operation::Runs(format!("update {id} is {state}")),
         })
     }

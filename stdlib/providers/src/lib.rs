@@ -9,6 +9,7 @@ use crate::node_groups::EmptyGroups;
 use crate::one_by_one::OneByOne;
 
 mod aks;
+mod budgets;
 mod eks;
 mod eks_addons;
 mod gke;

@@ -11,6 +11,7 @@ pub mod releases;
 mod restore;
 pub mod snapshot;
 pub(crate) mod snapshot_tool;
+pub mod sqlite;
 pub(crate) mod static_pods;
 
 /// Returns the actions of the native verbs.

@@ -267,6 +267,7 @@ mod tests {
             fixture.step(&[("to", Value::Minor(to.parse().unwrap())), ("used", Value::Text(used.into()))]);
         let mut inventory = (*cx.inventory).clone();
         inventory.nodes[0].control_plane = true;
+        inventory.nodes[0].apiserver = "v1.33.4".parse().ok();
         inventory.version = "v1.33.4".parse().ok();
         cx.inventory = inventory.into();
         super::check(&cx).await.map(|note| note.to_string()).map_err(|failure| failure.message)

@@ -66,7 +66,7 @@ fn the_details_for_43_nodes_fit_on_one_page() {
           steps: download packages; download images; package repository; install kubeadm; kubeadm upgrade node; drain; install kubelet, kubectl; restart kubelet; wait healthy; wait gpus; try node; uncordon; wait pods; wait applications
         other steps: wait healthy
 
-        395 changes, 16 checks passed; `--steps` shows each step and each command
+        395 changes, 18 checks passed; `--steps` shows each step and each command
     "#]].assert_eq(&plan.stdout);
 }
 

@@ -72,6 +72,7 @@ fn a_blocked_eviction_pauses_the_upgrade_of_a_node_group_unless_force_is_allowed
     assert_eq!(failed["action"], "eks upgrade node group");
     let text = failed["failure"].to_string();
     assert!(text.contains("PodEvictionFailure") && text.contains("force=allow"), "{text}");
+    assert!(text.contains("the disruption budget default/stubborn-w2 protects its pod"), "{text}");
     blind().run(&format!("{line} --set force=allow")).exits(0);
 }
 

@@ -114,7 +114,8 @@ def check_first_plan(ran: subprocess.CompletedProcess[str]) -> None:
     for app, path in WITH_DATA.items():
         expect(f"shop/{app}: {path}" in text, f"the plan does not show the data of {app}:\n{text}")
     for app in [*WITH_SCRATCH, "db", "vault"]:
-        expect(f"shop/{app}: /" not in text, f"the temporary files of {app} stand out:\n{text}")
+        # The details on stdout list each application. The finding names only those that may have data.
+        expect(f"shop/{app}: /" not in ran.stderr, f"the temporary files of {app} stand out:\n{text}")
     expect(re.search(r"shop/reindex: .*running for", text), f"the plan does not list the Job with its age:\n{text}")
 
 

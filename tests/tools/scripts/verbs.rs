@@ -246,7 +246,7 @@ fn the_copy_of_a_sqlite_in_use_has_only_whole_transactions() {
     if !tool::has(&["python3"]) {
         return;
     }
-    let copy = script("stdlib/src/host/rancher/copy_sqlite.sh");
+    let copy = script("stdlib/src/etcd/copy_sqlite.sh");
     for sh in shells() {
         assert_ne!(sh.run(&copy, &["missing.db", "copy.db"]).code, 0);
 

@@ -59,25 +59,28 @@ fn the_shipped_playbook_becomes_the_official_order() {
 
         preflight
           check kubeadm upgrade
-            check upgrade
+            check common risks
               ? check nodes ready
+              ? check disruption budgets
+              ? check removed apis to=v1.34.2 unseen=note
+              ? check addons to=v1.34.2
+              ? check webhooks
+              ? check certificate requests
+              ? check single points
+              ? note helm releases to=v1.34.2
+            check upgrade
               ? check etcd to=v1.34.2
               ? check version skew to=v1.34.2
               ? check packages version=v1.34.2
-              ? check disruption budgets
             ? check kubeadm options to=v1.34.2
             check cluster risks
               ? check bad releases to=v1.34.2
               ? check images to=v1.34.2
               ? check manifests
               ? check kubelet configuration
-              ? check removed apis to=v1.34.2 unseen=note
-              ? check addons to=v1.34.2
               check node risks
                 ? check machines to=v1.34.2
                 ? check flags to=v1.34.2
-                ? check webhooks
-                ? check certificate requests
 
         downloads
           download upgrade
@@ -172,6 +175,6 @@ fn the_shipped_playbook_becomes_the_official_order() {
           ? wait workloads noted=./snapshots
 
         no way back after control_plane/cp1/kubeadm-upgrade-apply: kubeadm cannot downgrade a control plane; std/rollback-control-plane goes back by one minor
-        51 changes, 38 to look, 0 done already, 0 not needed
+        51 changes, 40 to look, 0 done already, 0 not needed
     "#]].assert_eq(&crate::plan::show(&plan, &inventory));
 }

@@ -2,8 +2,9 @@
 //! backup to the local machine, and compare the hashes. The server's token is also copied, because a restore needs it.
 
 use stdlib::etcd::snapshot::{CopiedSnapshot, copy, fetch, is_copied, target};
+use stdlib::etcd::sqlite;
 use stdlib::host::rancher::layout::Layout;
-use stdlib::host::rancher::{Distribution, K3S, sqlite};
+use stdlib::host::rancher::{Distribution, K3S};
 use stdlib::verb::*;
 
 /// Implements `k3s snapshot` and `rke2 snapshot`.

@@ -8,7 +8,6 @@ use crate::host::{Host, binary, failure};
 
 pub mod embedded_etcd;
 pub mod layout;
-pub mod sqlite;
 
 /// One of the two distributions.
 #[derive(Debug, PartialEq, Eq)]

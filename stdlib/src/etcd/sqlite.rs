@@ -1,4 +1,4 @@
-//! Saves the default datastore of k3s while it runs. k3s has no command for this, and nodes have no `sqlite3`.
+//! Saves SQLite, which k3s has instead of etcd, while it runs. k3s has no command for this, and nodes have no `sqlite3`.
 //! <https://docs.k3s.io/datastore/backup-restore>, <https://www.sqlite.org/fileformat2.html#walformat>
 
 use crate::basics::*;
