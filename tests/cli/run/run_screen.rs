@@ -69,6 +69,7 @@ fn a_pause_ends_with_the_cause_the_state_and_the_purpose_of_each_command() {
 
         Paused after TIME. 2 of 4 nodes have v1.37.3.
         cordoned by this run: w2
+        in the simulator, `kup runs repair w2` does the repair
         No application lacks pods now. The API did not answer for TIME, at most TIME at a
         time. All times are simulated.
 
