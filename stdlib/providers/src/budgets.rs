@@ -7,12 +7,20 @@ use kube::api::{Api, ListParams};
 use stdlib::preflight::selects;
 use stdlib::verb::*;
 
-/// Names a pod on some nodes whose budget allows no eviction, and a pod of this budget that is not ready. The text begins with a
-/// colon. It is empty if kup finds no such budget.
+/// Names a pod on some nodes whose budget allows no eviction, and a pod of this budget that is not ready. The text continues a
+/// message. It is empty if there is no such budget.
 pub(crate) async fn protected_pod(cx: &Context, nodes: &[&str]) -> String {
-    let Ok(kube) = api::client(&cx.ports) else { return String::new() };
-    let budgets: Vec<PodDisruptionBudget> =
-        api::all("list the disruption budgets", &kube).await.unwrap_or_default();
+    match find(cx, nodes).await {
+        Ok(text) => text,
+        Err(failure) => {
+            format!("; kup does not know whether a disruption budget is the cause: {}", failure.message)
+        }
+    }
+}
+
+async fn find(cx: &Context, nodes: &[&str]) -> Result<String> {
+    let Ok(kube) = api::client(&cx.ports) else { return Ok(String::new()) };
+    let budgets: Vec<PodDisruptionBudget> = api::all("list the disruption budgets", &kube).await?;
     let node_of = |pod: &Pod| pod.spec.as_ref().and_then(|spec| spec.node_name.clone()).unwrap_or_default();
 
     for budget in &budgets {
@@ -21,29 +29,25 @@ pub(crate) async fn protected_pod(cx: &Context, nodes: &[&str]) -> String {
         let Some(selector) = api::budget_selector(budget).filter(|_| is_spent) else { continue };
         let api =
             Api::<Pod>::namespaced(kube.clone(), budget.metadata.namespace.as_deref().unwrap_or_default());
-        let mut pods =
-            api::list("list the pods of a budget", &api, ListParams::default()).await.unwrap_or_default();
+        let mut pods = api::list("list the pods of a budget", &api, ListParams::default()).await?;
         pods.retain(|pod| selects(selector, pod.metadata.labels.as_ref()));
 
         // A ready pod is the one that the budget holds.
-        pods.sort_by_key(|pod| !is_ready(pod));
+        pods.sort_by_key(|pod| !api::is_ready(pod));
         let Some(held) = pods.iter().find(|pod| nodes.contains(&node_of(pod).as_str())) else { continue };
         let mut text = format!(
             ": the disruption budget {} protects its pod {}",
             api::full_name(&budget.metadata),
             api::full_name(&held.metadata)
         );
-        if let Some(pod) = pods.iter().find(|pod| !is_ready(pod) && pod.metadata.name != held.metadata.name) {
+        if let Some(pod) =
+            pods.iter().find(|pod| !api::is_ready(pod) && pod.metadata.name != held.metadata.name)
+        {
             let node = Some(node_of(pod)).filter(|node| !node.is_empty());
             let place = node.map_or("without a node".to_string(), |node| format!("on {node}"));
             text += &format!(", because {} {place} is not ready", api::full_name(&pod.metadata));
         }
-        return text;
+        return Ok(text);
     }
-    String::new()
-}
-
-fn is_ready(pod: &Pod) -> bool {
-    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
-    conditions.any(|condition| condition.type_ == "Ready" && condition.status == "True")
+    Ok(String::new())
 }

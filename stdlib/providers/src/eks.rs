@@ -11,6 +11,7 @@ use crate::managed::{
     warn_of_unknown_offer, way_back,
 };
 use crate::node_groups::{NodeGroups, add_broken, check_leave, left_out};
+use crate::other_nodes::Owner;
 use crate::same_cluster::{self, ProviderCluster};
 use crate::{eks_addons, other_nodes, owner};
 use stdlib::release::skew::lag;
@@ -168,13 +169,8 @@ async fn insights(cx: &Context, filter: &str) -> Result<Vec<(bool, String)>> {
 
 /// Warns about what can close the way back before its 7 days are over.
 fn judge_way_back(cx: &Context, name: &str, cluster: &Json, findings: &mut Findings) {
-    let is_replaced =
-        |node: &&Node| match node.labels.get("eks.amazonaws.com/compute-type").map(String::as_str) {
-            Some("fargate") => true,
-            // EKS takes the nodes of Auto Mode back itself.
-            Some("auto") => false,
-            _ => node.labels.contains_key("karpenter.sh/nodepool"),
-        };
+    // EKS takes the nodes of Auto Mode back itself.
+    let is_replaced = |node: &&Node| matches!(Owner::of(node), Owner::Karpenter | Owner::Fargate);
     let nodes: Vec<String> =
         cx.inventory.nodes.values().filter(is_replaced).map(|node| node.name.clone()).collect();
     if !nodes.is_empty() {
@@ -350,16 +346,16 @@ impl Managed for Part {
     }
 
     /// EKS chooses the patch, so only the new nodes show the version of a group.
-    async fn result(&self, cx: &Context) -> Value {
+    async fn result(&self, cx: &Context) -> Result<Value> {
         let (Some(group), Ok(kube), Ok((to, _))) =
             (self.drained_group(cx), api::client(&cx.ports), target(cx))
         else {
-            return Value::None;
+            return Ok(Value::None);
         };
-        let nodes = api::nodes(&kube).await.unwrap_or_default();
+        let nodes = api::nodes(&kube).await?;
         let own = nodes.iter().filter(|node| api::label(&node.metadata, Part::LABEL) == Some(group));
         let newest = own.filter_map(|node| api::kubelet_version(node).parse::<Version>().ok()).max();
-        newest.filter(|version| version.minor() == to).map_or(Value::None, Value::Version)
+        Ok(newest.filter(|version| version.minor() == to).map_or(Value::None, Value::Version))
     }
 
     async fn go_back(&self, cx: &Context, old: &str) -> Result<String> {
@@ -472,6 +468,32 @@ mod tests {
         let failure = perform(&Upgrade(Part::ControlPlane), &step(&fixture, &[])).await.unwrap_err();
         assert_eq!(failure.message, "update u1 is Failed: PodEvictionFailure: Reached max retries (i-1)");
         assert!(failure.class == Class::Final && failure.hint.contains("force=allow"));
+    }
+
+    #[tokio::test]
+    async fn says_what_it_could_not_read_from_the_api() {
+        const UPDATES: &str = "aws eks list-updates --name prod --nodegroup-name web --output json";
+        const STATE: &str =
+            "aws eks describe-update --name prod --update-id u1 --nodegroup-name web --output json";
+        let poll = async |state: &str| {
+            let group = r#"{"nodegroup":{"version":"1.34","status":"ACTIVE"}}"#;
+            let fixture = Fixture::default().says(GROUP, group).says(UPDATES, "{}").says(STATE, state);
+            fixture.cluster.down(true);
+            let cx = step(&fixture, &[("group", Value::Text("web".into()))]);
+            Upgrade(Part::NodeGroup).poll(&cx, &record([("operation", Value::Text("u1".into()))])).await
+        };
+
+        let Ok(Progress::Noted(note)) = poll(&state_of("Successful", "")).await else { panic!() };
+        assert!(
+            note.to_string()
+                .contains("kup does not know the version of the new nodes: cannot list the nodes")
+        );
+
+        let failure = poll(&state_of("Failed", r#"{"errorCode":"PodEvictionFailure"}"#)).await.unwrap_err();
+        assert!(
+            failure.message.contains("whether a disruption budget is the cause: cannot list"),
+            "{failure:?}"
+        );
     }
 
     #[tokio::test]

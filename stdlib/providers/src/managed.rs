@@ -40,8 +40,8 @@ pub(crate) trait Managed: Send + Sync {
     fn drained_group<'c>(&self, cx: &'c Context) -> Option<&'c str>;
 
     /// Returns the result of a finished upgrade.
-    async fn result(&self, _: &Context) -> Value {
-        Value::None
+    async fn result(&self, _: &Context) -> Result<Value> {
+        Ok(Value::None)
     }
 
     /// Starts to return the part to its old version, and returns the ID of this operation. It is called only for verbs
@@ -137,7 +137,7 @@ impl<M: Managed> Action for Upgrade<M> {
             Ok(Operation::Runs(reason)) => Ok(following(id, was_found, &reason)),
             Ok(Operation::Failed(failure)) => Err(failure),
             Ok(Operation::Done) => match self.0.versions(cx).await {
-                Ok(seen) if seen.done().is_some() => Ok(Progress::Done(self.0.result(cx).await)),
+                Ok(seen) if seen.done().is_some() => Ok(self.finish(cx).await),
                 Ok(_) if has_ended => self.start(cx, &Value::None).await,
                 // The operation was for something else, or the provider shows the new version a little later.
                 Ok(_) if was_found => Ok(following("", true, "another operation has ended")),
@@ -167,6 +167,17 @@ impl<M: Managed> Action for Upgrade<M> {
 }
 
 impl<M: Managed> Upgrade<M> {
+    /// Ends the step with its result. The provider has done its work, so a missing result is only a warning.
+    async fn finish(&self, cx: &Context) -> Progress {
+        match self.0.result(cx).await {
+            Ok(result) => Progress::Done(result),
+            Err(failure) => {
+                let warning = format!("kup does not know the version of the new nodes: {}", failure.message);
+                Progress::Noted(Note::from("the provider has finished").with_warnings([warning]))
+            }
+        }
+    }
+
     /// Waits until an operation has succeeded.
     async fn wait(&self, cx: &Context, id: &str) -> Result<()> {
         let mut handle = Value::None;

@@ -11,7 +11,7 @@ const MOST_NAMED: usize = 5;
 
 /// Who replaces such a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Owner {
+pub(crate) enum Owner {
     Karpenter,
     AutoMode,
     Fargate,
@@ -20,7 +20,7 @@ enum Owner {
 
 impl Owner {
     /// <https://docs.aws.amazon.com/eks/latest/userguide/auto-upgrade.html>, <https://karpenter.sh/docs/concepts/disruption/>
-    fn of(node: &Node) -> Owner {
+    pub(crate) fn of(node: &Node) -> Owner {
         match node.labels.get("eks.amazonaws.com/compute-type").map(String::as_str) {
             Some("auto") => Owner::AutoMode,
             Some("fargate") => Owner::Fargate,

@@ -136,7 +136,7 @@ pub(crate) fn has_ended(phase: Option<&str>) -> bool {
 }
 
 /// Returns whether the pod is Ready and is not being deleted.
-pub(crate) fn is_ready(pod: &Pod) -> bool {
+pub fn is_ready(pod: &Pod) -> bool {
     pod.metadata.deletion_timestamp.is_none()
         && condition(pod, "Ready").is_some_and(|ready| ready.status == "True")
 }
