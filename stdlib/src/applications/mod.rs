@@ -40,6 +40,7 @@ use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use runtime::applications::{Applications, Observation, OnWait, WatchedRun};
 use runtime::session::Session;
+use rustc_hash::FxHashMap;
 use tokio::sync::watch;
 
 pub(crate) use self::controller::{Controller, lacks_surge, title};
@@ -95,9 +96,9 @@ struct State {
     /// The nodes that may have had no steady pod of an application since their last drain.
     untried: BTreeSet<String>,
     /// The nodes that have let the next one begin, each with its workloads.
-    lending: HashMap<String, Vec<WorkloadId>>,
+    lending: FxHashMap<String, Vec<WorkloadId>>,
     /// The wait of each node.
-    waits: HashMap<String, Wait>,
+    waits: FxHashMap<String, Wait>,
     /// By drained node, the workloads that have all their ready pods there, and that no other node may run.
     pinned: HashMap<String, Vec<String>>,
     /// The workloads that lack pods, until the journal has their number.

@@ -20,8 +20,8 @@ impl State {
     /// Returns whether each missing pod of some workloads exists, and is on a node that has a steady pod of an application.
     fn only_need_time(&mut self, workloads: &[WorkloadId], now: Duration) -> bool {
         for index in workloads {
-            let has_all_pods = self.pods.workloads[*index].living >= self.need(*index);
-            if !has_all_pods || self.pods.unready(*index).any(|pod| self.pods.node_of(pod).is_none()) {
+            let workload = &self.pods.workloads[*index];
+            if workload.without_node > 0 || workload.living < self.need(*index) {
                 return false;
             }
         }
@@ -73,9 +73,9 @@ impl Watch {
             return false;
         }
 
-        let known = self.wait_of(node).overlap;
+        let known = self.read_wait(node, |wait| wait.overlap);
         let workloads = self.state().recovering_workloads(node, self.now());
-        if workloads.iter().any(|index| self.state().pods.unready(*index).any(|pod| pod.is_failing)) {
+        if workloads.iter().any(|index| self.state().pods.workloads[*index].failing > 0) {
             self.note_overlap(node, Overlap::Never);
             return false;
         }

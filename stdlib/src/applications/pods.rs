@@ -2,12 +2,13 @@
 //! change, so that no decision has to read all pods of a large workload.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
-use std::ops::{Bound, Index, IndexMut};
+use std::ops::{Index, IndexMut};
 use std::sync::Arc;
 
 use engine::harm::Reading;
 use indexmap::IndexMap;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{OwnerReference, Time};
+use rustc_hash::{FxBuildHasher, FxHashMap};
 
 use super::HEAD_START;
 use super::controller::Controller;
@@ -19,8 +20,15 @@ use crate::workload::{self, PodIdentity};
 pub(crate) const SETTLE: Duration = Duration::from_secs(5);
 
 /// The place of a workload in [`Pods::workloads`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct WorkloadId(usize);
+
+impl WorkloadId {
+    /// Returns its place in a list that has an entry for each workload.
+    pub(super) fn place(self) -> usize {
+        self.0
+    }
+}
 
 impl Index<WorkloadId> for IndexMap<String, Workload> {
     type Output = Workload;
@@ -39,15 +47,15 @@ impl IndexMut<WorkloadId> for IndexMap<String, Workload> {
 /// The pods of a cluster.
 #[derive(Default)]
 pub(super) struct Pods {
-    by_uid: HashMap<Arc<str>, Pod>,
+    by_uid: FxHashMap<Arc<str>, Pod>,
     /// The workloads by their names, `NAMESPACE/KIND/NAME`. Each keeps its index.
     pub(super) workloads: IndexMap<String, Workload>,
     /// The index of the workload of each controller, by its UID.
-    owners: HashMap<String, WorkloadId>,
+    owners: FxHashMap<String, WorkloadId>,
     /// The same by the name of the controller, `NAMESPACE/KIND/NAME`.
     owner_names: HashMap<String, WorkloadId>,
     /// The nodes by name.
-    nodes: IndexMap<String, NodePods>,
+    nodes: IndexMap<String, NodePods, FxBuildHasher>,
     /// The pods that each noted node takes from its workloads.
     taken: HashMap<String, BTreeMap<String, u32>>,
     /// The workloads whose pods have changed since this set was emptied.
@@ -83,7 +91,7 @@ pub(super) struct Pod {
     pub(super) unready_version: Option<Arc<str>>,
     pub(super) ending: Option<Box<Ending>>,
     /// Whether it is not Ready, and one of its containers has crashed or cannot start.
-    pub(super) is_failing: bool,
+    is_failing: bool,
     /// Whether the scheduler finds no node for it.
     pub(super) is_homeless: bool,
     /// Whether kup has decided to evict it. It is missing from then on, whatever the watch says.
@@ -173,6 +181,10 @@ pub(super) struct Workload {
     unready: BTreeSet<Arc<str>>,
     /// For how many of them the scheduler finds no node.
     pub(super) homeless: u32,
+    /// How many of them have no node yet. This includes those that the scheduler has not tried.
+    pub(super) without_node: u32,
+    /// How many of them have a container that has crashed or cannot start.
+    pub(super) failing: u32,
     /// How many of the available pods have been Ready since each time.
     ready_since: BTreeMap<Duration, u32>,
     /// How many pods each noted node takes. This is empty again when the workload is complete.
@@ -223,9 +235,9 @@ impl Workload {
 
     /// Returns the number of those that have been Ready for long enough.
     pub(super) fn steady(&self, now: Duration) -> u32 {
-        let too_late = (Bound::Excluded(now.saturating_sub(self.settle())), Bound::Unbounded);
-        let fresh: u32 = self.ready_since.range(too_late).map(|(_, pods)| pods).sum();
-        self.available() - fresh
+        let latest = now.saturating_sub(self.settle());
+        let fresh = self.ready_since.iter().rev().take_while(|(since, _)| **since > latest);
+        self.available() - fresh.map(|(_, pods)| pods).sum::<u32>()
     }
 }
 
@@ -472,6 +484,8 @@ impl Pods {
             None => {
                 workload.unready.insert(uid.clone());
                 workload.homeless += u32::from(pod.is_homeless);
+                workload.without_node += u32::from(pod.node.is_none());
+                workload.failing += u32::from(pod.is_failing);
             }
         }
         workload.ready += u32::from(pod.ready_since.is_some());
@@ -513,6 +527,8 @@ impl Pods {
             None => {
                 workload.unready.remove(uid);
                 workload.homeless -= u32::from(pod.is_homeless);
+                workload.without_node -= u32::from(pod.node.is_none());
+                workload.failing -= u32::from(pod.is_failing);
             }
         }
         workload.ready -= u32::from(pod.ready_since.is_some());

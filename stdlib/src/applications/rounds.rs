@@ -95,7 +95,7 @@ impl State {
         let decision = counts.round(facts, || Missing {
             is_ending: workload.ending > 0 || workload.available() < workload.ready,
             is_starting: self.is_starting(index),
-            is_homeless: self.pods.unready(index).any(|pod| pod.is_homeless),
+            is_homeless: self.pods.workloads[index].homeless > 0,
             is_drained: workload.taken.values().sum::<u32>() > workload.reserved,
             quiet: now.saturating_sub(workload.changed_at),
         });
@@ -183,7 +183,7 @@ impl Watch {
     /// Decides about a pod on a node. `surges` is the setting of the drain. Fails if its workload has stopped making progress.
     pub(crate) async fn round(&self, node: &str, uid: &str, surges: bool) -> Result<Round> {
         // Begin the wait of the node if it has none, and find the workload, unless the pods are not known.
-        self.wait_of(node);
+        self.start_of_wait(node);
         let workload = {
             let state = self.state();
             match &state.sight {

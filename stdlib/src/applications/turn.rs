@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use engine::applications::{Count, NodeNote, Noted};
 use engine::plan::{self, StepId};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use rustc_hash::FxHashMap;
 
 use super::controller::{parts, title};
 use super::gates::Operators;
@@ -79,19 +80,22 @@ impl State {
 
     /// Returns the place of the first node for which the fewest workloads would have to wait.
     pub(super) fn least_blocked(&self, nodes: &[&str], now: Duration) -> usize {
-        let mut soon: BTreeMap<WorkloadId, u32> = BTreeMap::new();
-        for (index, own) in self.expected.iter().flat_map(|node| self.workloads_on(node, now)) {
-            *soon.entry(index).or_default() += own.ready;
+        // The ready pods that each workload has on the nodes whose drain begins soon.
+        let mut soon = vec![0; self.pods.workloads.len()];
+        for node in &self.expected {
+            for pod in self.pods.present_on(node) {
+                soon[pod.workload.place()] += u32::from(pod.ready_since.is_some());
+            }
         }
 
         // Many nodes have the same workloads, so each is counted only once.
-        let mut counted: BTreeMap<WorkloadId, Counts> = BTreeMap::new();
+        let mut counted: FxHashMap<WorkloadId, Counts> = FxHashMap::default();
         let mut best = (usize::MAX, 0);
         for (place, node) in nodes.iter().enumerate() {
             let mut blocking = 0;
             for (index, own) in self.workloads_on(node, now) {
                 let counts = *counted.entry(index).or_insert_with(|| self.counts(index, now));
-                if !self.can_spare(index, node, own, soon.get(&index).copied().unwrap_or(0), counts) {
+                if !self.can_spare(index, node, own, soon[index.place()], counts) {
                     blocking += 1;
                 }
                 // A node with as many obstacles as the best one cannot win.

@@ -83,7 +83,7 @@ impl Obstacle {
 }
 
 /// The state of a wait.
-#[derive(Clone, Default)]
+#[derive(Default)]
 pub(super) struct Wait {
     pub(super) began: Duration,
     /// Since when the objects of operators have been healthy.
@@ -102,15 +102,23 @@ impl Watch {
         self.state().waits.insert(node.to_string(), Wait { began: self.now(), ..Wait::default() });
     }
 
-    /// Returns the wait of a node. A resumed step has none yet.
-    pub(super) fn wait_of(&self, node: &str) -> Wait {
-        let new = || Wait { began: self.now(), ..Wait::default() };
-        self.state().waits.entry(node.to_string()).or_insert_with(new).clone()
+    /// Reads the wait of a node. A resumed step has none yet, so its wait begins now.
+    pub(super) fn read_wait<T>(&self, node: &str, read: impl FnOnce(&Wait) -> T) -> T {
+        let mut state = self.state();
+        if let Some(wait) = state.waits.get(node) {
+            return read(wait);
+        }
+        read(state.waits.entry(node.to_string()).or_insert(Wait { began: self.now(), ..Wait::default() }))
+    }
+
+    /// Returns when the wait of a node has begun.
+    pub(super) fn start_of_wait(&self, node: &str) -> Duration {
+        self.read_wait(node, |wait| wait.began)
     }
 
     /// Returns the look at a node if kup does not see the pods as they are since its wait began.
     pub(super) fn look_without_pods(&self, node: &str) -> Option<Look> {
-        let began = self.wait_of(node).began;
+        let began = self.start_of_wait(node);
         let state = self.state();
         match state.sight {
             Sight::Forbidden => Some(Look::Ready),
@@ -143,7 +151,7 @@ impl Watch {
             Ok(Look::Unknown(reason)) if reason.is_empty() => Ok(Some((reason, MOMENT))),
             Ok(Look::Unknown(reason)) => Ok(Some((reason, usual))),
             Ok(Look::Blocked(obstacle)) => {
-                let waited = self.now() - self.wait_of(node).began;
+                let waited = self.now() - self.start_of_wait(node);
                 // After a minute, a few seconds more do not matter.
                 Ok(Some((self.explain(node, obstacle).await?, usual.max((waited / 60).min(SHOWN_FOR)))))
             }
@@ -155,18 +163,17 @@ impl Watch {
 
     /// Returns the reason for an obstacle, with its causes. Fails if its time limit is over.
     pub(super) async fn explain(&self, node: &str, obstacle: Obstacle) -> Result<Reason> {
-        let wait = self.wait_of(node);
-        let now = self.now();
-        let stalled = now.saturating_sub(obstacle.since.max(wait.began));
-        let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
-        let mut limit = self.time_limit(node, &wait, &obstacle);
-
         // Keep a recent reason, because each new one is a record in the journal.
-        if let Some((reason, at)) = wait.shown
+        let now = self.now();
+        if let Some((reason, at)) = self.read_wait(node, |wait| wait.shown.clone())
             && now < at + SHOWN_FOR
         {
             return Ok(reason);
         }
+
+        let stalled = now.saturating_sub(obstacle.since.max(self.start_of_wait(node)));
+        let workload = if let Subject::Workload(index) = obstacle.subject { Some(index) } else { None };
+        let mut limit = self.time_limit(node, &obstacle);
 
         let mut reason = obstacle.reason.clone();
         if let Some(index) = workload {
@@ -238,8 +245,9 @@ impl Watch {
     }
 
     /// Returns how long an obstacle may make no progress.
-    fn time_limit(&self, node: &str, wait: &Wait, obstacle: &Obstacle) -> Duration {
-        let usual = wait.limit.unwrap_or(Duration::from_millis(self.settings.recovery_timeout_at(node)));
+    fn time_limit(&self, node: &str, obstacle: &Obstacle) -> Duration {
+        let own = self.read_wait(node, |wait| wait.limit);
+        let usual = own.unwrap_or(Duration::from_millis(self.settings.recovery_timeout_at(node)));
         let mut limit = usual.max(obstacle.limit);
         if let Subject::Workload(index) = obstacle.subject {
             limit = limit.max(self.state().pods.workloads[index].start_allowed);

@@ -76,13 +76,17 @@ impl State {
 
     /// Returns how many ready pods a workload must have. Pods that were not Ready before are excused, and so is a scale-down.
     pub(super) fn need(&self, index: WorkloadId) -> u32 {
+        self.need_with(index, self.count(index))
+    }
+
+    /// Returns the same for a workload with this size.
+    fn need_with(&self, index: WorkloadId, count: Count) -> u32 {
         if !self.is_protected(index) {
             return 0;
         }
-        let workload = &self.pods.workloads[index];
-        let count = self.count(index);
         // The pods that it lacked before can be the same ones.
-        count.ready.min(count.wanted.max(count.ready).saturating_sub(workload.displaced()))
+        let displaced = self.pods.workloads[index].displaced();
+        count.ready.min(count.wanted.max(count.ready).saturating_sub(displaced))
     }
 
     /// Returns whether the rules apply to a workload.
@@ -99,7 +103,7 @@ impl State {
         let count = self.count(index);
         Counts {
             size: workload.size().saturating_sub(workload.displaced()),
-            need: self.need(index),
+            need: self.need_with(index, count),
             available: workload.available(),
             steady: workload.steady(now),
             has_budget: workload.has_budget,
@@ -151,11 +155,10 @@ impl State {
         let is_ending = workload.ending > 0;
 
         // A pod that is Ready for a moment after each crash must not hide its cause.
-        let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, pod.name.clone()));
+        let unready = self.pods.unready(index).min_by_key(|pod| (pod.is_homeless, &pod.name));
         // A pod on a dead node never ends, and a StatefulSet does not replace it before.
         let is_stuck = unready.is_none() && is_ending && !has_all_pods && now >= since + USUAL_END;
-        let unready =
-            if is_stuck { self.pods.ending(index).min_by_key(|pod| pod.name.clone()) } else { unready };
+        let unready = if is_stuck { self.pods.ending(index).min_by_key(|pod| &pod.name) } else { unready };
         let pod = unready.map(|pod| (pod.name.to_string(), self.pods.node_of(pod).map(str::to_string)));
 
         // Say what the workload waits for. `pod` is one that is not Ready, if there is any.

@@ -8,6 +8,7 @@ use engine::law::{
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Ensured, Sources};
 use runtime::port::Ports;
+use rustc_hash::FxHashMap;
 
 use super::presence::{LEFT, is_deleted};
 use crate::api::LiveNode;
@@ -206,7 +207,7 @@ async fn external_versions(inventory: &Inventory, ports: &Ports) -> HashMap<Stri
 
 /// What the API shows of the nodes, and the workers for which this is not true any more.
 struct Shown<'a> {
-    objects: HashMap<&'a str, &'a LiveNode>,
+    objects: FxHashMap<&'a str, &'a LiveNode>,
     pods: &'a [Pod],
     silent: SilentNodes,
 }

@@ -2,7 +2,7 @@
 //! because some applications count an unknown connection as an attack.
 
 use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::{self, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use engine::node_test::Facts;
@@ -53,9 +53,12 @@ impl Target {
         match self {
             Target::Tcp(address) => format!("tcp,{},{}", address.ip(), address.port()),
             Target::Dns(server, subject) => {
-                let query: String =
-                    reverse_query(*subject).iter().map(|byte| format!("\\x{byte:02x}")).collect();
-                format!("dns,{server},{query}")
+                let mut argument = format!("dns,{server},");
+                for byte in reverse_query(*subject) {
+                    // Writing to a string cannot fail.
+                    let _ = write!(argument, "\\x{byte:02x}");
+                }
+                argument
             }
             // `printf` makes spaces of this, and a server ignores what follows the query.
             Target::LargeDns(server, subject, size) => {
