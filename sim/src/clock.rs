@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use jiff::Timestamp;
-use jiff::fmt::rfc2822::DateTimePrinter;
+use jiff::fmt::{rfc2822, temporal};
 use runtime::port;
 use tokio::time::Instant;
 
@@ -68,7 +68,9 @@ impl Clock {
     /// Returns the current time in the format of the HTTP header `Date`.
     pub fn date(&self) -> String {
         // Only a negative year is an error.
-        DateTimePrinter::new().timestamp_to_rfc9110_string(&timestamp(self.now())).unwrap_or_default()
+        rfc2822::DateTimePrinter::new()
+            .timestamp_to_rfc9110_string(&timestamp(self.now()))
+            .unwrap_or_default()
     }
 }
 
@@ -91,7 +93,7 @@ pub(crate) fn epoch(since: Duration) -> u64 {
 
 /// Formats a time since the start as the API formats a `Time`, in whole seconds.
 pub(crate) fn stamp(since: Duration) -> String {
-    format!("{:.0}", timestamp(since))
+    temporal::DateTimePrinter::new().precision(Some(0)).timestamp_to_string(&timestamp(since))
 }
 
 /// Formats a time before the start as the API formats a `Time`.
@@ -102,7 +104,7 @@ pub(crate) fn stamp_before(start: Duration) -> String {
 
 /// Formats a time since the start as the API formats a `MicroTime`, which leases use.
 pub(crate) fn micro_stamp(since: Duration) -> String {
-    format!("{:.6}", timestamp(since))
+    temporal::DateTimePrinter::new().precision(Some(6)).timestamp_to_string(&timestamp(since))
 }
 
 #[async_trait]

@@ -59,7 +59,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
         if !free && !world.store.has_many_pods() && is_last_ready(world, &object) {
             world.last_pods.push(format!("{}/{}", object::namespace(&object), target.name));
         }
-        let now = world.clock.stamp();
+        let clock = world.clock;
         // Nothing reads this condition, so a large cluster saves the time for it.
         let shows_reason = !free && !world.store.has_many_pods();
         // The real server writes the condition first, but no request can see a pod that has only the condition.
@@ -69,7 +69,7 @@ pub(super) fn evict(world: &mut World, target: &Target, eviction: Eviction, dry:
                 object::set_condition(
                     p,
                     ("DisruptionTarget", "True", "EvictionByEvictionAPI", message),
-                    &now,
+                    &clock.stamp(),
                 );
             }
         });
@@ -128,7 +128,8 @@ fn application_of<'w>(world: &'w World, pod: &'w Value) -> Option<&'w Value> {
 /// Returns the error of the webhook that denies the eviction of a pod if fault F51 is set.
 fn check_admission(world: &mut World, object: &Value) -> Result<(), ApiError> {
     let node = pod::node(object);
-    let is_kafka = object::name(object) == format!("kafka-{node}-0");
+    let is_kafka =
+        object::name(object).strip_prefix("kafka-").and_then(|rest| rest.strip_suffix("-0")) == Some(node);
     let denies = is_kafka && world.fault_occurs(node, FaultKind::DeniedEviction);
     if denies { Err(ApiError::new(500, "", DENIED_BY_WEBHOOK)) } else { Ok(()) }
 }

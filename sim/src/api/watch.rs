@@ -18,11 +18,16 @@ use super::selector::Selector;
 use super::target::Target;
 use super::{Answer, Server, body, respond};
 use crate::object;
-use crate::store::{Change, ChangeKind};
+use crate::store::{Change, ChangeKind, Kind, Version};
 use crate::world::{World, lock};
 
 /// How long the server keeps a watch open if the caller sets no timeout.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30 * 60);
+
+/// How the events about objects begin.
+const ADDED: &str = r#"{"type":"ADDED","object":"#;
+const MODIFIED: &str = r#"{"type":"MODIFIED","object":"#;
+const DELETED: &str = r#"{"type":"DELETED","object":"#;
 
 struct Watch {
     server: Server,
@@ -60,7 +65,7 @@ pub(super) fn watch(server: &Server, world: &World, target: Target, params: &Par
         let kind = &watch.target.kind;
         let versions = world.store.versions_after(&kind.resource, "", "").map(|(.., version)| version);
         let versions = versions.filter(|version| watch.wants(&version.read()));
-        watch.ready = versions.map(|version| event("ADDED", body::object(world, kind, version))).collect();
+        watch.ready = versions.map(|version| object_event(ADDED, world, kind, version)).collect();
     }
     if params.send_initial_events {
         let kind = &watch.target.kind;
@@ -125,14 +130,18 @@ impl Watch {
                 exists && self.wants(change.object()),
             ),
         };
-        let name = match (before, now) {
-            (false, true) => "ADDED",
-            (true, true) => "MODIFIED",
-            (true, false) => "DELETED",
+        let start = match (before, now) {
+            (false, true) => ADDED,
+            (true, true) => MODIFIED,
+            (true, false) => DELETED,
             (false, false) => return None,
         };
-        Some(event(name, body::object(world, &self.target.kind, &change.new)))
+        Some(object_event(start, world, &self.target.kind, &change.new))
     }
+}
+
+fn object_event(start: &str, world: &World, kind: &Kind, version: &Version) -> io::Result<String> {
+    Ok(body::object_between(start, world, kind, version, "}\n"))
 }
 
 fn event(name: &str, object: impl Display) -> io::Result<String> {

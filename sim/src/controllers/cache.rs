@@ -1,8 +1,9 @@
 //! Summaries of pods and nodes. The controllers read them often, so the JSON is parsed only once per change.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 use indexmap::IndexMap;
+use rustc_hash::{FxBuildHasher, FxHashMap, FxHashSet};
 use serde_json::Value;
 
 use super::Workload;
@@ -15,17 +16,17 @@ use crate::store::{Change, ChangeKind, Key};
 #[derive(Default)]
 pub(super) struct Cache {
     /// Pods by namespace and name.
-    pods: BTreeMap<String, HashMap<String, Pod>>,
+    pods: BTreeMap<String, FxHashMap<String, Pod>>,
     /// The same pods by the UID of the owner that controls them. The UID is empty for pods without one. An owner keeps its index.
-    pub(super) owned: IndexMap<String, OwnedPods>,
+    pub(super) owned: IndexMap<String, OwnedPods, FxBuildHasher>,
     /// The indexes of the owners whose pods have changed.
     changed: BTreeSet<usize>,
     /// The revisions of templates by the UID of their workload.
-    revisions: HashMap<String, String>,
+    revisions: FxHashMap<String, String>,
     /// ReplicaSets by the UID of their Deployment.
     pub(super) replica_sets: BTreeMap<String, BTreeSet<Key>>,
     /// Nodes by name, or `None` for a name that only pods mention. A node keeps its index, by which the data below is found.
-    pub(super) nodes: IndexMap<String, Option<Node>>,
+    pub(super) nodes: IndexMap<String, Option<Node>, FxBuildHasher>,
     /// The indexes of the nodes that exist, sorted by their names.
     pub(super) sorted: Vec<usize>,
     /// The number of pods on each node.
@@ -45,13 +46,13 @@ pub(super) struct OwnedPods {
     /// The namespace and the name of the owner.
     key: Key,
     /// The names of the pods.
-    pods: HashSet<String>,
+    pods: FxHashSet<String>,
     /// The number of pods that count as replicas.
     pub(super) active: i64,
     /// The number of these replicas that are ready.
     pub(super) ready: i64,
     /// The number of all pods on each node, by its index.
-    pub(super) on_nodes: HashMap<usize, i64>,
+    pub(super) on_nodes: FxHashMap<usize, i64>,
 }
 
 /// The summary of a pod.

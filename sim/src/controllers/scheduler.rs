@@ -1,8 +1,9 @@
 //! The scheduler. Of the nodes that fit, it selects the one with the fewest soft taints that the pod does not tolerate, then with
 //! the fewest pods of the same owner, then with the fewest pods. In the real scheduler too, taints have the highest weight.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 
+use rustc_hash::FxHashMap;
 use serde_json::{Value, json};
 
 use super::cache::{Cache, Node, Resources};
@@ -129,9 +130,9 @@ pub(super) struct Round<'a> {
     same: Vec<i64>,
     same_for: Option<usize>,
     /// The resources of the pods that this round has bound, by node.
-    taken: HashMap<usize, Resources>,
+    taken: FxHashMap<usize, Resources>,
     /// The nodes of these pods, by owner.
-    bound: HashMap<usize, Vec<usize>>,
+    bound: FxHashMap<usize, Vec<usize>>,
 }
 
 impl<'a> Round<'a> {
@@ -152,8 +153,8 @@ impl<'a> Round<'a> {
             order: None,
             same: Vec::new(),
             same_for: None,
-            taken: HashMap::new(),
-            bound: HashMap::new(),
+            taken: FxHashMap::default(),
+            bound: FxHashMap::default(),
         }
     }
 

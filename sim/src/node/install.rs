@@ -132,7 +132,7 @@ impl Node {
         self.files.make_folder("/etc/kubernetes");
         self.use_repository(release.minor);
         keyring::trust(self, &keyring::current_key());
-        self.images = self.images_for(release).into_iter().collect();
+        *self.images = self.images_for(release).into_iter().collect();
         self.write_kubelet_files(release);
         if self.control_plane {
             self.write_control_plane_files(Data::FIRST, |node, c| manifest(node, c, &image(c, release), ""));

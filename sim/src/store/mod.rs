@@ -381,11 +381,13 @@ fn rest_many(resource: &str, all: &mut BTreeMap<String, Named>) {
 }
 
 /// Returns a stored object. If there are many pods, a pod that has settled keeps only its text: no kubelet works on it, because it
-/// has no node, is Ready or has finished, and is not being deleted.
+/// has no node, is Ready or has finished, and is not being deleted. The pods of `kube-system` keep their trees, because each test of
+/// a node reads them.
 fn settle(stored: &mut Version, resource: &str, has_many_pods: bool) -> Arc<Value> {
     let object = stored.read();
     let is_idle = || pod::node(&object).is_empty() || pod::ready(&object) || pod::finished(&object);
-    if has_many_pods && resource == "pods" && !object::terminating(&object) && is_idle() {
+    let may_rest = has_many_pods && resource == "pods" && object::namespace(&object) != "kube-system";
+    if may_rest && !object::terminating(&object) && is_idle() {
         stored.rest(resource);
     }
     object

@@ -73,5 +73,5 @@ impl PodIndex {
 
 /// Returns the texts of labels in the form `tier=control-plane`.
 fn labels(labels: &Value) -> impl Iterator<Item = String> {
-    object::fields(labels).filter_map(|(key, value)| Some(format!("{key}={}", value.as_str()?)))
+    object::fields(labels).filter_map(|(key, value)| Some([key, "=", value.as_str()?].concat()))
 }

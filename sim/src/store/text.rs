@@ -9,7 +9,7 @@ use serde_json::Value;
 use crate::object;
 
 /// Most texts are not much longer.
-pub(crate) const TYPICAL_LENGTH: usize = 2048;
+const TYPICAL_LENGTH: usize = 2048;
 
 /// An object as JSON. It begins with `kind` and `apiVersion`.
 #[derive(Debug)]
@@ -61,8 +61,8 @@ const LEASE_SPEC: Part = Part { calculated: Some(Field::RenewTime), parts: &[] }
 
 /// The values of the calculated fields as JSON. If one is empty, the stored field is sent.
 #[derive(Default)]
-pub(crate) struct Calculated {
-    pub(crate) images: String,
+pub(crate) struct Calculated<'w> {
+    pub(crate) images: &'w str,
     pub(crate) time: String,
 }
 
@@ -102,6 +102,11 @@ impl Text {
     /// Returns whether the object has fields that are calculated for each answer.
     pub(crate) fn has_gaps(&self) -> bool {
         !self.gaps.is_empty()
+    }
+
+    /// Returns its length in bytes, without the calculated fields.
+    pub(crate) fn len(&self) -> usize {
+        self.json.len()
     }
 
     /// Returns the object.
@@ -156,15 +161,15 @@ impl Text {
     }
 
     /// Adds this text to an answer, without `kind` and `apiVersion`, and fills the gaps.
-    pub(crate) fn copy(&self, calculated: &Calculated, answer: &mut String) {
+    pub(crate) fn copy(&self, calculated: &Calculated<'_>, answer: &mut String) {
         let mut from = self.start;
         // The name of a field is not longer than a time.
         let times = 2 * calculated.time.len() * self.gaps.len();
         answer.reserve(self.json.len() + calculated.images.len() + times);
         for gap in &self.gaps {
             let value = match gap.field {
-                Field::Images => &calculated.images,
-                Field::LastHeartbeatTime | Field::RenewTime => &calculated.time,
+                Field::Images => calculated.images,
+                Field::LastHeartbeatTime | Field::RenewTime => calculated.time.as_str(),
             };
             if !value.is_empty() {
                 answer.push_str(&self.json[from..gap.range.start]);
@@ -188,8 +193,9 @@ fn add_name(name: &str, json: &mut String) {
 
 /// Adds a string. Few strings need escapes, so the others are copied as a whole.
 pub(crate) fn add_string(string: &str, json: &mut String) {
-    let is_plain = |byte: u8| byte >= b' ' && byte != b'"' && byte != b'\\';
-    if string.bytes().all(is_plain) {
+    // Without an early end, the processor compares many bytes at once.
+    let is_plain = |byte: u8| (byte >= b' ') & (byte != b'"') & (byte != b'\\');
+    if string.bytes().fold(true, |all, byte| all & is_plain(byte)) {
         json.push('"');
         json.push_str(string);
         json.push('"');
@@ -207,7 +213,7 @@ mod tests {
     #[test]
     fn a_text_is_json_with_the_calculated_fields() {
         let text = |resource: &str, object: &Value, time: &str, images: &str| {
-            let calculated = Calculated { time: time.to_string(), images: images.to_string() };
+            let calculated = Calculated { time: time.to_string(), images };
             let mut answer = "{".to_string();
             Text::new(resource, object).copy(&calculated, &mut answer);
             answer

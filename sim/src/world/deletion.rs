@@ -69,9 +69,9 @@ pub(crate) fn delete_pod(world: &mut World, namespace: &str, name: &str) {
 pub(crate) fn remove_stopped_pod(world: &mut World, id: &PodId) -> Option<Arc<Value>> {
     let object = id.find(&world.store)?;
     let is_removed = object::terminating(object) && !has_finalizers(object);
-    let now = world.clock.stamp();
+    let clock = world.clock;
     let stop = |p: &mut Value| {
-        pod::set_stopped(p, &now);
+        pod::set_stopped(p, &clock.stamp());
         p["metadata"]["deletionGracePeriodSeconds"] = json!(0);
     };
     match is_removed {

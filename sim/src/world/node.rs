@@ -1,6 +1,6 @@
 //! The state of one simulated host: its packages, files, units and kubelet.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use indexmap::IndexMap;
@@ -8,6 +8,7 @@ use indexmap::IndexMap;
 use super::fault::ActiveFault;
 use super::files::Files;
 use super::heartbeat::Heartbeat;
+use super::images::Images;
 use super::layout::Layout;
 use super::manifests::{image, manifest_path};
 use super::packages::{CONTAINERD, CRI_TOOLS, Packages};
@@ -115,7 +116,7 @@ pub struct Node {
     /// The files of the node that commands read or write.
     pub files: Files,
     /// The images that the container runtime has pulled.
-    pub images: BTreeSet<String>,
+    pub images: Images,
     /// The release of the containerd that runs, unless it comes from a package.
     pub(crate) runtime_running: String,
     /// Why containerd does not work.

@@ -3,14 +3,17 @@
 use std::ops::{Deref, DerefMut};
 
 use indexmap::IndexMap;
+use rustc_hash::FxBuildHasher;
 
 use super::node::Node;
+
+type ByName = IndexMap<String, Node, FxBuildHasher>;
 
 /// The nodes by name. They remember which of them can have changed, because a comparison of thousands of nodes after each change
 /// takes too long.
 #[derive(Default)]
 pub struct Nodes {
-    nodes: IndexMap<String, Node>,
+    nodes: ByName,
     /// How often code has got access to change a node.
     accesses: u64,
     /// The number of the last such access to each node, by its index.
@@ -49,16 +52,16 @@ impl Nodes {
 }
 
 impl Deref for Nodes {
-    type Target = IndexMap<String, Node>;
+    type Target = ByName;
 
-    fn deref(&self) -> &IndexMap<String, Node> {
+    fn deref(&self) -> &ByName {
         &self.nodes
     }
 }
 
 /// This can change every node.
 impl DerefMut for Nodes {
-    fn deref_mut(&mut self) -> &mut IndexMap<String, Node> {
+    fn deref_mut(&mut self) -> &mut ByName {
         self.accesses += 1;
         self.last_of_all = self.accesses;
         &mut self.nodes

@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 
 use crate::clock::{micro_stamp, stamp};
 use crate::object;
-use crate::world::{Heartbeat, World};
+use crate::store::Listed;
+use crate::world::{Heartbeat, Node, World};
 
 /// How often a kubelet renews its lease.
 const LEASE_RENEWAL: u64 = 10;
@@ -23,8 +24,8 @@ pub(super) fn heartbeat_of<'a>(world: &'a World, node: &str) -> Option<&'a Heart
 
 /// Returns the time of the last heartbeat that the kubelet of a node would have written by now. A kubelet that has just started
 /// has not written one yet.
-pub(crate) fn last_heartbeat(world: &World, node: &Value) -> Option<String> {
-    let heartbeat = heartbeat_of(world, object::name(node))?;
+pub(crate) fn last_heartbeat(world: &World, host: &Node, node: &Value) -> Option<String> {
+    let heartbeat = host.heartbeat.as_ref()?;
     let info = object::field_in(node, "status", "nodeInfo");
     let has_reported = *object::field(info, "bootID") == heartbeat.boot
         && *object::field(info, "kubeletVersion") == heartbeat.version;
@@ -33,10 +34,11 @@ pub(crate) fn last_heartbeat(world: &World, node: &Value) -> Option<String> {
 
 /// Returns the time of the last renewal that the holder of a lease would have written by now. Returns `None` for leases of
 /// other holders.
-pub(crate) fn last_renewal(world: &World, lease: &Value) -> Option<String> {
-    let renewed = match (object::namespace(lease), object::name(lease)) {
+pub(crate) fn last_renewal(world: &World, (namespace, name, version): Listed) -> Option<String> {
+    let renewed = match (namespace, name) {
         ("kube-node-lease", node) => last_report(heartbeat_of(world, node)?, world.now(), LEASE_RENEWAL),
         ("kube-system", component @ ("kube-controller-manager" | "kube-scheduler")) => {
+            let lease = version.read();
             let holder = lease["spec"]["holderIdentity"].as_str()?.split('_').next()?;
             let process = world.static_pod(holder, component).filter(|process| process.up)?;
             process.since + round_down(world.now().saturating_sub(process.since), LEADER_RENEWAL)
