@@ -1,17 +1,20 @@
 //! `kup rehearse FILE`: runs a playbook many times on a copy of the cluster, with faults that depend on a seed.
 
+use std::panic::resume_unwind;
 use std::sync::Mutex;
+use std::thread;
 
 use clap::ValueEnum;
 use operations::options::sim::is_of_run;
 use operations::options::{GlobalOptions, RunOptions};
 use operations::plan::default_cluster;
 use operations::plan::forecast::forecast_rehearsal;
+use operations::plan::planning::Planned;
 use operations::plan::request::RunRequest;
 use operations::plan::timetable::Timetable;
 use operations::plan::verdict::{Reason, Verdict};
 use operations::rehearsal::cluster_copy::{copy_cluster, no_kubeconfig, save_copy, shape_file};
-use operations::rehearsal::{Build, Rehearsals, choose, obstacle, side_by_side};
+use operations::rehearsal::{Build, Rehearsal, Rehearsals, Runnable, choose, side_by_side};
 use operations::wording::count;
 use operations::{Exit, Result, one_line};
 use stdlib::drain_forecast::Impact;
@@ -33,6 +36,13 @@ struct Job<'j> {
     run: RunOptions,
     /// The name of the cluster, for people.
     cluster: String,
+}
+
+/// What the plan expects of a run without faults.
+struct Forecast {
+    times: Option<Timetable>,
+    applications: Vec<Impact>,
+    verdict: Verdict,
 }
 
 /// Rehearses a playbook, and prints a report. With `--seed`, repeats a single rehearsal.
@@ -103,35 +113,37 @@ impl Job<'_> {
         let (start, planned) = rehearsals.start(0, Vec::new());
         let mut planned = planned.map_err(|refusal| request.error(&cli.context, refusal))?;
         simulation.warn_of_unused_answers(&cli.context, &planned.plan);
-        if obstacle(&planned).is_some() {
+        let Ok(runnable) = Runnable::of(&planned) else {
             let entered = Entered { name: "rehearse", ..Entered::default() };
             let found = sim::runtime().block_on(Findings::new(cli, &self.run, &request, &planned));
             found.print(&entered);
             self.print_preparations(&findings(&found.verdict));
             return Ok(Exit::Blocked);
-        }
-
-        // The text about a single rehearsal has no estimate.
-        if args.run.seed.is_none() || console.style == Style::Json {
-            // Requests take simulated time. In their own runtime, they do not delay the run of the first rehearsal.
-            sim::runtime().block_on(async {
-                forecast_rehearsal(&cli.context, &self.run, &mut planned, &start.cluster.ports()).await;
-            });
-        }
-        let times = planned.times.take();
-        let applications = planned.drains.applications.clone();
-        let verdict = Verdict::of_plan(&planned, &[]);
+        };
 
         // The rehearsal with seed 0 has no faults either, so it continues with this cluster.
         let continues = args.run.seed.unwrap_or(0) == 0;
-        rehearsals.ready = Mutex::new(if continues { Some((start, planned)) } else { None });
-        let (mut summary, next) = match args.run.seed {
-            Some(seed) => self.one(&rehearsals, seed, times.as_ref()),
-            None => self.all(&rehearsals, times.as_ref(), &applications, &verdict),
+        rehearsals.ready = Mutex::new(if continues { Some((start, runnable)) } else { None });
+
+        // In a large cluster, the forecast takes many seconds, so it has its own thread.
+        planned.forget_view();
+        let (results, forecast) = thread::scope(|scope| {
+            let forecast = scope.spawn(|| self.forecast(planned, &rehearsals));
+            let results = self.rehearse(&rehearsals);
+            (results, forecast.join().unwrap_or_else(|panic| resume_unwind(panic)))
+        });
+
+        let mut summary = Summary::new(&results, forecast.times.as_ref().map(EstimateLine::from));
+        let next = match args.run.seed {
+            Some(seed) => {
+                console.result_for_people(&details(&results[0]));
+                self.run_command(&rehearsals, seed)
+            }
+            None => self.report_all(&rehearsals, &mut summary, &forecast),
         };
 
         if console.style == Style::Json {
-            summary.applications = applications;
+            summary.applications = forecast.applications;
             summary.cluster.clone_from(&self.cluster);
             console.result(&typed_line("rehearsal", &summary));
         }
@@ -139,29 +151,33 @@ impl Job<'_> {
         Ok(if summary.is_good() { Exit::Done } else { Exit::Usage })
     }
 
-    /// Repeats the rehearsal with one seed. Returns its summary and the next command.
-    fn one(&self, rehearsals: &Rehearsals<'_>, seed: u64, times: Option<&Timetable>) -> (Summary, String) {
-        let one = rehearsals.rehearse(seed, self.faults(rehearsals, seed));
-        self.cli.console.result_for_people(&details(&one));
-        (Summary::new(&[one], times.map(EstimateLine::from)), self.run_command(rehearsals, seed))
+    fn forecast(&self, mut planned: Planned, rehearsals: &Rehearsals<'_>) -> Forecast {
+        forecast_rehearsal(&self.cli.context, &self.run, &mut planned, rehearsals.simulation);
+        let times = planned.times.take();
+        let verdict = Verdict::of_plan(&planned, &[]);
+        Forecast { times, applications: planned.drains.applications, verdict }
     }
 
-    /// Rehearses with all seeds. Returns the summary and the next command.
-    fn all(
-        &self,
-        rehearsals: &Rehearsals<'_>,
-        times: Option<&Timetable>,
-        applications: &[Impact],
-        verdict: &Verdict,
-    ) -> (Summary, String) {
-        let cli = &self.cli;
-        let RehearseArgs { seeds, faults, .. } = self.args;
-        let print = |text: &str| cli.console.result_for_people(text);
+    /// Rehearses with all seeds, or only with the one of `--seed`.
+    fn rehearse(&self, rehearsals: &Rehearsals<'_>) -> Vec<Rehearsal> {
+        let rehearse = |seed: u64| rehearsals.rehearse(seed, self.faults(rehearsals, seed));
+        if let Some(seed) = self.args.run.seed {
+            return vec![rehearse(seed)];
+        }
 
         let file = one_line(&self.run.file.clone().unwrap_or_default().to_string_lossy());
-        cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {}", count(*seeds as usize, "seed")));
-        let rehearse = |seed: u64| rehearsals.rehearse(seed, self.faults(rehearsals, seed));
-        let mut summary = Summary::new(&side_by_side(&(0..=*seeds), rehearse), times.map(EstimateLine::from));
+        let seeds = self.args.seeds;
+        let number = count(seeds as usize, "seed");
+        self.cli.console.say(&format!("{CYAN}rehearsing{RESET} {file} with {number}"));
+        side_by_side(&(0..=seeds), rehearse)
+    }
+
+    /// Prints the results of all seeds, and adds what to prepare to their summary. Returns the next command.
+    fn report_all(&self, rehearsals: &Rehearsals<'_>, summary: &mut Summary, forecast: &Forecast) -> String {
+        let cli = &self.cli;
+        let RehearseArgs { seeds, faults, .. } = self.args;
+        let Forecast { times, applications, verdict } = forecast;
+        let print = |text: &str| cli.console.result_for_people(text);
 
         if *seeds > 0 && !matches!(faults, Some(FaultCount::Zero)) {
             print("one run has no faults; in the others, kup must finish or stop before it does harm:");
@@ -190,8 +206,7 @@ impl Job<'_> {
         let faults = faults.and_then(|faults| faults.to_possible_value());
         let faults = faults.map_or(String::new(), |faults| format!(" --faults {}", faults.get_name()));
         let command = self.run.command("rehearse", &cli.context.global);
-        let next = format!("{command}{faults} --seed {}", summary.remarkable_seed());
-        (summary, next)
+        format!("{command}{faults} --seed {}", summary.remarkable_seed())
     }
 
     /// Returns the faults of the rehearsal with a seed.

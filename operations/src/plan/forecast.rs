@@ -10,6 +10,7 @@ use runtime::readonly::read_only;
 use stdlib::drain_forecast::{self, DrainForecast, DrainVerdict, Pace, PlanForecast, Replacement, Seen};
 
 use crate::Context;
+use crate::environment::simulation::Simulation;
 use crate::options::RunOptions;
 use crate::plan::drain_problems::advise_on_budgets;
 use crate::plan::estimate::{Durations, Estimate};
@@ -51,10 +52,12 @@ pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     }
 }
 
-/// Adds the forecast to the plan of a rehearsal.
-pub async fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut Planned, ports: &Ports) {
-    planned.view = None;
-    planned.drains = drains_of(planned, ports).await;
+/// Adds the forecast to the plan of a rehearsal. It reads a second cluster with the same shape, so the rehearsal need not wait.
+pub fn forecast_rehearsal(cx: &Context, args: &RunOptions, planned: &mut Planned, simulation: &Simulation) {
+    planned.drains = sim::runtime_without_io().block_on(async {
+        let cluster = simulation.cluster(0, Vec::new());
+        drains_of(planned, &cluster.ports()).await
+    });
     // Earlier runs on real machines show how long this one will take on them.
     play_through(planned, Durations::of_last_run(cx, &RunOptions { sim: None, ..args.clone() }, ""));
 }

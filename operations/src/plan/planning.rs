@@ -104,6 +104,12 @@ impl Planned {
         own_steps::describe(&self.plan, &self.session.inventory, &around)
     }
 
+    /// Frees what the probes have read. This wakes a task in the runtime of the plan, so it must happen before the plan goes to
+    /// another thread. Otherwise two rehearsals with the same seed could differ.
+    pub fn forget_view(&mut self) {
+        self.view = None;
+    }
+
     /// Returns the hash of the plan. It is computed on demand, because a rehearsal does not need it.
     pub fn hash(&self) -> &str {
         self.hash.get_or_init(|| plan::digest(&self.plan))

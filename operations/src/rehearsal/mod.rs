@@ -66,7 +66,7 @@ pub struct Rehearsals<'r> {
     /// The build of kup that runs the playbook.
     pub build: Build,
     /// A cluster that was started in advance, with its plan. The rehearsal with the same seed and faults uses them.
-    pub ready: Mutex<Option<(Start, Planned)>>,
+    pub ready: Mutex<Option<(Start, Runnable)>>,
 }
 
 /// A new cluster, before the run.
@@ -78,6 +78,22 @@ pub struct Start {
     availability: Availability,
     /// The runtime with the tasks of the cluster.
     runtime: Runtime,
+}
+
+/// A plan that kup would start, with its session.
+pub struct Runnable {
+    plan: Arc<Plan>,
+    session: Session,
+}
+
+impl Runnable {
+    /// Returns the parts of a plan that its run needs, or why kup would not start it.
+    pub fn of(planned: &Planned) -> Result<Runnable, Reason> {
+        match obstacle(planned) {
+            Some(reason) => Err(reason),
+            None => Ok(Runnable { plan: planned.plan.clone(), session: planned.session.clone() }),
+        }
+    }
 }
 
 /// The events of a run, each with its time in milliseconds.
@@ -193,7 +209,7 @@ impl Reason {
 }
 
 /// Returns why kup would not start a run, or `None` if it would.
-pub fn obstacle(planned: &Planned) -> Option<Reason> {
+fn obstacle(planned: &Planned) -> Option<Reason> {
     let Planned { plan, blockers, violations, .. } = planned;
     let check = blockers.first().map(|(id, failure)| Reason::of_step(plan, *id, failure));
     let law = violations.iter().find(|violation| laws::forbids_run(violation.law));
@@ -204,13 +220,13 @@ impl Rehearsals<'_> {
     /// Runs the playbook once. The same seed and faults always give the same result.
     pub fn rehearse(&self, seed: u64, faults: Vec<Fault>) -> Rehearsal {
         let run = || {
-            let is_same = |ready: &mut (Start, Planned)| ready.0.seed == seed && ready.0.faults == faults;
+            let is_same = |ready: &mut (Start, Runnable)| ready.0.seed == seed && ready.0.faults == faults;
             let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner).take_if(is_same);
-            let (start, planned) = match ready {
-                Some((start, planned)) => (start, Ok(planned)),
-                None => self.start(seed, faults.clone()),
-            };
-            self.finish(start, planned)
+            if let Some((start, runnable)) = ready {
+                return self.finish(start, Ok(runnable));
+            }
+            let (start, planned) = self.start(seed, faults.clone());
+            self.finish(start, planned.map_err(of_refusal).and_then(|planned| Runnable::of(&planned)))
         };
         // The message of a crash is already printed.
         let ended = catch_unwind(AssertUnwindSafe(run));
@@ -239,19 +255,14 @@ impl Rehearsals<'_> {
         (Start { seed, faults, cluster, availability, runtime }, planned)
     }
 
-    /// Runs the plan, and judges the run.
-    fn finish(&self, start: Start, planned: Result<Planned, Refusal>) -> Rehearsal {
+    /// Runs the plan unless it is refused or blocked, and judges the run.
+    fn finish(&self, start: Start, runnable: Result<Runnable, Reason>) -> Rehearsal {
         let Start { seed, faults, cluster, availability, runtime } = start;
         runtime.block_on(async move {
             let mut broken = Vec::new();
-            // A plan that is refused or blocked does not run.
-            let planned = match planned {
-                Ok(planned) => obstacle(&planned).map_or(Ok(planned), Err),
-                Err(refusal) => Err(of_refusal(refusal)),
-            };
-            let (end, reason, time) = match planned {
+            let (end, reason, time) = match runnable {
                 Err(reason) => (End::Blocked, reason, 0),
-                Ok(Planned { plan, session, .. }) => {
+                Ok(Runnable { plan, session }) => {
                     // The witness collects the broken laws. The run gets all approvals in advance.
                     let mut witness = Witness::start(&cluster, &plan, &[]);
                     let approvals = plan.approvals.keys().copied().collect();

@@ -13,7 +13,7 @@ use std::sync::Mutex;
 
 use sim::Shape;
 
-use super::{Build, End, Rehearsals, Start};
+use super::{Build, End, Rehearsals, Runnable};
 use crate::environment::Environment;
 use crate::library::shipped;
 use crate::options::RunOptions;
@@ -75,22 +75,20 @@ impl Job {
 }
 
 /// Returns how many drains the estimate of a rehearsal forecasts.
-fn drains(start: &Start, planned: &mut Planned) -> usize {
-    let cx = crate::testing::context();
-    let args = RunOptions::default();
-    sim::runtime().block_on(async { forecast_rehearsal(&cx, &args, planned, &start.cluster.ports()).await });
+fn drains(rehearsals: &Rehearsals<'_>, planned: &mut Planned) -> usize {
+    forecast_rehearsal(&crate::testing::context(), &RunOptions::default(), planned, rehearsals.simulation);
     planned.drains.drains.len()
 }
 
 #[test]
-fn a_rehearsal_is_the_same_on_a_cluster_that_was_started_and_read_before() {
+fn a_rehearsal_is_the_same_on_a_cluster_that_was_started_before() {
     MINOR.rehearse(MINOR.text(), Build::default(), |rehearsals, _| {
         let expected = rehearsals.rehearse(0, Vec::new());
         assert_eq!(expected.end, End::Finished);
         let (start, planned) = rehearsals.start(0, Vec::new());
         let mut planned = planned.unwrap();
-        assert_eq!(drains(&start, &mut planned), 5);
-        *rehearsals.ready.lock().unwrap() = Some((start, planned));
+        assert_eq!(drains(rehearsals, &mut planned), 5);
+        *rehearsals.ready.lock().unwrap() = Some((start, Runnable::of(&planned).unwrap()));
         let other = rehearsals.rehearse(1, Vec::new());
         assert_eq!(other.seed, 1);
         assert!(rehearsals.ready.lock().unwrap().is_some(), "another seed needs another cluster");
