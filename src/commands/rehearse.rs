@@ -38,7 +38,7 @@ struct Job<'j> {
     cluster: String,
 }
 
-/// What the plan expects of a run without faults.
+/// The forecast for a run without faults.
 struct Forecast {
     times: Option<Timetable>,
     applications: Vec<Impact>,

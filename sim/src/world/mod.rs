@@ -87,7 +87,7 @@ pub struct World {
     pub(crate) crashes_at_first_change: bool,
     /// The evicted pods that were the last ready one of a workload with several replicas. A large cluster does not record them.
     pub last_pods: Vec<String>,
-    /// What the simulator has left out of changing commands, in order.
+    /// The parts of changing commands that the simulator has left out, in order.
     pub gaps: Vec<Gap>,
     /// The read-only lines that succeed after some time if the simulator does not know them. Others fail.
     pub trusted_probes: BTreeSet<String>,

@@ -9,7 +9,7 @@ use stdlib::verb::*;
 /// How many nodes a warning names.
 const MOST_NAMED: usize = 5;
 
-/// Who replaces such a node.
+/// The tool or person that replaces such a node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Owner {
     Karpenter,

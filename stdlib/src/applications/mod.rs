@@ -103,7 +103,7 @@ struct State {
     pinned: HashMap<String, Vec<String>>,
     /// The workloads that lack pods, until the journal has their number.
     short: BTreeSet<WorkloadId>,
-    /// What kup cannot watch, and whether a step has said so.
+    /// The warnings about things that kup cannot watch, each with whether a step has shown it.
     warnings: BTreeMap<String, bool>,
 }
 

@@ -5,7 +5,7 @@ use super::pods::{PresentPod, Role, WorkloadId, is_steady};
 use super::{State, Watch};
 use crate::verb::*;
 
-/// What a wait has found out so far.
+/// The findings of a wait so far.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Overlap {
     #[default]

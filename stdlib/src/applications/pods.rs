@@ -71,7 +71,7 @@ struct NodePods {
     is_reserved: bool,
 }
 
-/// What the turn of a node needs of a pod.
+/// The facts about a pod that decide the turn of its node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct PresentPod {
     pub(super) workload: WorkloadId,
