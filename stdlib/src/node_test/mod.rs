@@ -5,6 +5,7 @@
 //! look       one try of a node: `pod` with `network`, `on_host`, `settings`, `registries` and `in_api`
 //! compare    the losses and the other differences between two looks
 //! step       the verb `try node`, which is declared in `node.kup`
+//! outcome    how that verb ends
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
 //! of_plan    the tests that a run will not be able to do
@@ -18,6 +19,7 @@ mod network;
 pub(crate) mod new_node;
 pub(crate) mod of_plan;
 mod on_host;
+mod outcome;
 pub(crate) mod pod;
 mod registries;
 mod settings;

@@ -1,20 +1,18 @@
 //! `try node`: compares a node with its facts from before its first change. Each poll is a new look, because much needs a moment
 //! after a restart.
 
-use engine::node_test::{Before, Facts, Tested};
+use engine::node_test::{Before, Facts};
 use serde::Serialize;
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
-use super::facts::{
-    self, API, DNS, FAILED, KUBELET, LIMIT, OK, OWN_KUBELET, POD, PORT, REACHED_PORT, REGISTRY, TEST,
-};
+use super::facts::{self, API, DNS, FAILED, LIMIT, OK, REGISTRY, TEST};
 use super::look::{self, Look};
 use super::turn::Asked;
-use super::{Tester, in_api, new_node, other_nodes, pod, registries};
+use super::{Tester, in_api, new_node, other_nodes, outcome, pod, registries};
 use crate::api::Source;
-use crate::finding::{FindingKind, IGNORED_SETTING, LOST_FLAG, NODE_TEST};
+use crate::finding::LOST_FLAG;
 use crate::health;
-use crate::scheduling::cordon::{self, BROKEN, CORDONED, CordonOwner, LOST};
+use crate::scheduling::cordon::{self, CORDONED, CordonOwner, LOST};
 use crate::verb::*;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
@@ -32,9 +30,9 @@ pub(super) struct History {
     #[serde(with = "handle::millis")]
     waited: Duration,
     /// The node that shows whether a test should pass, if this node has no earlier result.
-    reference: Option<String>,
+    pub(super) reference: Option<String>,
     /// The tests that pass on that node.
-    passes_there: Vec<String>,
+    pub(super) passes_there: Vec<String>,
 }
 
 #[async_trait]
@@ -102,13 +100,14 @@ async fn is_untouched(cx: &Context, node: &Node) -> Result<bool> {
 }
 
 /// The result of one look at a node.
-struct Verdict {
+pub(super) struct Verdict {
     /// The facts with which the node was compared.
-    expected: Facts,
-    look: Look,
+    pub(super) expected: Facts,
+    pub(super) look: Look,
     /// The losses that nobody has accepted.
-    losses: Vec<Loss>,
-    differences: Vec<String>,
+    pub(super) losses: Vec<Loss>,
+    pub(super) accepted: Vec<Loss>,
+    pub(super) differences: Vec<String>,
 }
 
 impl Verdict {
@@ -134,7 +133,7 @@ impl Verdict {
         if losses.is_empty() {
             losses = unproven(&lost, &look);
         }
-        let mut verdict = Verdict { expected, look, losses: Vec::new(), differences };
+        let mut verdict = Verdict { expected, look, losses: Vec::new(), accepted: Vec::new(), differences };
         for loss in losses {
             verdict.weigh(cx, node, loss).await;
         }
@@ -144,10 +143,8 @@ impl Verdict {
 
     /// Keeps a loss, unless the user has accepted it, or its cause is outside of the cluster.
     async fn weigh(&mut self, cx: &Context, node: &Node, loss: Loss) {
-        // The download of a runtime has asked about its settings already.
-        let is_accepted = |kind: FindingKind| cx.accepted.contains(&kind.at(&loss.name, "").name());
-        if is_accepted(NODE_TEST) || (loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING)) {
-            self.differences.push(format!("accepted: {}", loss.text));
+        if outcome::is_accepted(cx, node, &loss) {
+            self.accepted.push(loss);
             return;
         }
 
@@ -188,7 +185,7 @@ impl Verdict {
         self.look.untested.extend(old);
     }
 
-    fn culprit(&self, cx: &Context, node: &Node) -> Culprit {
+    pub(super) fn culprit(&self, cx: &Context, node: &Node) -> Culprit {
         let is_shared = |loss: &Loss| loss.fact.0 == TEST && self.look.fails_elsewhere.contains(&loss.fact.1);
         // The API server and etcd of a control plane node can be the other side.
         let is_elsewhere = !node.control_plane && self.losses.iter().all(is_shared);
@@ -199,96 +196,6 @@ impl Verdict {
             Culprit::node(&node.name)
         }
     }
-
-    /// Ends the step of a node that has lost nothing.
-    fn passed(self, cx: &Context, node: &Node) -> Progress {
-        let results = self.look.facts.get(TEST).into_iter().flatten();
-        let passed = results.filter(|(_, result)| *result == OK).count();
-        let has_pod = facts::get(&self.look.facts, TEST, POD) == Some(OK);
-
-        if let Some(tester) = Tester::of(cx) {
-            let clean = |texts: Vec<String>| texts.iter().map(|text| shown(cx, text)).collect();
-            let (differences, untested) = (clean(self.differences), clean(self.look.untested));
-            tester.report(Tested { node: node.name.clone(), before: None, differences, untested });
-        }
-        let result = if has_pod {
-            format!("a pod runs; {} passed", count(passed, "test"))
-        } else {
-            "tested without a pod".to_string()
-        };
-        Progress::Done(Value::Text(result))
-    }
-
-    /// Returns the failure of a node with losses, and notes them on the node.
-    async fn failure(self, cx: &Context, node: &Node, history: &History) -> Failure {
-        let mut texts = Vec::new();
-        for loss in &self.losses {
-            let (_, name) = &loss.fact;
-            let elsewhere =
-                if self.look.fails_elsewhere.contains(name) { ", also for other nodes" } else { "" };
-            texts.push(match self.look.details.get(name) {
-                Some(detail) => format!("{} ({detail}{elsewhere})", loss.text),
-                None => loss.text.clone(),
-            });
-        }
-        let is_from_there = |loss: &Loss| loss.fact.0 == TEST && history.passes_there.contains(&loss.fact.1);
-        let group = new_node::group_of(cx);
-        let start = match (&history.reference, group) {
-            (Some(other), _) if self.losses.iter().all(is_from_there) => {
-                format!("{} does not work like {other}", node.name)
-            }
-            (_, Some(group)) => {
-                format!("the new node {} does not work like the old ones of {group}", node.name)
-            }
-            (_, None) => format!("{} does not work as it did before its change", node.name),
-        };
-        let text = shown(cx, &format!("{start}: {}", texts.join("; ")));
-
-        let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
-        places.sort();
-        places.dedup();
-        let culprit = self.culprit(cx, node);
-        let subject = culprit.as_node().or(group).unwrap_or("the cluster");
-        let hint = format!(
-            "repair {subject}, and kup tests it again; if you accept the finding, this counts for all nodes"
-        );
-
-        let mut failure = Failure::of(vec![Finding { places, ..NODE_TEST.here(text).with_hint(hint) }]);
-        if culprit.as_node().is_some()
-            && let Err(unnoted) = self.note_on_node(cx, node).await
-        {
-            failure.add_remark(&format!("a later run will not know this: {}", unnoted.message));
-        }
-        failure.blaming(culprit.lasting())
-    }
-
-    /// Notes the losses on a node that kup has cordoned. Otherwise a later run would take the broken state for the usual one.
-    async fn note_on_node(&self, cx: &Context, node: &Node) -> Result<()> {
-        let mut lost = Facts::new();
-        for Loss { fact: (group, name), .. } in &self.losses {
-            let partner = match *group {
-                KUBELET => OWN_KUBELET,
-                REACHED_PORT => PORT,
-                _ => group,
-            };
-            for group in [*group, partner] {
-                if let Some(value) = facts::get(&self.expected, group, name) {
-                    facts::set(&mut lost, group, name, value);
-                }
-            }
-        }
-
-        let why = shown(cx, &format!("it has failed its test: {}", self.losses[0].text));
-        let patch = json!({ "metadata": { "annotations": { BROKEN: why, LOST: json!(lost).to_string() } } });
-        let note =
-            |live: &api::LiveNode| (cordon::cordon_owner(live) == CordonOwner::Kup).then(|| patch.clone());
-        cordon::change(&api::client(&cx.ports)?, &node.name, note).await.map(drop)
-    }
-}
-
-/// Returns a text that may come from a node, without secrets and control characters.
-fn shown(cx: &Context, text: &str) -> String {
-    failure::printable(&cx.secrets.mask(text.to_string()))
 }
 
 /// Returns what the run knows of a node, and which changes it asks for.
