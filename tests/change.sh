@@ -3,7 +3,6 @@
 # differ from COMMIT. By default, this is the commit at which the branch has left its upstream branch, or else HEAD.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-export KUP_BUILD=${KUP_BUILD:-quick}
 . tests/setup.sh
 
 base=${1:-$(git merge-base HEAD '@{upstream}' 2> /dev/null || echo HEAD)}
@@ -13,5 +12,5 @@ filter=$(tests/select.sh <<< "$changed")
 say "linters"
 tests/lint.sh
 say "tests: $filter"
-KUP_TIER=quick "$(nextest)" nextest run "${test_build[@]}" --test-threads "$threads" --filterset "$filter"
+KUP_TIER=quick "$(nextest)" nextest run --locked --test-threads "$threads" --filterset "$filter"
 say "done; tests/all.sh runs all other tests"

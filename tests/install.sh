@@ -17,7 +17,7 @@ main_job=(run std/kubeadm-minor --sim --set target=v1.34.2 --yes --quiet)
 echo "cargo package, cargo install"
 # In a new clone, the libraries are missing. After `tests/all.sh`, this downloads nothing.
 cargo fetch --locked --quiet --target "$(rustc -vV | sed -n 's/^host: //p')"
-cargo package --workspace --no-verify --allow-dirty --offline --quiet
+cargo package --no-verify --allow-dirty --offline --quiet
 for package in "$CARGO_TARGET_DIR"/package/*.crate; do
   tar -xzmf "$package" -C "$work" # with new times, because cargo compares them
 done

@@ -13,7 +13,7 @@ with_tools cargo-deny --locked --log-level error check licenses bans sources
 
 # The tests reuse the build of the README's first command only if they add no feature to its libraries.
 libraries() { cargo tree --locked --prefix none --format '{p} {f}' "$@" | sed 's| (\*)$||' | sort -u; }
-changed=$(comm -23 <(libraries --edges normal,build) <(libraries --workspace --edges normal,build,dev))
+changed=$(comm -23 <(libraries --package kup --edges normal,build) <(libraries --workspace --edges normal,build,dev))
 [ -z "$changed" ] || { echo "error: the tests add features to these libraries; add them in Cargo.toml too: $changed" >&2; exit 1; }
 
 # With `--release`, clippy and the tests share the build scripts and the macros of the libraries.

@@ -5,7 +5,6 @@
 #                     has an unknown version
 #   KUP_TIER=full     all cases and each version, and a missing tool is a failure
 #   KUP_TIER=long     only the tests that measure time, one after the other
-#   KUP_BUILD=quick   a build that is ready sooner after a small change, but runs slowly; the default tests the release build
 #   KUP_CACHE=DIR     the folder for tools (default ~/.cache/kup)
 set -euo pipefail
 cd "$(dirname "$0")/.."

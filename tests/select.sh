@@ -10,6 +10,8 @@ crates=()
 while IFS= read -r path; do
   case $path in
     *.md) commands+=(docs::); continue ;;
+    tests/fixtures/*) crates+=(kup-fixtures) ;;
+    tests/testing/*) crates+=(kup-testing) ;;
     tests/support/* | tests/main.rs) commands+=(cli::upgrade:: support::) ;;
     tests/laws/*.kup) commands+=(laws::corpus::) ;;
     tests/runbooks/*) commands+=(cli::plan::judge::) ;;

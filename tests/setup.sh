@@ -5,14 +5,8 @@ say() { printf '\n== [%4ds] %s\n' $((SECONDS - started)) "$*"; }
 export KUP_CACHE=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
 export PATH=$PATH:$KUP_CACHE/tools/zypper/bin
 
-# How cargo builds the tests, in the root of the repository. Always the whole workspace: for a single package, cargo selects
-# other features and builds the libraries again.
-test_build=(--workspace --locked --release)
-case ${KUP_BUILD:-release} in
-  release) test_build+=(--config 'build.rustc-wrapper="tests/rustc.sh"') ;;
-  quick) test_build+=(--config tests/profile.toml) ;;
-  *) echo "KUP_BUILD must be release or quick, not \`$KUP_BUILD\`" >&2; exit 2 ;;
-esac
+# How the scripts build the tests, in the root of the repository. They reuse the release build of the README's first command.
+test_build=(--locked --release --config 'build.rustc-wrapper="tests/rustc.sh"')
 # The kup of the last build.
 built_kup=${CARGO_TARGET_DIR:-target}/release/kup
 

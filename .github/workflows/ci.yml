@@ -26,7 +26,7 @@ jobs:
           path: |
             ~/.cache/kup
             target
-          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'tests/profile.toml', 'tests/get-tools.sh') }}
+          key: ${{ runner.os }}-${{ hashFiles('Cargo.lock', 'Cargo.toml', 'tests/get-tools.sh') }}
           restore-keys: ${{ runner.os }}-
       # The tests with sshd and sudo need root. The runner has conda.
       - run: sudo --preserve-env env "PATH=$PATH:$CONDA/bin" "HOME=$HOME" .ci/run

@@ -10,9 +10,6 @@ pub mod event;
 pub mod exceptions;
 pub mod harm;
 pub mod hash;
-#[cfg(test)]
-#[path = "../../tests/support/hostile.rs"]
-mod hostile;
 pub mod inventory;
 pub mod keys;
 pub mod law;

@@ -211,7 +211,7 @@ mod tests {
 
     #[test]
     fn two_thousand_hostile_strings_are_one_word_each() {
-        let all = crate::hostile::strings(2000, 5);
+        let all = testing::hostile::strings(2000, 5);
         for place in
             [&["printf '%s\\0' ", "\n"][..], &["printf '%s\\0' '", "'\n"], &["printf '%s\\0' \"", "\"\n"]]
         {
@@ -222,7 +222,7 @@ mod tests {
                 assert_eq!(said.split_terminator('\0').collect::<Vec<_>>(), some, "{place:?}");
             }
         }
-        assert!(!std::path::Path::new(crate::hostile::CANARY).exists(), "something was executed");
+        assert!(!std::path::Path::new(testing::hostile::CANARY).exists(), "something was executed");
     }
 
     #[test]

@@ -10,9 +10,6 @@ pub mod download;
 pub mod driver;
 pub mod file;
 pub mod hinted;
-#[cfg(test)]
-#[path = "../../tests/support/hostile.rs"]
-mod hostile;
 pub mod journal;
 pub mod local_files;
 pub mod lock;

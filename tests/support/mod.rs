@@ -4,13 +4,10 @@
 pub(crate) mod by_hand;
 pub(crate) mod crash_injection;
 pub(crate) mod editor;
-pub(crate) mod hostile;
 pub(crate) mod playbooks;
 pub(crate) mod simulation;
 pub(crate) mod sshd;
 pub(crate) mod terminal;
-pub(crate) mod tier;
-pub(crate) mod tool;
 pub(crate) mod web;
 
 use std::ffi::OsString;
@@ -21,6 +18,7 @@ use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
 use tempfile::TempDir;
+pub(crate) use testing::{hostile, tier, tool};
 
 /// The maximum duration of a command. A test fails if it takes longer.
 const LIMIT: Duration = Duration::from_secs(300);

@@ -3,7 +3,7 @@
 //! number of inputs, and `KUP_FUZZ_FROM` the number of the first one. An input depends only on its number.
 //!
 //! ```sh
-//! KUP_FUZZ=10000000 cargo test --workspace --test fuzz -- --nocapture
+//! KUP_FUZZ=10000000 cargo test --test fuzz -- --nocapture
 //! ```
 
 mod inputs;
@@ -174,8 +174,7 @@ fn number(variable: &str) -> Option<u64> {
 fn no_input_causes_a_panic_a_hang_or_a_contradiction() {
     let fuzz = Fuzz::new();
     let from = number("KUP_FUZZ_FROM").unwrap_or(0);
-    let is_quick = std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick");
-    let count = number("KUP_FUZZ").unwrap_or(if is_quick { INPUTS / 4 } else { INPUTS });
+    let count = number("KUP_FUZZ").unwrap_or(if testing::tier::is_quick() { INPUTS / 4 } else { INPUTS });
     let start = Instant::now();
     let at = AtomicU64::new(from);
     let (stop, stopped) = std::sync::mpsc::channel::<()>();

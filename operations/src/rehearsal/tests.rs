@@ -5,13 +5,11 @@ mod broken_builds;
 mod every_fault;
 mod judge;
 mod many_seeds;
-#[allow(dead_code, reason = "the tests of the command use the rest")]
-#[path = "../../../tests/support/tier.rs"]
-mod tier;
 
 use std::sync::Mutex;
 
 use sim::Shape;
+use testing::tier;
 
 use super::{Build, End, Rehearsals, Runnable};
 use crate::environment::Environment;

@@ -3,9 +3,6 @@
 mod bastion;
 mod sshd;
 mod sudo;
-#[allow(dead_code, reason = "the tests of the command use the rest")]
-#[path = "../../../tests/support/tool.rs"]
-mod tool;
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -14,6 +11,7 @@ use std::time::Duration;
 
 use kup_runtime::port::{Command, OnceOutput, Output, ShellError, Shells};
 use kup_runtime::real::{Ssh, SshOptions};
+use testing::tool;
 
 use crate::sshd::Sshd;
 

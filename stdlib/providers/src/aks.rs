@@ -347,8 +347,8 @@ impl NodeGroups for Part {
 mod tests {
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::fixture::{Fixture, perform};
     use dsl::value::Value;
+    use fixtures::fixture::{Fixture, perform};
     use serde_json::json;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";

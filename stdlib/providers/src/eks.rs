@@ -406,8 +406,8 @@ impl NodeGroups for Part {
 mod tests {
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::fixture::{Fixture, perform};
     use engine::problem::Class;
+    use fixtures::fixture::{Fixture, perform};
     use runtime::action::{Action, Progress};
 
     const DESCRIBE: &str = "aws eks describe-cluster --name prod --output json";

@@ -167,7 +167,7 @@ mod tests {
 
     use super::*;
     use crate::one_by_one::OneByOne;
-    use crate::testing::fixture::{Fixture, perform};
+    use fixtures::fixture::{Fixture, perform};
 
     const EBS: &str = "aws-ebs-csi-driver";
 

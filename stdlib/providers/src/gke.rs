@@ -400,8 +400,8 @@ mod tests {
 
     use super::*;
     use crate::managed::Upgrade;
-    use crate::testing::fixture::{Fixture, perform};
     use dsl::value::Value;
+    use fixtures::fixture::{Fixture, perform};
     use serde_json::json;
 
     const DESCRIBE: &str = "gcloud container clusters describe prod --location eu --format=json";

@@ -22,13 +22,6 @@ mod rancher;
 mod same_cluster;
 mod windows;
 
-#[cfg(test)]
-#[allow(dead_code, unused_imports, reason = "the tests of the standard library use the rest")]
-#[path = "../../src/testing/mod.rs"]
-mod testing;
-#[cfg(test)]
-use stdlib::inventory;
-
 /// The modules, as pairs of the path for `use` and the source text.
 pub const MODULES: &[(&str, &str)] = &[
     ("std/aks", include_str!("aks.kup")),

@@ -176,7 +176,7 @@ mod tests {
     use super::*;
     use crate::aks::Part;
     use crate::one_by_one::OneByOne;
-    use crate::testing::fixture::{Fixture, perform};
+    use fixtures::fixture::{Fixture, perform};
     use serde_json::json;
 
     const SHOW: &str = "az aks show --resource-group rg --name prod --output json";

@@ -80,7 +80,7 @@ pub(crate) fn warn_of_old_ones(nodes: &[String], findings: &mut Findings) {
 mod tests {
     use super::*;
     use crate::eks::Part;
-    use crate::testing::fixture::Fixture;
+    use fixtures::fixture::Fixture;
 
     fn warning(labels: &[(&str, &str)], kubelet: &str) -> String {
         let mut cx = Fixture::default().step(&[("to", Value::Minor("v1.34".parse().unwrap()))]);

@@ -126,7 +126,7 @@ fn certificates_of_base64(text: &str) -> Option<BTreeSet<String>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixture::Fixture;
+    use fixtures::fixture::Fixture;
     use serde_json::json;
     use std::sync::Arc;
 

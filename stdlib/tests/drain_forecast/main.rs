@@ -53,8 +53,7 @@ async fn simulated(seed: u64, random: RandomCluster) -> (Cluster, Case) {
 
 #[test]
 fn no_drain_is_blocked_that_is_forecast_to_be_ok() {
-    let is_quick = std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick");
-    let seeds = seeds(if is_quick { FEW / 5 } else { FEW });
+    let seeds = seeds(if testing::tier::is_quick() { FEW / 5 } else { FEW });
     let mut all = Comparison::default();
     for seed in seeds.clone() {
         all.add(sim::runtime().block_on(async {

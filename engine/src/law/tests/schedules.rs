@@ -550,8 +550,7 @@ fn random_plans_break_the_laws_that_one_of_their_schedules_breaks() {
     if let Some(seed) = number("KUP_SEED") {
         return test(seed);
     }
-    let is_quick = std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick");
-    let seeds = number("KUP_SEEDS").unwrap_or(if is_quick { 200 } else { 2_000 });
+    let seeds = number("KUP_SEEDS").unwrap_or(if testing::tier::is_quick() { 200 } else { 2_000 });
     let threads = available_parallelism().map_or(1, usize::from);
     thread::scope(|scope| {
         for first in 0..threads as u64 {

@@ -557,8 +557,7 @@ fn random_runs_keep_every_promise() {
     let mut ends: HashMap<String, usize> = HashMap::new();
     // tests/long.sh tries more seeds.
     let number = |name: &str| std::env::var(name).ok().map(|n| n.parse::<u64>().expect("a number"));
-    let is_quick = std::env::var("KUP_TIER").is_ok_and(|tier| tier == "quick");
-    let usual = if is_quick { 400 } else { 2_000 };
+    let usual = if testing::tier::is_quick() { 400 } else { 2_000 };
     let seeds = match number("KUP_SEED") {
         Some(one) => one..one + 1,
         None => 0..number("KUP_SEEDS").unwrap_or(usual),

@@ -241,7 +241,7 @@ mod tests {
     #[test]
     fn two_thousand_hostile_words_are_in_the_line_and_no_shell_sees_any_of_them() {
         let harmless = |line: &str| line.bytes().all(|b| b.is_ascii_alphanumeric() || b" +/=.-".contains(&b));
-        for word in crate::hostile::strings(2000, 5) {
+        for word in testing::hostile::strings(2000, 5) {
             let made = line(&Command::read(["Get-Item", "-LiteralPath", &word]).with_env("A", &word));
             // A word that is the name of a PowerShell parameter appears unencoded, but it is never executed.
             let Ok(made) = made else {

@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn two_thousand_hostile_words_reach_a_program_as_they_are() {
-        let all = crate::hostile::strings(2000, 5);
+        let all = testing::hostile::strings(2000, 5);
         let folder = tempfile::tempdir().unwrap();
         let marker = folder.path().join("a 'b' $(c)").display().to_string();
         for some in all.chunks(100) {
@@ -322,7 +322,7 @@ mod tests {
                 assert_eq!(said.strip_prefix("new\n").unwrap_or(said), all);
             }
         }
-        assert!(!std::path::Path::new(crate::hostile::CANARY).exists(), "something was executed");
+        assert!(!std::path::Path::new(testing::hostile::CANARY).exists(), "something was executed");
     }
 
     #[test]

@@ -185,7 +185,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::fixture::Fixture;
+    use fixtures::fixture::Fixture;
 
     const AGENT: &str = "systemctl show rancher-system-agent -p ActiveState,UnitFileState";
 

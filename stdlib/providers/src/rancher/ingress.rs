@@ -95,7 +95,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::testing::fixture::Fixture;
+    use fixtures::fixture::Fixture;
 
     const NGINX: &str = "rke2-ingress-nginx-controller";
 

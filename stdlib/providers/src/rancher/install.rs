@@ -97,7 +97,7 @@ mod tests {
     use engine::problem::Class;
 
     use super::*;
-    use crate::testing::fixture::{Fixture, perform};
+    use fixtures::fixture::{Fixture, perform};
     use stdlib::host::rancher::K3S;
 
     const INSTALL: Install = Install(&K3S);

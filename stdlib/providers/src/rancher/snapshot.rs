@@ -88,7 +88,7 @@ async fn newest(host: &Host, folder: &str, base: &str) -> Result<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::testing::fixture::{Fixture, perform};
+    use fixtures::fixture::{Fixture, perform};
     use stdlib::host::rancher::RKE2;
 
     const HASH: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";

@@ -56,7 +56,7 @@ mod tests {
     use dsl::value::Value;
 
     use super::*;
-    use crate::testing::fixture::Fixture;
+    use fixtures::fixture::Fixture;
 
     #[tokio::test]
     async fn reports_missing_programs() {

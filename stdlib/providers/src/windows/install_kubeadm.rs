@@ -53,7 +53,7 @@ mod tests {
     use engine::problem::Class;
 
     use super::*;
-    use crate::testing::fixture::{self, Fixture, perform};
+    use fixtures::fixture::{self, Fixture, perform};
 
     const URL: &str = "https://x/v1.34.2/bin/windows/amd64/kubeadm.exe";
 

@@ -6,6 +6,8 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+use crate::tier;
+
 /// The versions of a program that the tests know.
 enum Known {
     /// The tests use only what its makers promise.
@@ -55,7 +57,7 @@ const PROGRAMS: &[(&str, &[&str], &str, Known)] = &[
 /// Returns a file that `tests/get-tools.sh` installs in a fixed version, or skips the test. It never comes from the PATH,
 /// where the same name can be another version, or a wrapper.
 #[track_caller]
-pub(crate) fn pinned(place: &str) -> Option<PathBuf> {
+pub fn pinned(place: &str) -> Option<PathBuf> {
     let variable = |name: &str| std::env::var_os(name).map(PathBuf::from);
     let caches = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")));
     let cache = variable("KUP_CACHE").or_else(|| Some(caches?.join("kup")));
@@ -69,7 +71,7 @@ pub(crate) fn pinned(place: &str) -> Option<PathBuf> {
 
 /// Returns whether the PATH has these programs in known versions. Otherwise skips the test. The full check tries each version.
 #[track_caller]
-pub(crate) fn has(names: &[&str]) -> bool {
+pub fn has(names: &[&str]) -> bool {
     let lack = names.iter().find_map(|name| lack(name));
     if let Some(lack) = &lack {
         missing(lack);
@@ -82,7 +84,7 @@ fn lack(name: &str) -> Option<String> {
     let row = PROGRAMS.iter().find(|row| row.0 == name);
     let (_, arguments, before, known) = row.unwrap_or_else(|| panic!("add `{name}` to PROGRAMS"));
     let Ok(ran) = Command::new(name).args(*arguments).output() else { return Some(name.to_string()) };
-    if are_promised() {
+    if !tier::is_quick() {
         return None;
     }
     if !ran.status.success() {
@@ -113,7 +115,7 @@ fn version(word: &str) -> Option<(u32, u32)> {
 
 /// Returns whether this user can mount files in a separate namespace. Otherwise skips the test.
 #[track_caller]
-pub(crate) fn can_mount() -> bool {
+pub fn can_mount() -> bool {
     let can =
         Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|ran| ran.status.success());
     if !can {
@@ -123,7 +125,7 @@ pub(crate) fn can_mount() -> bool {
 }
 
 /// Returns the `kill` of the shell. Small systems do not have it as a program.
-pub(crate) fn kill() -> Command {
+pub fn kill() -> Command {
     let mut shell = Command::new("sh");
     shell.args(["-c", "kill \"$@\"", "kill"]);
     shell
@@ -131,21 +133,22 @@ pub(crate) fn kill() -> Command {
 
 /// Skips a test that needs a tool. In the tiers that promise all tools, the test fails.
 #[track_caller]
-pub(crate) fn missing(need: &str) {
-    assert!(!are_promised(), "this test needs {need}; run tests/all.sh as root, which installs all tools");
+pub fn missing(need: &str) {
+    assert!(tier::is_quick(), "this test needs {need}; run tests/all.sh as root, which installs all tools");
     skip(need);
 }
 
 /// Skips a test in each tier, because it needs another kind of machine. `tests/run.sh` counts the lines in `KUP_SKIPPED`.
-pub(crate) fn skip(need: &str) {
-    eprintln!("skipped: this test needs {need}");
-    let Some(path) = std::env::var_os("KUP_SKIPPED") else { return };
+pub fn skip(need: &str) {
+    let thread = std::thread::current();
+    let test = thread.name().unwrap_or_default();
+    let Some(path) = std::env::var_os("KUP_SKIPPED") else {
+        // `cargo test` hides what `eprintln!` prints in a test that passes.
+        return writeln!(std::io::stderr().lock(), "skipped: {test} needs {need}").unwrap();
+    };
+
     // A single write, so that the lines of several tests do not mix.
-    let line = format!("{}\t{need}\n", std::thread::current().name().unwrap_or_default());
+    let line = format!("{test}\t{need}\n");
     let mut file = OpenOptions::new().create(true).append(true).open(path).unwrap();
     file.write_all(line.as_bytes()).unwrap();
-}
-
-fn are_promised() -> bool {
-    std::env::var("KUP_TIER").is_ok_and(|tier| tier == "full" || tier == "long")
 }

@@ -1,9 +1,7 @@
-//! Compares the forecast of drains with real drains on a real API server with its controllers. `run.sh` starts these programs and
+//! Compares the forecast of drains with real drains on a real API server with its controllers. `tests/testbed/run.sh` starts them and
 //! this test. All clusters share the API server: each has its own namespace, and its pods select its own nodes.
 
-#[path = "../../stdlib/tests/drain_forecast/comparison.rs"]
 mod comparison;
-#[path = "../../stdlib/tests/drain_forecast/random_cluster.rs"]
 mod random_cluster;
 
 use std::fmt::Debug;

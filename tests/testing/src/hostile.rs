@@ -2,7 +2,7 @@
 //! gives the same strings.
 
 /// The file that a hostile string creates if it is executed.
-pub(crate) const CANARY: &str = "CANARY";
+pub const CANARY: &str = "CANARY";
 
 /// The parts of the strings, grouped by their target. `@` is replaced by the command that creates the canary.
 const PIECES: &[&[&str]] = &[
@@ -129,7 +129,7 @@ const PIECES: &[&[&str]] = &[
 const WORDS: &[&str] = &["w1", "v1.34.2", "web", "db-0", "a b", "x", "12", "prod"];
 
 /// Returns `count` strings.
-pub(crate) fn strings(count: usize, seed: u64) -> Vec<String> {
+pub fn strings(count: usize, seed: u64) -> Vec<String> {
     let mut state = seed;
     let mut roll = move |sides: usize| {
         state = state.wrapping_add(0x9e37_79b9_7f4a_7c15);
