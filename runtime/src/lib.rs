@@ -26,4 +26,5 @@ pub mod secret;
 pub mod session;
 pub mod shell_script;
 pub mod syntax;
+pub mod throttling;
 pub mod yaml;

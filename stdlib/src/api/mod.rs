@@ -79,8 +79,10 @@ pub(crate) async fn unless<T>(
 }
 
 /// Awaits a call and leaves its errors to the caller. Returns `None` after the timeout.
-pub(crate) async fn raw<T>(call: impl Future<Output = kube::Result<T>>) -> Option<kube::Result<T>> {
-    tokio::time::timeout(TIMEOUT, call).await.ok()
+pub(crate) fn raw<T>(
+    call: impl Future<Output = kube::Result<T>>,
+) -> impl Future<Output = Option<kube::Result<T>>> {
+    runtime::throttling::timeout(TIMEOUT, call)
 }
 
 /// Returns the failure of a call that timed out.

@@ -152,7 +152,7 @@ pub async fn cluster_id(ports: &Ports) -> Option<String> {
         }
         None
     };
-    tokio::time::timeout(ID_TIMEOUT, asked).await.ok()?
+    runtime::throttling::timeout(ID_TIMEOUT, asked).await?
 }
 
 /// Sanitizes the values that a node reports about itself, because a playbook may use them in a shell command. Labels

@@ -1,11 +1,11 @@
 //! Each request to the API server names its sender, and waits if the server asks for this.
 //!
-//! kube's `RetryPolicy` would also repeat the answers 503 and 504, and evictions. The scheduler must see those.
+//! kube's `RetryPolicy` would also repeat evictions, and a 503 or 504 without `Retry-After`. The scheduler must see those.
 
 use std::time::Duration;
 
 use http::header::{RETRY_AFTER, USER_AGENT};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use kube::client::Body;
 
 use crate::port::AskOnce;
@@ -14,9 +14,6 @@ const AGENT: &str = concat!("kup/", env!("CARGO_PKG_VERSION"));
 
 /// How often a throttled request is repeated. client-go has the same limit.
 pub(super) const MOST_REPEATS: u32 = 10;
-
-/// The longest wait before a repeat. After a longer `Retry-After`, the step fails, and shows that it waits.
-const LONGEST_WAIT: Duration = Duration::from_secs(10);
 
 /// Returns a client whose requests name a run, for the audit log.
 pub fn for_run(client: kube::Client, run: &str) -> kube::Client {
@@ -35,17 +32,36 @@ pub(super) fn add_agent(request: &mut Request<Body>) {
     request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static(AGENT));
 }
 
-/// Returns how long to wait before a request is sent again, if the server has throttled it. Such a request had no effect.
+/// Returns how long to wait before a request is sent again, if the server asks for this.
 pub(super) fn wait_before_repeat(request: &Request<Body>, answer: &Response<Body>) -> Option<Duration> {
     // A disruption budget refuses an eviction with the same status, and the drain reports this.
     let is_eviction = request.uri().path().ends_with("/eviction");
-    if answer.status() != StatusCode::TOO_MANY_REQUESTS
-        || is_eviction
-        || request.extensions().get::<AskOnce>().is_some()
-    {
+    // A throttled request had no effect. After a server error, only a read is safe to repeat.
+    let is_repeatable = answer.status() == StatusCode::TOO_MANY_REQUESTS
+        || (answer.status().is_server_error() && request.method() == Method::GET);
+    if !is_repeatable || is_eviction || request.extensions().get::<AskOnce>().is_some() {
         return None;
     }
 
-    let seconds = answer.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
-    Some(Duration::from_secs(seconds)).filter(|wait| *wait <= LONGEST_WAIT)
+    let seconds: u16 = answer.headers().get(RETRY_AFTER)?.to_str().ok()?.parse().ok()?;
+    Some(Duration::from_secs(seconds.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn wait(method: Method, status: u16, retry_after: &str) -> Option<u64> {
+        let request = Request::builder().method(method).body(Body::empty()).unwrap();
+        let answer = Response::builder().status(status).header(RETRY_AFTER, retry_after);
+        wait_before_repeat(&request, &answer.body(Body::empty()).unwrap()).map(|wait| wait.as_secs())
+    }
+
+    #[test]
+    fn retry_after_is_honoured_unless_a_write_may_have_happened() {
+        assert_eq!(wait(Method::PATCH, 429, "32"), Some(32));
+        assert_eq!(wait(Method::GET, 503, "5"), Some(5));
+        assert_eq!(wait(Method::PATCH, 503, "5"), None);
+        assert_eq!(wait(Method::GET, 503, ""), None);
+    }
 }

@@ -175,12 +175,15 @@ impl Cluster {
 
     /// Requests the version of the API server.
     pub async fn reach(&self) -> Result<String, ConnectError> {
-        let asked = tokio::time::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
+        let asked =
+            crate::throttling::timeout(Duration::from_secs(15), self.client.apiserver_version()).await;
         let reason = match asked {
-            Ok(Ok(version)) => return Ok(version.git_version),
-            Ok(Err(kube::Error::Api(status))) => format!("it says {}: {}", status.code, api_message(&status)),
-            Ok(Err(e)) => causes(&e),
-            Err(_) => "no answer within 15 s".to_string(),
+            Some(Ok(version)) => return Ok(version.git_version),
+            Some(Err(kube::Error::Api(status))) => {
+                format!("it says {}: {}", status.code, api_message(&status))
+            }
+            Some(Err(e)) => causes(&e),
+            None => "no answer within 15 s".to_string(),
         };
         let known = certificate::wrong_dates(&reason).or_else(|| self.expired_login(&reason));
         let reason = known.unwrap_or_else(|| reason.into());

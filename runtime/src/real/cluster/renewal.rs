@@ -62,7 +62,7 @@ impl RenewingClient {
             let Some(again) = again else { return Ok(answer) };
             let Some(wait) = manners::wait_before_repeat(&again, &answer) else { return Ok(answer) };
 
-            tokio::time::sleep(wait).await;
+            crate::throttling::wait(wait).await;
             request = again;
         }
         self.send(request).await
