@@ -12,7 +12,9 @@ pub use engine::inventory::{Inventory, Node, PackageManager};
 pub use engine::problem::{Advice, Class, Culprit, Failure, Finding, Note, Reason, Remedy};
 pub use runtime::action::{Action, Check, Context, Progress, Verb, verb};
 pub use runtime::download::Download;
+pub use runtime::failed_read::{OrLog, if_available, retried};
 pub use runtime::port::{Command, Output};
+pub use runtime::step_warnings::warn_in_step;
 pub use serde::Deserialize;
 pub use serde_json::{Value as Json, json};
 

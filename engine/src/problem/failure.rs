@@ -1,5 +1,7 @@
 //! The failure of a step or of a check.
 
+use std::fmt;
+
 use serde::{Deserialize, Serialize};
 
 use super::advice::as_hint;
@@ -59,6 +61,12 @@ pub enum Class {
     Unknown,
     /// A retry will not help.
     Final,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
 }
 
 impl Failure {

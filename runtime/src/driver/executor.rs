@@ -21,6 +21,7 @@ use crate::applications::Applications;
 use crate::download::Download;
 use crate::node_tests::NodeTests;
 use crate::session::Session;
+use crate::step_warnings::StepWarnings;
 use engine::event::HookEnd;
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
@@ -76,6 +77,7 @@ pub(super) struct Executor {
     pub(super) applications: Option<Arc<dyn Applications>>,
     /// The tests of its nodes.
     pub(super) node_tests: Option<Arc<dyn NodeTests>>,
+    warnings: StepWarnings,
 }
 
 impl Executor {
@@ -102,6 +104,7 @@ impl Executor {
             results,
             applications: None,
             node_tests: None,
+            warnings: StepWarnings::default(),
         }
     }
 
@@ -221,13 +224,16 @@ impl Executor {
     /// Each kind of operation has a separate future, which is as small as possible, because a hundred thousand
     /// steps may wait at the same time.
     pub(super) fn perform(self: Arc<Self>, operation: Operation, calls: Calls) -> BoxFuture<'static, ()> {
+        let warnings = self.warnings.clone();
         match operation {
-            Operation::Probe(step, attempt) => Box::pin(self.find_work(step, attempt, calls)),
+            Operation::Probe(step, attempt) => {
+                Box::pin(warnings.collect(step, self.find_work(step, attempt, calls)))
+            }
             Operation::Start { step, attempt, before } => {
-                Box::pin(self.start_work(step, attempt, calls, before))
+                Box::pin(warnings.collect(step, self.start_work(step, attempt, calls, before)))
             }
             Operation::Follow { step, attempt, handle } => {
-                Box::pin(self.follow_work(step, attempt, calls, handle))
+                Box::pin(warnings.collect(step, self.follow_work(step, attempt, calls, handle)))
             }
             Operation::DrainAgain { step, attempt, drain } => Box::pin(async move {
                 // Unlike an undo, a step cannot continue while the API does not confirm the drain, so `is_drained` is false.
@@ -301,6 +307,9 @@ impl Executor {
 
     /// Finds out whether an attempt has work.
     async fn find_work(self: Arc<Self>, step: StepId, attempt: u32, calls: Calls) {
+        // The warnings of an earlier attempt may no longer apply.
+        self.warnings.take(step);
+
         let claimed = calls.as_ref().ok().and_then(|calls| calls.first()?.claimed_drained.clone());
 
         // A step on the local host would not notice that its node is gone.
@@ -327,7 +336,16 @@ impl Executor {
             Box::pin(self.test_before_change(step, attempt, &cx)).await;
         }
 
+        let check = check.map(|check| self.with_warnings(step, check));
         self.answer(step, attempt, check.map(|check| Input::Probed(step, attempt, check))).await;
+    }
+
+    /// Adds the warnings of a step to a check that ends it.
+    fn with_warnings(&self, step: StepId, check: Check) -> Check {
+        match check {
+            Check::Done(note) => Check::Done(note.with_warnings(self.warnings.take(step))),
+            Check::Needs { .. } => check,
+        }
     }
 
     /// Checks a step. If it has work, the node that a user has `claimed` to be drained must have no pods.
@@ -429,7 +447,9 @@ impl Executor {
     }
 
     /// Returns the input for a successful attempt. The result must have the type that the verb declares.
-    fn done(&self, step: StepId, attempt: u32, returned: Returned) -> Input {
+    fn done(&self, step: StepId, attempt: u32, mut returned: Returned) -> Input {
+        returned.warnings.extend(self.warnings.take(step));
+
         let what = self.plan.step(step);
         let value = &returned.value;
         match &what.gives {
@@ -554,7 +574,9 @@ impl Executor {
 
     /// Probes a step before a run.
     pub(super) async fn probe(&self, id: StepId) -> Result<Check, Failure> {
-        self.before_run(id)?.check().await
+        let job = self.before_run(id)?;
+        let check = self.warnings.clone().collect(id, job.check()).await?;
+        Ok(self.with_warnings(id, check))
     }
 
     /// Returns the job of a step with the arguments that the plan knows.
