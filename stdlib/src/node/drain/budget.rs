@@ -36,7 +36,7 @@ pub(super) async fn causes(
     let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
     let params = ListParams::default().labels_from(&selector);
     let pods = api::list("list the pods of a disruption budget", &pods, params).await.ok()?;
-    let nodes = cordoned_for(kube, drained, &pods).await.unwrap_or_default();
+    let nodes = cordoned_for(kube, drained, &pods).await.or_log()?;
     // If only a person can help, the drain names its own node. A run that stops does not wait for it.
     let only_own = || vec![drained.to_string()];
     if let Some(causes) = on_failed_node(kube, &pods).await {
@@ -84,18 +84,21 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
 }
 
 /// Returns the other nodes that kup drains and that may take a pod for which there is no node now. It starts when one of them is back.
-pub(super) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Option<Vec<String>> {
+pub(super) async fn cordoned_for(kube: &kube::Client, drained: &str, pods: &[Pod]) -> Result<Vec<String>> {
     let pending =
         || pods.iter().filter(|pod| health::pod::unschedulable(pod).is_some()).flat_map(|pod| &pod.spec);
-    pending().next()?;
+    if pending().next().is_none() {
+        return Ok(Vec::new());
+    }
+
     let cordoned = ListParams::default().fields("spec.unschedulable=true");
-    let nodes = api::list("list the cordoned nodes", &Api::<Node>::all(kube.clone()), cordoned).await.ok()?;
+    let nodes = api::list("list the cordoned nodes", &Api::<Node>::all(kube.clone()), cordoned).await?;
     let may_take = |node: &&Node| {
         let is_ours = api::annotation(&node.metadata, CORDONED).is_some();
         is_ours && pending().any(|spec| is_tolerated(node, spec) && is_selected(node, spec))
     };
     let names = nodes.iter().filter(may_take).filter_map(|node| node.metadata.name.clone());
-    Some(names.filter(|name| name != drained).collect())
+    Ok(names.filter(|name| name != drained).collect())
 }
 
 /// Returns the first pod that is not Ready, with its causes. `cordoned` are the nodes that may take a pod without a node.

@@ -162,7 +162,11 @@ pub(super) async fn turn(cx: &Context, kube: &kube::Client, node: &str, victim: 
         Round::Evict(version) => return Ok(Turn::Now(version)),
         Round::Wait(reason) => return Ok(Turn::Later(reason, Vec::new())),
         Round::NoNode(reason, homeless) => {
-            let nodes = budget::cordoned_for(kube, node, &[*homeless]).await.unwrap_or_default();
+            let nodes = match budget::cordoned_for(kube, node, &[*homeless]).await {
+                Ok(nodes) => nodes,
+                // Only this pod waits: the watch already counts the others of this round as evicted.
+                Err(failure) => return Ok(Turn::Later(reason.because(failure.message), Vec::new())),
+            };
             if are_left_out(cx, &nodes) && !watch.goes_back() {
                 return Err(no_room(node, &watch.workload_name(uid).unwrap_or_default(), &nodes));
             }
