@@ -4,8 +4,8 @@
 use std::collections::BTreeMap;
 
 use crate::basics::*;
-use crate::host::Host;
 use crate::host::quote::quoted;
+use crate::host::{Host, failure};
 
 /// The prefix of a line that starts the output of a command.
 const MARK: &str = "== ";
@@ -70,8 +70,8 @@ impl Facts {
         if queries.is_empty() {
             return Ok(());
         }
-        let command = Command::read(["sh", "-c", &script(&queries)]).as_root();
-        let said = Host::named(cx, &self.node).ask(command).await.map_err(|failure| {
+        let host = Host::named(cx, &self.node);
+        let said = run(&host, &queries).await.map_err(|failure| {
             let message = format!("{}: {}", self.node.name, failure.message);
             Failure { message, ..failure }
         })?;
@@ -107,6 +107,13 @@ pub(crate) fn control_planes(cx: &Context) -> impl Iterator<Item = &Node> {
     cx.inventory.nodes.values().filter(|node| node.control_plane && !node.outside_cluster)
 }
 
+/// Runs the commands. Many of them fail on a healthy node, so only their errors tell a breakdown from a missing file.
+async fn run(host: &Host, queries: &[Query]) -> Result<String> {
+    let output = host.run(Command::read(["sh", "-c", &script(queries)]).as_root()).await?;
+    failure::expect_answer("reading the node's configuration", &output)?;
+    Ok(failure::expect("sh", output)?.stdout)
+}
+
 fn script(queries: &[Query]) -> String {
     let mut script = String::new();
     for (name, line) in queries {
@@ -140,6 +147,7 @@ fn split(said: &str, answers: &mut BTreeMap<String, String>) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::testing::fixture::Fixture;
 
     #[test]
     fn splits_the_output_of_several_commands() {
@@ -164,5 +172,29 @@ mod tests {
         let script = script(&[with_path(path.to_string(), "echo", path)]);
         let said = std::process::Command::new("sh").args(["-c", &script]).output().unwrap().stdout;
         assert_eq!(String::from_utf8(said).unwrap(), format!("== {path}\n{path}\n"));
+    }
+
+    #[tokio::test]
+    async fn a_command_that_breaks_down_is_not_an_empty_file() {
+        for (stderr, is_answer) in [
+            ("cat: /etc/fstab: No such file or directory", true),
+            ("sh: 1: crictl: not found", true),
+            ("cat: /etc/fstab: Input/output error", false),
+            ("Failed to get properties: Connection timed out", false),
+            ("Killed", false),
+        ] {
+            let queries = vec![file("/etc/fstab")];
+            let line = format!("sh -c {}", script(&queries));
+            let cx = Fixture::default().ends(&line, 0, "== /etc/fstab\n", stderr).step(&[]);
+            assert_eq!(Facts::read(&cx, &Node::default(), queries).await.is_ok(), is_answer, "{stderr}");
+        }
+    }
+
+    #[tokio::test]
+    async fn a_killed_command_is_not_a_missing_file() {
+        let cx = Fixture::default().ends("test -e /a", 1, "", "").ends("test -e /b", 137, "", "").step(&[]);
+        let host = Host::of(&cx).unwrap();
+        assert_eq!(host.exists("/a").await, Ok(false));
+        assert_eq!(host.exists("/b").await.unwrap_err().class, Class::Transient);
     }
 }

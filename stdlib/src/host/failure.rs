@@ -156,6 +156,37 @@ pub(crate) fn is_missing(output: &Output) -> bool {
     output.code == 127 || (output.code == 1 && output.stderr.lines().any(is_of_sudo))
 }
 
+/// Fails if a read-only command broke down, so that its exit code and its missing output do not mean "no" or "empty".
+pub(crate) fn expect_answer(what: &str, output: &Output) -> Result<()> {
+    const KILLED: i32 = 128 + 9;
+    let cause = match output.stderr.lines().find(|line| is_breakdown(line)) {
+        Some(line) => tail(line),
+        None if output.code == KILLED => "it was killed".to_string(),
+        None => return Ok(()),
+    };
+    Err(Failure::transient(format!("{what} failed")).because(cause))
+}
+
+/// Returns whether a line of stderr reports an overloaded node, a failing disk or an unresponsive systemd.
+fn is_breakdown(line: &str) -> bool {
+    const OF_SYSTEMD: [&str; 3] =
+        ["Connection timed out", "Connection reset by peer", "Transport endpoint is not connected"];
+    const OF_FILES: [&str; 4] =
+        ["Input/output error", "Stale file handle", "Cannot allocate memory", "Too many open files"];
+    const OF_SHELL: [&str; 3] = [" Killed ", "Cannot fork", "fork: Cannot allocate memory"];
+
+    let errors: &[&str] = match line.split(':').next().unwrap_or_default() {
+        "Killed" => return true,
+        "Failed to connect to bus" | "Failed to get properties" | "Failed to retrieve unit state" => {
+            &OF_SYSTEMD
+        }
+        "cat" | "grep" | "ls" | "stat" => &OF_FILES,
+        "sh" => &OF_SHELL,
+        _ => return false,
+    };
+    errors.iter().any(|error| line.contains(error))
+}
+
 /// Returns the standard output of a command, followed by its standard error.
 pub(crate) fn said(output: &Output) -> String {
     match (output.stdout.trim_end(), output.stderr.trim_end()) {

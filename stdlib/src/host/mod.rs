@@ -153,14 +153,25 @@ impl Host {
         reason.blaming(Culprit::node(&self.name).down())
     }
 
-    /// Runs a command and returns its output, regardless of the exit code.
+    /// Runs a command and returns its output, regardless of the exit code. Fails if a read-only command broke down.
     pub async fn run(&self, command: Command) -> Result<Output> {
-        self.shell.run(&command).await.map_err(|error| failure::shell(&error))
+        self.output_of(&command).await
+    }
+
+    async fn output_of(&self, command: &Command) -> Result<Output> {
+        let output = self.shell.run(command).await.map_err(|error| failure::shell(&error))?;
+
+        // Only the caller knows what the exit code of a script means.
+        let is_script = command.argv.iter().any(|word| word == "sh" || word == "bash");
+        if !output.ok() && !command.changes && !is_script {
+            failure::expect_answer(&format!("`{}`", words(command)), &output)?;
+        }
+        Ok(output)
     }
 
     /// Runs a command and returns its standard output. Fails if the command fails.
     pub async fn ask(&self, command: Command) -> Result<String> {
-        let output = self.shell.run(&command).await.map_err(|error| failure::shell(&error))?;
+        let output = self.output_of(&command).await?;
         if output.ok() { Ok(output.stdout) } else { Err(failure::classify(&words(&command), &output)) }
     }
 

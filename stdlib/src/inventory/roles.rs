@@ -11,7 +11,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::api::discovery::v1::EndpointSlice;
 use kube::api::{Api, ListParams};
 use runtime::hinted::Hinted;
-use runtime::port::{Ports, ShellError};
+use runtime::port::Ports;
 
 use crate::hosts::{Host, Role};
 use crate::inventory::error::{InventoryError, expect_none};
@@ -142,9 +142,10 @@ fn no_worker(node: &str) -> Hinted {
 }
 
 /// Looks for an apiserver in the processes and manifests of a node.
-async fn runs_apiserver(ports: &Ports, node: &Node) -> Result<bool, ShellError> {
+async fn runs_apiserver(ports: &Ports, node: &Node) -> Result<bool> {
     let look = Command::read(scripts::PROCESSES.argv(&[])).as_root();
-    let said = ports.shells.on(&node.ssh).run(&look).await?;
+    let said = ports.shells.on(&node.ssh).run(&look).await.map_err(|error| failure::shell(&error))?;
+    failure::expect_answer(&format!("listing the processes of {}", node.name), &said)?;
     Ok(said.stdout.lines().map(str::trim).any(|line| PROCESSES.contains(&line) || line == MANIFEST))
 }
 

@@ -59,6 +59,7 @@ async fn ask(host: &Host) -> Result<Vec<Leftover>> {
 /// Lists the files of some folders. It uses `sh`, because each user of kup may run this as root.
 async fn list(host: &Host, folders: [&str; 3]) -> Result<[Vec<String>; 3]> {
     let output = host.run(Command::read(scripts::LIST.argv(&folders)).as_root()).await?;
+    failure::expect_answer("listing the files of kup", &output)?;
     let has_failed = |line: &str| line.contains("ls:") && !line.contains("No such file or directory");
     if !output.ok() || output.stderr.lines().any(has_failed) {
         return Err(failure::classify("ls", &output));
