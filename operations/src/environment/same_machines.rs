@@ -1,6 +1,7 @@
 //! Checks that a saved run still reaches the cluster and the machines on which it began.
 
 use engine::inventory::Node;
+use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
 use stdlib::inventory::ChangedNode;
@@ -41,7 +42,7 @@ pub(super) async fn must_be_same_cluster(cx: &Context, ports: &Ports, saved: &Ru
 pub(super) async fn follow_addresses(cx: &Context, ports: &Ports, saved: &mut RunRecord) {
     let has_destination = saved.run_options().is_some_and(|args| args.ssh.is_some());
     let Some(kube) = ports.kube.as_ref().filter(|_| has_destination) else { return };
-    let Ok(now) = stdlib::inventory::cluster(kube).await else { return };
+    let Some(now) = retried(ports, || stdlib::inventory::cluster(kube)).await.or_log() else { return };
 
     for node in saved.stored.inventory.nodes.values_mut() {
         if let Some(address) = now.nodes.get(&node.name).and_then(|live| move_node(node, live)) {

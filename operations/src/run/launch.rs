@@ -8,6 +8,7 @@ use engine::inventory::Inventory;
 use engine::plan::Plan;
 use engine::scheduler::Input;
 use runtime::driver;
+use runtime::failed_read::{OrLog, retried};
 use runtime::journal::{Header, Journal, RunDir, StoredPlan, run_id};
 use runtime::lock::{Lock, OnConflict};
 use runtime::port::Ports;
@@ -357,7 +358,7 @@ async fn forget_stale_servers(found: &mut Vec<Input>, saved: &RunRecord, session
         return;
     };
 
-    for node in stdlib::api::nodes(kube).await.unwrap_or_default() {
+    for node in retried(&session.ports, || stdlib::api::nodes(kube)).await.or_log().unwrap_or_default() {
         let mut conditions = node.status.into_iter().flat_map(|status| status.conditions).flatten();
         if conditions.any(|condition| condition.type_ == "Ready" && condition.status == "Unknown") {
             found.retain(|input| server_of(input) != node.metadata.name.as_deref());

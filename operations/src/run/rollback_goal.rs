@@ -10,6 +10,7 @@ use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
 use engine::plan::StepId;
 use engine::problem::Remedy;
+use runtime::failed_read::{OrLog, retried};
 use runtime::port::Ports;
 
 use crate::environment::Environment;
@@ -29,7 +30,9 @@ pub(super) async fn must_fit_versions(ports: &Ports, saved: &RunRecord) -> Resul
     let before = &saved.stored.inventory;
     let Some(old) = before.version.as_ref().filter(|_| saved.target().is_some()) else { return Ok(()) };
     // The rollback may be what brings the API back.
-    let Ok(now) = stdlib::inventory::current(ports, before).await else { return Ok(()) };
+    let Some(now) = retried(ports, || stdlib::inventory::current(ports, before)).await.or_log() else {
+        return Ok(());
+    };
     let is_newer =
         |version: &Option<Version>| version.as_ref().is_some_and(|version| version.minor() > old.minor());
 

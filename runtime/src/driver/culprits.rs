@@ -8,6 +8,7 @@ use engine::scheduler::Scheduler;
 use super::executor::Executor;
 use super::within;
 use crate::action::Sources;
+use crate::failed_read::retried;
 
 /// How long kup tries to cordon a node that is left out, in milliseconds.
 const CORDON_TIMEOUT: u64 = 60_000;
@@ -29,7 +30,9 @@ impl Executor {
 
     /// Does the same for one node. If this fails, the run continues. It pauses when pods get stuck there, and names the node.
     pub(super) async fn cordon_if_broken(&self, node: &str, was_in_run: bool) -> Option<Event> {
-        let cordon = self.actions.quarantine.as_ref()?.cordon_if_broken(&self.session, node, was_in_run);
+        let quarantine = self.actions.quarantine.as_ref()?;
+        let cordon =
+            retried(&self.session.ports, || quarantine.cordon_if_broken(&self.session, node, was_in_run));
         match within(&*self.session.ports.clock, CORDON_TIMEOUT, cordon).await? {
             Ok(cordoned) => cordoned.map(|why| Event::NodeCordoned {
                 node: node.to_string(),

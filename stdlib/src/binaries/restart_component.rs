@@ -39,7 +39,7 @@ impl Action for RestartComponent {
         load_balancer::leave(cx, &host, name, &running).await?;
         // Without `--no-block`, the call would wait until the unit reports that it is ready.
         systemd::restart(&host, host.unit(name), &["--no-block"]).await?;
-        let before = state(&host, name).await.map_or(0, |state| state.restarts);
+        let before = state(&host, name).await.or_log().map_or(running.restarts, |state| state.restarts);
         Ok(pending(&number(before), format!("waiting for {name} to start"), POLL_INTERVAL))
     }
 

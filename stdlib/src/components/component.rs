@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 
 use runtime::address::Address;
-use runtime::port::ShellError;
+use runtime::port::{Ports, ShellError};
 
 use crate::host::binary::{self, Binary, exec_path, of_unit};
 use crate::host::flags::Flags;
@@ -157,13 +157,17 @@ pub(crate) async fn state(host: &Host, name: &str) -> Result<State, ShellError> 
 }
 
 /// Returns the version of the API server of a host. If its process does not run the installed file, only the process knows it.
-pub(crate) async fn server_version(host: &Host) -> Option<Version> {
-    let state = state(host, SERVER).await.ok()?;
+pub(crate) async fn server_version(ports: &Ports, host: &Host) -> Option<Version> {
+    let read_state = || async { state(host, SERVER).await.map_err(|error| failure::shell(&error)) };
+    let state = retried(ports, read_state).await.or_log()?;
     if state.current {
-        return binary::version_of(host, &host.program(SERVER)?.path).await.ok();
+        let path = &host.program(SERVER)?.path;
+        return retried(ports, || binary::version_of(host, path)).await.or_log();
     }
+
     let url = format!("{}/version", server_address(&state.flags));
-    let said = host.shell.run(&Command::read(["curl", "-sk", "--max-time", "5", &url])).await.ok()?.stdout;
+    let curl = || host.run(Command::read(["curl", "-sk", "--max-time", "5", &url]));
+    let said = retried(ports, curl).await.or_log()?.stdout;
     serde_json::from_str::<serde_json::Value>(&said).ok()?["gitVersion"].as_str()?.parse().ok()
 }
 
@@ -248,7 +252,8 @@ mod tests {
             .says("stat -L -c %d:%i /proc/7/exe /bin/kube-apiserver", "1:2\n1:3\n")
             .says("cat /proc/7/cmdline", "/bin/kube-apiserver\0--secure-port=8443\0")
             .says("curl -sk --max-time 5 https://127.0.0.1:8443/version", r#"{"gitVersion": "v1.33.4"}"#);
-        let version = server_version(&Host::of(&fixture.step(&[])).unwrap()).await;
+        let cx = fixture.step(&[]);
+        let version = server_version(&cx.ports, &Host::of(&cx).unwrap()).await;
         assert_eq!(version, "v1.33.4".parse().ok());
     }
 }

@@ -95,7 +95,7 @@ fn expect_accepted(cx: &Context, mut found: Vec<Finding>) -> Result<()> {
 /// Pulls the image without which the new containerd starts no pod. Returns a warning if kup cannot use crictl on the node.
 async fn pull_sandbox(host: &Host, title: &str, image: &str) -> Result<Option<String>> {
     let listed = host.run(Command::read(["crictl", "images", "-o", "json"]).as_root()).await;
-    let Some(listed) = listed.ok().filter(Output::ok) else {
+    let Some(listed) = if_available(listed)?.filter(Output::ok) else {
         return Ok(Some(format!(
             "crictl does not work on {}, so kup has not pulled {image}, which {title} needs",
             host.name

@@ -20,7 +20,7 @@ impl Action for RestartRuntime {
     async fn check(&self, cx: &Context) -> Result<Check> {
         let host = Host::of(cx)?;
         let unit = Unit::of(&host).await?;
-        if matches!(unit.problem(cx).await, Ok(None)) {
+        if retried(&cx.ports, || unit.problem(cx)).await.or_log() == Some(None) {
             return Ok(done(format!("{} runs", unit.title())));
         }
         Ok(needs("", unit.title()))

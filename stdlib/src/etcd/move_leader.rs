@@ -58,8 +58,8 @@ pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String
     let members: Vec<&Node> = cx.inventory.nodes.values().filter(|node| node.etcd).collect();
     let Some(own) = members.iter().position(|node| node.name == host.name) else { return Ok(None) };
     // A member that does not answer cannot lead. That of k3s or RKE2 has no etcdctl.
-    let Ok(etcd) = Etcd::on(host).await else { return Ok(None) };
-    if !etcd.status().await.is_ok_and(|status| status.leads()) {
+    let Some(etcd) = retried(&cx.ports, || Etcd::on(host)).await.or_log() else { return Ok(None) };
+    if !retried(&cx.ports, || etcd.status()).await.or_log().is_some_and(|status| status.leads()) {
         return Ok(None);
     }
     for next in members[..own].iter().rev().chain(members[own + 1..].iter().rev()) {

@@ -237,8 +237,9 @@ async fn works_elsewhere(kube: &kube::Client, pod: &Pod) -> bool {
 /// Returns whether a pod on another node cannot pull from the registry of an image either.
 async fn pulls_fail_elsewhere(kube: &kube::Client, node: &str, image: &str) -> bool {
     let pending = ListParams::default().fields("status.phase=Pending");
-    let pods =
-        api::list("list the pending pods", &Api::<Pod>::all(kube.clone()), pending).await.unwrap_or_default();
+    let pods = api::list("list the pending pods", &Api::<Pod>::all(kube.clone()), pending).await;
+    // A node is not blamed without evidence.
+    let Some(pods) = pods.or_log() else { return true };
 
     let mut others =
         pods.iter().filter(|other| api::node_name(other) != Some(node)).filter_map(pod::waiting_container);

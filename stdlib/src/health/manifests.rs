@@ -89,7 +89,7 @@ async fn read(host: &Host) -> Result<Option<(String, Vec<Manifest>)>> {
     for file in host.files("-A", folder).await?.iter().filter(|file| !file.starts_with('.')) {
         let path = format!("{folder}/{file}");
         // A folder cannot be read, and the kubelet ignores it too.
-        if let Ok(Some(text)) = host.read(&path).await {
+        if let Some(text) = if_available(host.read(&path).await)?.flatten() {
             let pod = document::documents(&text).ok().map(|all| all.into_iter().next().unwrap_or_default());
             manifests.push(Manifest { path, pod });
         }

@@ -66,7 +66,7 @@ pub async fn guess(kube: &kube::Client) -> Result<Inventory> {
     let mut inventory = cluster(kube).await?;
     if inventory.nodes.values().any(|node| node.control_plane) {
         // The user may not be allowed to read it.
-        let kept = CLUSTER.find(kube).await.ok().flatten();
+        let kept = if_available(CLUSTER.find(kube).await)?.flatten();
         let installer =
             kept.and_then(|kept| Installer::of_certificates(kept.value["certificatesDir"].as_str()?));
         for node in inventory.nodes.values_mut() {

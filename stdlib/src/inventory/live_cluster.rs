@@ -1,6 +1,7 @@
 //! Reads the state of the cluster with which the laws compare a step during a run.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use engine::law::{
     LiveCluster, LiveServer, ServerProblem, Severity, has_only_tainted_workers, is_combined, is_server,
@@ -8,6 +9,7 @@ use engine::law::{
 use k8s_openapi::api::core::v1::Pod;
 use runtime::action::{Ensured, Sources};
 use runtime::port::Ports;
+use runtime::throttling;
 use rustc_hash::FxHashMap;
 
 use super::presence::{LEFT, is_deleted};
@@ -37,8 +39,7 @@ pub(super) async fn read(
 ) -> Option<LiveCluster> {
     // No law is about hosts without a cluster.
     let Some(kube) = ports.kube.as_ref() else { return Some(LiveCluster::default()) };
-    let read = async { futures::try_join!(api::live_nodes(kube), api::static_pods(kube)) };
-    let Ok(Ok((nodes, pods))) = tokio::time::timeout(TIMEOUT, read).await else {
+    let Some((nodes, pods)) = retried(ports, || nodes_and_static_pods(kube)).await.or_log() else {
         return match sources {
             Sources::Api => None,
             Sources::Servers => Some(without_api(inventory, ports, is_ensured).await),
@@ -181,6 +182,11 @@ fn newest_kubelet(inventory: &Inventory, nodes: &[LiveNode], shown: &Shown<'_>) 
     newest
 }
 
+async fn nodes_and_static_pods(kube: &kube::Client) -> Result<(Arc<Vec<LiveNode>>, Arc<Vec<Pod>>)> {
+    let read = async { futures::try_join!(api::live_nodes(kube), api::static_pods(kube)) };
+    throttling::timeout(TIMEOUT, read).await.ok_or_else(|| Failure::busy("listing the nodes timed out"))?
+}
+
 /// Returns the workers in service that only look Ready, or `None` if the API does not answer. A cordoned worker is out of service
 /// in any case, and the run may be restarting it.
 async fn silent_workers(inventory: &Inventory, ports: &Ports, nodes: &[LiveNode]) -> Option<SilentNodes> {
@@ -191,7 +197,8 @@ async fn silent_workers(inventory: &Inventory, ports: &Ports, nodes: &[LiveNode]
     let in_service =
         nodes.iter().filter(|node| node.is_ready() && !node.is_unschedulable && is_worker(&node.name));
     let names: Vec<&str> = in_service.map(|node| node.name.as_str()).collect();
-    tokio::time::timeout(SEARCH_TIMEOUT, heartbeat::silent_nodes(ports, inventory, &names)).await.ok()?.ok()
+    let search = retried(ports, || heartbeat::silent_nodes(ports, inventory, &names));
+    throttling::timeout(SEARCH_TIMEOUT, search).await?.or_log()
 }
 
 /// Asks the API servers on hosts that are not nodes for their versions.
@@ -199,7 +206,8 @@ async fn external_versions(inventory: &Inventory, ports: &Ports) -> HashMap<Stri
     let hosts = inventory.nodes.values().filter(|node| node.outside_cluster && node.control_plane);
     let asked = hosts.map(|node| async move {
         let host = Host::on(ports, node);
-        let version = tokio::time::timeout(TIMEOUT, component::server_version(&host)).await.ok()??;
+        let version =
+            tokio::time::timeout(TIMEOUT, component::server_version(ports, &host)).await.or_log()??;
         Some((node.name.clone(), version))
     });
     futures::future::join_all(asked).await.into_iter().flatten().collect()

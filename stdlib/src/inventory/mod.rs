@@ -131,7 +131,8 @@ pub async fn read_for(
         if ports.kube.is_some() {
             programs::read(ports, &mut inventory, hosts).await?;
         }
-        member::find_services(ports, &mut inventory, &stacked).await;
+        let searched = member::find_services(ports, &mut inventory, &stacked).await;
+        searched.map_err(|failure| error::with_hint(&failure.message, &failure.hint))?;
     }
     for node in inventory.nodes.values_mut() {
         sanitize(node).map_err(|why| error::with_hint(&why, ""))?;

@@ -200,7 +200,7 @@ async fn is_copy(ports: &Ports, node: &Node, shown: &HostIdentity) -> bool {
     while ports.clock.now().saturating_sub(since) < REPORT_TIMEOUT {
         ports.clock.sleep(POLL_INTERVAL).await;
         let found = api::find_node(kube, &node.name).await;
-        let now = found.ok().flatten().map(|object| HostIdentity::of(&object));
+        let now = found.or_log().flatten().map(|object| HostIdentity::of(&object));
         if now.is_some_and(|now| now.boot == said || !now.ready) {
             return false;
         }
@@ -233,7 +233,7 @@ pub async fn changed_nodes(
     let is_reached = |node: &&Node| !node.machine_id.is_empty() && (node.windows || !node.cgroup.is_empty());
     let nodes = inventory.nodes.values().filter(is_kept).filter(is_reached);
     let asked = nodes.map(|node| async move {
-        let said = ask(ports, node).await.ok()?.machine_id;
+        let said = retried(ports, || machine_id(ports, node)).await.or_log()?;
         let shown = seen.get(&node.name);
         let is_replaced = shown.is_some_and(|shown| shown.is_other(node) && same(node, &shown.id, &said));
         let mut is_other = !same(node, &said, &node.machine_id);
@@ -245,11 +245,20 @@ pub async fn changed_nodes(
     join_all(asked).await.into_iter().flatten().collect()
 }
 
+/// Asks a host for its machine ID. A refused login is final, because further attempts could lock the account.
+async fn machine_id(ports: &Ports, node: &Node) -> Result<String> {
+    match ask(ports, node).await {
+        Ok(machine) => Ok(machine.machine_id),
+        Err(silent) if silent.obstacle == Obstacle::NoAnswer => Err(Failure::transient(silent.reason)),
+        Err(refused) => Err(Failure::last(refused.reason)),
+    }
+}
+
 /// Lists the machines that the API shows now; none if it does not answer.
 pub(super) async fn listed(ports: &Ports) -> Machines {
     let Some(kube) = &ports.kube else { return Machines::new() };
-    let answer = tokio::time::timeout(LIST_TIMEOUT, api::nodes(kube)).await;
-    let Ok(Ok(found)) = answer else { return Machines::new() };
+    let answer = runtime::throttling::timeout(LIST_TIMEOUT, retried(ports, || api::nodes(kube))).await;
+    let Some(found) = answer.and_then(|answer| answer.or_log()) else { return Machines::new() };
     found.iter().map(|node| (api::name(&node.metadata).to_string(), HostIdentity::of(node))).collect()
 }
 
@@ -326,10 +335,10 @@ async fn boot(ports: &Ports, node: &Node, alone: bool) -> String {
     if node.windows {
         return String::new();
     }
-    let shell = ports.shells.on(&node.ssh);
+    let host = Host::on(ports, node);
     let said = async |argv: [&str; 2]| {
-        let said = shell.run(&Command::read(argv)).await.ok().filter(|said| said.ok());
-        said.map(|said| said.stdout.trim().to_string()).unwrap_or_default()
+        let said = retried(ports, || host.ask(Command::read(argv))).await.or_log();
+        said.map(|said| said.trim().to_string()).unwrap_or_default()
     };
     let boot = said(["cat", BOOT]).await;
     if boot.is_empty() || !alone {

@@ -87,7 +87,7 @@ async fn read_node(ports: &Ports, node: &mut Node, units: &Units) -> Result<()> 
 /// Records the socket of the runtime, the kubelet if it is a file, and the installer that its unit shows.
 async fn read_kubelet(host: &Host, node: &mut Node) -> Result<()> {
     let answer = host.run(runtime_socket::query()).await?;
-    node.runtime_socket = runtime_socket::read(host, &answer).await;
+    node.runtime_socket = runtime_socket::read(host, &answer).await?;
 
     let shown = answer.stdout;
     let Some(path) = binary::program_in(&shown, "kubelet") else { return Ok(()) };
@@ -112,7 +112,7 @@ pub(super) async fn read_servers(ports: &Ports, inventory: &mut Inventory) {
     let api = &inventory.version;
     let servers = inventory.nodes.values_mut().filter(|node| node.programs.contains_key(SERVER));
     let reads = servers.map(|node| async move {
-        let version = component::server_version(&Host::on(ports, node)).await.or_else(|| api.clone());
+        let version = component::server_version(ports, &Host::on(ports, node)).await.or_else(|| api.clone());
         node.programs.entry(SERVER.to_string()).and_modify(|server| server.version.clone_from(&version));
         version
     });

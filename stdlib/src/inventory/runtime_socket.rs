@@ -27,7 +27,7 @@ pub(super) fn query() -> Command {
 }
 
 /// Returns the socket, unless it is the one that crictl and ctr use by themselves. `answer` is the output of [`query`].
-pub(super) async fn read(host: &Host, answer: &Output) -> Option<String> {
+pub(super) async fn read(host: &Host, answer: &Output) -> Result<Option<String>> {
     let shown = &answer.stdout;
     let mut files: Vec<&str> = systemd::environment_files(shown).collect();
     files.extend(binary::exec_words(shown).filter_map(|word| word.strip_prefix("--config=")));
@@ -40,9 +40,9 @@ pub(super) async fn read(host: &Host, answer: &Output) -> Option<String> {
     if !files.is_empty() {
         let cat = Command::read(["cat"].into_iter().chain(files)).as_root();
         // Without sudo, kup cannot run crictl either. The plan says so if it needs it.
-        text += &host.run(cat).await.unwrap_or_default().stdout;
+        text += &if_available(host.run(cat).await)?.unwrap_or_default().stdout;
     }
-    socket_in(&text).filter(|socket| !is_default(socket))
+    Ok(socket_in(&text).filter(|socket| !is_default(socket)))
 }
 
 /// Finds the socket in settings of a kubelet. A flag overrides the field of the configuration.

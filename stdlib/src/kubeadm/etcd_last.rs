@@ -77,7 +77,7 @@ pub(crate) async fn command(
     }
     let mut list = None;
     if wants_list(cx, host, options, cluster).await? {
-        list = member_list::begin(host).await?;
+        list = member_list::begin(cx, host).await?;
     }
     let is_last = list.is_some()
         || is_unfinished(cx, host, cluster).await?

@@ -144,7 +144,7 @@ async fn ask_all(host: &Host, images: &[Image]) -> Result<Answer> {
     let mut stored = Vec::new();
     if found.iter().any(|found| matches!(found, Found::NoTag | Found::NoRepository)) {
         // An image that was loaded by hand needs no registry. `download images` asks each node.
-        stored = download_images::stored(host).await.ok().flatten().unwrap_or_default();
+        stored = if_available(download_images::stored(host).await)?.flatten().unwrap_or_default();
     }
 
     let mut answer = Answer::default();

@@ -65,7 +65,7 @@ async fn install(cx: &Context, handle: Option<&Value>) -> Result<Progress> {
     for (binary, _) in outdated(cx, &host).await? {
         let next = next(&binary.path);
         // The swap overwrites the previous program.
-        match kept(&host, &binary).await {
+        match kept(&host, &binary).await? {
             Some(path) if path == next => {}
             Some(previous) => host.change(&["ln", "-f", &previous, &next]).await?,
             None => {

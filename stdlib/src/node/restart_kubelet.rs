@@ -125,7 +125,9 @@ pub(crate) async fn go_back(cx: &Context, host: &Host, version: Option<Version>)
     host.change(&["systemctl", "daemon-reload"]).await?;
     // A rollback must also work while the API does not answer.
     let stops_pods = match &version {
-        Some(version) => graceful_stop::is_wanted(cx, host, version).await.unwrap_or(false),
+        Some(version) => {
+            retried(&cx.ports, || graceful_stop::is_wanted(cx, host, version)).await.or_log() == Some(true)
+        }
         None => false,
     };
     if stops_pods && graceful_stop::begin(cx, host).await? {
@@ -158,8 +160,8 @@ pub async fn wait_for_version(cx: &Context, host: &Host, version: Option<Version
 /// Returns whether the API shows that the kubelet of a host has this version.
 pub(crate) async fn reports_version(cx: &Context, host: &Host, version: &Version) -> bool {
     let Some(kube) = &cx.ports.kube else { return false };
-    let node = api::live_node(kube, &host.name).await;
-    node.is_ok_and(|node| running_version(&node).as_ref() == Some(version))
+    let node = retried(&cx.ports, || api::live_node(kube, &host.name)).await;
+    node.or_log().is_some_and(|node| running_version(&node).as_ref() == Some(version))
 }
 
 /// The state before the restart of a unit that runs a kubelet.
@@ -183,7 +185,7 @@ impl KubeletState {
     /// Starts to follow the new process. `restarts` is how often systemd has restarted the unit so far.
     pub async fn follows(self, cx: &Context, host: &Host, restarts: u64) -> Progress {
         // The old process has ended by now, so any later renewal of the lease comes from the new one.
-        let after = renewed(cx, &host.name).await.unwrap_or(None);
+        let after = retried(&cx.ports, || renewed(cx, &host.name)).await.or_log().flatten();
         let state = KubeletState { lease: after.or(self.lease), ..self };
         let handle = Handle { restarts: Some(restarts), ..state.handle() }.to_value();
         pending(&handle, "waiting for the kubelet to start", next_poll(cx, POLL_INTERVAL))
@@ -307,18 +309,20 @@ impl Unit {
 /// unit runs another file, this fails, because the new package would have no effect.
 async fn installed(host: &Host) -> Result<Version> {
     const PACKAGED: &str = "/usr/bin/kubelet";
-    let Ok(path) = of_unit(host, KUBELET, KUBELET).await else { return version_of(host, KUBELET).await };
+    let Some(path) = if_available(of_unit(host, KUBELET, KUBELET).await)? else {
+        return version_of(host, KUBELET).await;
+    };
     let version = version_of(host, &path).await?;
     if path == PACKAGED {
         return Ok(version);
     }
-    match version_of(host, PACKAGED).await {
-        Ok(packaged) if packaged != version => Err(Failure::last(format!(
+    match if_available(version_of(host, PACKAGED).await)? {
+        Some(packaged) if packaged != version => Err(Failure::last(format!(
             "the unit {KUBELET} of {} runs {path} ({version}), not {PACKAGED} ({packaged})",
             host.name
         ))
         .with_hint(format!("see `systemctl cat {KUBELET}` there, and let it run the file of the package"))),
-        Ok(_) | Err(_) => Ok(version),
+        Some(_) | None => Ok(version),
     }
 }
 

@@ -81,7 +81,8 @@ impl Downloaded {
     ) -> Result<Option<Downloaded>> {
         if let Some(program) = host.program(name) {
             for file in [files::next(&program.path), program.path.clone(), binary::previous(&program.path)] {
-                if binary::version_of(host, &file).await.is_ok_and(|found| found == *version) {
+                if if_available(binary::version_of(host, &file).await)?.is_some_and(|found| found == *version)
+                {
                     return Ok(Some(Downloaded { name, file }));
                 }
             }

@@ -123,20 +123,20 @@ pub(crate) fn next(path: &str) -> String {
 }
 
 /// Returns the file in which a host already has a binary, from a download or from before an upgrade.
-pub(crate) async fn kept(host: &Host, binary: &Binary) -> Option<String> {
+pub(crate) async fn kept(host: &Host, binary: &Binary) -> Result<Option<String>> {
     for path in [next(&binary.path), binary::previous(&binary.path)] {
-        if version_of(host, &path).await.is_ok_and(|version| version == binary.version) {
-            return Some(path);
+        if if_available(version_of(host, &path).await)?.is_some_and(|version| version == binary.version) {
+            return Ok(Some(path));
         }
     }
-    None
+    Ok(None)
 }
 
 /// Returns the programs of the step that a host must download.
 async fn missing(cx: &Context, host: &Host) -> Result<Vec<Binary>> {
     let mut found = Vec::new();
     for (binary, _) in outdated(cx, host).await? {
-        if kept(host, &binary).await.is_none() {
+        if kept(host, &binary).await?.is_none() {
             found.push(binary);
         }
     }

@@ -287,7 +287,7 @@ async fn ended(
 async fn notes_of(cx: &Context, host: &Host, names: &[String]) -> Result<Vec<HoldNote>> {
     // The sudo rules of an older kup may not allow `ls`.
     let own = || vec![background::step_file(cx, holds::ENDING)];
-    let files = host.files("-A", FOLDER).await.unwrap_or_else(|_| own());
+    let files = if_available(host.files("-A", FOLDER).await)?.unwrap_or_else(own);
     let mut notes = holds::read(host, &files).await?;
     notes.retain(|note| note.packages.iter().any(|name| names.contains(name)));
     Ok(notes)

@@ -87,21 +87,21 @@ async fn ask(cx: &Context, node: &Node, version: &Version, base: Option<&str>) -
         return files::check(cx, &host).await.map(|()| None);
     }
     let (verdict, unpackaged) = futures::join!(of_repository(cx, &host, version, base), unpackaged(&host));
-    let Some(why) = unpackaged else { return verdict };
+    let Some(why) = if_available(unpackaged)?.flatten() else { return verdict };
     Ok(Some((Weight::Refuse, UNPACKAGED_KUBELET.on(&node.name, why).with_hint(other_tool(&cx.inventory)))))
 }
 
 /// Returns a finding if the kubelet of a node was not installed from a package. A package would install a second kubelet next to it.
-async fn unpackaged(host: &Host) -> Option<String> {
-    let path = binary::of_unit(host, "kubelet", "kubelet").await.ok();
+async fn unpackaged(host: &Host) -> Result<Option<String>> {
+    let path = if_available(binary::of_unit(host, "kubelet", "kubelet").await)?;
     if let Some(path) = path.filter(|path| path != "/usr/bin/kubelet")
-        && unowned(host, &path).await.is_ok()
+        && if_available(unowned(host, &path).await)?.is_some()
     {
-        return Some(format!("the kubelet is {path}, which belongs to no package"));
+        return Ok(Some(format!("the kubelet is {path}, which belongs to no package")));
     }
-    let packages = Packages::of(host).await.ok()?;
-    let installed = packages.installed(&["kubelet".to_string()]).await.ok()?;
-    installed.is_empty().then(|| "the kubelet belongs to no package".to_string())
+
+    let installed = Packages::of(host).await?.installed(&["kubelet".to_string()]).await?;
+    Ok(installed.is_empty().then(|| "the kubelet belongs to no package".to_string()))
 }
 
 /// Checks that the repository of a node has the version, and that its key is valid.

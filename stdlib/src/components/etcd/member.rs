@@ -81,15 +81,24 @@ pub(crate) async fn find(shell: &dyn Shell, node: Option<&Node>) -> Result<Membe
 
 /// Sets `etcd_service` on the control plane nodes that have the role etcd and run their member as a
 /// service. `stacked` has the nodes whose member the API shows as a static pod.
-pub(crate) async fn find_services(ports: &Ports, inventory: &mut Inventory, stacked: &BTreeSet<String>) {
+pub(crate) async fn find_services(
+    ports: &Ports,
+    inventory: &mut Inventory,
+    stacked: &BTreeSet<String>,
+) -> Result<()> {
     let nodes = inventory.nodes.values_mut().filter(|node| {
         node.etcd && !node.etcd_service && node.apiserver.is_some() && !stacked.contains(&node.name)
     });
-    join_all(nodes.map(|node| async move {
-        let found = find(&*Host::on(ports, node).shell, Some(&*node)).await;
-        node.etcd_service = matches!(found, Ok(MemberSearch::Member(Member::Service(_))));
-    }))
-    .await;
+    let searches = nodes.map(|node| async move {
+        // The plan reports a node that has never answered, and may replace it.
+        if node.ready || !node.cgroup.is_empty() {
+            let found = find(&*Host::on(ports, node).shell, Some(&*node)).await;
+            let found = if_available(found.map_err(|error| failure::shell(&error)))?;
+            node.etcd_service = matches!(found, Some(MemberSearch::Member(Member::Service(_))));
+        }
+        Ok(())
+    });
+    join_all(searches).await.into_iter().collect()
 }
 
 /// Returns whether the service runs, and its settings, from its systemd unit. This also works for a stopped service.

@@ -182,32 +182,36 @@ pub(super) struct Endpoint {
 }
 
 impl Endpoint {
-    /// Returns `None` if the cluster names no endpoint, or if kup cannot read or resolve it.
-    pub(super) async fn of(cx: &Context, host: &Host) -> Option<Endpoint> {
-        let cluster = CLUSTER.find(cx.ports.kube.as_ref()?).await.ok()??.value;
-        let url = format!("https://{}", cluster["controlPlaneEndpoint"].as_str()?);
+    /// Returns `None` if the cluster names no endpoint, if kup may not read it, or if its name does not resolve.
+    pub(super) async fn of(cx: &Context, host: &Host) -> Result<Option<Endpoint>> {
+        let Some(kube) = &cx.ports.kube else { return Ok(None) };
+        let Some(cluster) = if_available(CLUSTER.find(kube).await)?.flatten() else { return Ok(None) };
+        let Some(endpoint) = cluster.value["controlPlaneEndpoint"].as_str() else { return Ok(None) };
+
+        let url = format!("https://{endpoint}");
         let name = Address(&url).host();
         let port = url.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
         if let Some(address) = normalized(name) {
-            return Some(Endpoint { addresses: vec![address], port });
+            return Ok(Some(Endpoint { addresses: vec![address], port }));
         }
         if name.is_empty() || name.starts_with('-') {
-            return None;
+            return Ok(None);
         }
 
-        let said = host.ask(Command::read(["getent", "ahosts", name])).await.ok()?;
+        let said = host.ask(Command::read(["getent", "ahosts", name])).await;
+        let Some(said) = if_available(said)? else { return Ok(None) };
         let addresses = said.lines().filter_map(|line| normalized(line.split_whitespace().next()?));
-        Some(Endpoint { addresses: addresses.collect(), port })
+        Ok(Some(Endpoint { addresses: addresses.collect(), port }))
     }
 
     /// Returns whether all clients come straight to the API server of a host, which has these flags.
-    pub(super) async fn is_server_of(&self, host: &Host, flags: &flags::Flags) -> bool {
+    pub(super) async fn is_server_of(&self, host: &Host, flags: &flags::Flags) -> Result<bool> {
         // Another port belongs to a load balancer on the host.
         if self.addresses.is_empty() || self.port.is_some_and(|port| port != component::server_port(flags)) {
-            return false;
+            return Ok(false);
         }
-        let Ok(said) = list(host).await else { return false };
-        self.addresses.iter().all(|address| said.contains(&format!(" {address}/")))
+        let said = list(host).await?;
+        Ok(self.addresses.iter().all(|address| said.contains(&format!(" {address}/"))))
     }
 }
 

@@ -41,14 +41,14 @@ pub(crate) async fn is_wanted(cx: &Context, host: &Host, next: &Version) -> Resu
 
 /// Returns whether the API works without the static pods of a host. They stay stopped if the new kubelet does not start, while
 /// a plain restart would leave them alone.
-async fn can_others_serve(cx: &Context, host: &Host, flags: &Flags) -> bool {
+async fn can_others_serve(cx: &Context, host: &Host, flags: &Flags) -> Result<bool> {
     let others = others::in_service(cx, host).await;
-    if others.is_empty() || others::keep_quorum(host, &others).await != Ok(true) {
-        return false;
+    if others.is_empty() || !others::keep_quorum(host, &others).await? {
+        return Ok(false);
     }
-    match Endpoint::of(cx, host).await {
-        Some(endpoint) => !endpoint.is_server_of(host, flags).await,
-        None => true,
+    match Endpoint::of(cx, host).await? {
+        Some(endpoint) => Ok(!endpoint.is_server_of(host, flags).await?),
+        None => Ok(true),
     }
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<bool> {
     }
     let flags = probe::manifest_flags(host).await.map_err(|error| failure::shell(&error))?;
     let _lock = decide_alone(cx).await;
-    if !can_others_serve(cx, host, &flags).await {
+    if retried(&cx.ports, || can_others_serve(cx, host, &flags)).await.or_log() != Some(true) {
         return Ok(false);
     }
 

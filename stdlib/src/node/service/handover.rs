@@ -40,7 +40,7 @@ pub(super) async fn choose(
         }
         let mut takers = Vec::new();
         for other in others {
-            if holder.runs(other).await == Ok(true) {
+            if retried(&cx.ports, || holder.runs(other)).await.or_log() == Some(true) {
                 takers.push(other.name.clone());
             }
         }
@@ -52,7 +52,7 @@ pub(super) async fn choose(
         }
 
         // An address that several nodes have at once does not move.
-        let elsewhere = addresses_of(others).await;
+        let elsewhere = addresses_of(cx, others).await;
         let mut addresses = address::of(host).await?;
         addresses.retain(|address| !elsewhere.contains(address));
         if holder.duties(host).await?.has_services
@@ -187,9 +187,11 @@ impl<'h> Handover<'h> {
         }
 
         // After a crash, the address may be lost already. A request that hangs would delay its return.
-        let has_api_answered = api_answers(cx).await;
+        let has_api_answered = api_answers_before(cx).await;
         let mut api = named.clone();
-        if has_api_answered && let Some(endpoint) = Endpoint::of(cx, host).await {
+        if has_api_answered
+            && let Some(endpoint) = retried(&cx.ports, || Endpoint::of(cx, host)).await.or_log().flatten()
+        {
             api.extend(endpoint.addresses);
         }
         Ok(Handover { cx, host, others, mark, named, api, has_api_answered })
@@ -233,7 +235,7 @@ impl<'h> Handover<'h> {
 
     async fn shortfall(&self) -> Result<Option<Shortfall>> {
         let here = address::of(self.host).await?;
-        let elsewhere = addresses_of(self.others).await;
+        let elsewhere = addresses_of(self.cx, self.others).await;
         let mut lost = self.mark.addresses.clone();
         lost.retain(|address| !here.contains(address) && !elsewhere.contains(address));
         if let Some(address) = lost.iter().find(|address| self.api.contains(address)).or(lost.first()) {
@@ -270,7 +272,7 @@ impl<'h> Handover<'h> {
         let limit = clock.now() + HOLDER_TIMEOUT;
         while clock.now() < limit {
             let mut found = address::of(self.host).await?;
-            found.extend(addresses_of(self.others).await);
+            found.extend(addresses_of(self.cx, self.others).await);
             if self.mark.addresses.iter().all(|address| found.contains(address)) {
                 return Ok(());
             }
@@ -291,17 +293,26 @@ async fn stop_guard(host: &Host) -> Result<()> {
 }
 
 /// Returns the addresses of some hosts. One that does not answer in time has none.
-async fn addresses_of(hosts: &[Host]) -> Vec<String> {
+async fn addresses_of(cx: &Context, hosts: &[Host]) -> Vec<String> {
     let mut asks = Vec::new();
     for host in hosts {
-        asks.push(tokio::time::timeout(ANSWER_TIMEOUT, address::of(host)));
+        asks.push(tokio::time::timeout(ANSWER_TIMEOUT, retried(&cx.ports, || address::of(host))));
     }
 
     let mut addresses = Vec::new();
     for answer in together(asks).await {
-        addresses.extend(answer.ok().and_then(Result::ok).unwrap_or_default());
+        addresses.extend(answer.or_log().and_then(|answer| answer.or_log()).unwrap_or_default());
     }
     addresses
+}
+
+/// Returns whether the API is ready before a failover. Otherwise kup does not require it afterwards, so it asks twice.
+pub(super) async fn api_answers_before(cx: &Context) -> bool {
+    if api_answers(cx).await {
+        return true;
+    }
+    cx.ports.clock.sleep(POLL_INTERVAL).await;
+    api_answers(cx).await
 }
 
 /// Returns whether the API is ready at the address that kup uses.

@@ -30,12 +30,14 @@ fn manifest_path() -> String {
 
 /// Returns the flag with the other members, and records it. Returns `None` if they cannot take over, or if the node has not left
 /// service, because no step would remove the flag then.
-pub(crate) async fn begin(host: &Host) -> Result<Option<String>> {
+pub(crate) async fn begin(cx: &Context, host: &Host) -> Result<Option<String>> {
     let Some(mut mark) = Mark::read(host).await? else { return Ok(None) };
     // With the flag of an earlier attempt, the API server need not restart again.
     if mark.members.is_none() {
         // kubeadm explains what is wrong with etcd, before it changes anything.
-        let Ok(Some(urls)) = other_members(host).await else { return Ok(None) };
+        let Some(urls) = retried(&cx.ports, || other_members(host)).await.or_log().flatten() else {
+            return Ok(None);
+        };
         mark.members = Some(format!("{FLAG}{}", urls.join(",")));
     }
 

@@ -29,12 +29,12 @@ const UNDO_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// Names what kup has taken away from a node that is out of service. `return to service` explains a mark that it cannot read.
 pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
-    let Ok(Some(mark)) = Mark::read(host).await else { return Vec::new() };
+    let Some(mark) = Mark::read(host).await.or_log().flatten() else { return Vec::new() };
     let mut parts: Vec<String> = mark.holders.iter().map(|holder| format!("{holder} is stopped")).collect();
     if mark.balancer {
         parts.push("out of the load balancer of the API".to_string());
     }
-    if member_list::is_in_place(host, &mark).await == Ok(true) {
+    if member_list::is_in_place(host, &mark).await.or_log() == Some(true) {
         parts.push("its API server uses all members of etcd".to_string());
     }
     parts
@@ -43,7 +43,8 @@ pub(crate) async fn taken_away(host: &Host) -> Vec<String> {
 /// Returns a holder of virtual addresses that runs on several of these hosts. A host that does not answer has none.
 pub(super) async fn shared_holder(hosts: &[Host]) -> Option<String> {
     let answers = crate::host::together(hosts.iter().map(address::Holder::running_on).collect()).await;
-    let all: Vec<address::Holder> = answers.into_iter().flatten().flatten().collect();
+    let all: Vec<address::Holder> =
+        answers.into_iter().filter_map(|answer| answer.or_log()).flatten().collect();
     all.iter().find(|holder| all.iter().filter(|other| other == holder).count() > 1).map(ToString::to_string)
 }
 
@@ -137,7 +138,7 @@ impl Action for LeaveService {
 
 /// Takes a node out of the load balancer. If the API then stops answering, puts it back and fails.
 async fn leave_balancer(cx: &Context, host: &Host, leave: &str, mark: &mut Mark) -> Result<()> {
-    let has_answered = handover::api_answers(cx).await;
+    let has_answered = handover::api_answers_before(cx).await;
     mark.balancer = true;
     mark.write(host).await?;
     tell_balancer(cx, host, "api_leave", leave).await?;

@@ -37,11 +37,15 @@ pub(super) async fn working(cx: &Context, host: &Host) -> Vec<Host> {
 pub(crate) async fn in_service(cx: &Context, host: &Host) -> Vec<Host> {
     let mut hosts = Vec::new();
     for other in working(cx, host).await {
-        if other.read(MARK).await == Ok(None) && other.read(graceful_stop::MARK).await == Ok(None) {
+        if retried(&cx.ports, || has_mark(&other)).await.or_log() == Some(false) {
             hosts.push(other);
         }
     }
     hosts
+}
+
+async fn has_mark(host: &Host) -> Result<bool> {
+    Ok(host.read(MARK).await?.is_some() || host.read(graceful_stop::MARK).await?.is_some())
 }
 
 /// Returns whether etcd keeps its quorum if the static pods of a host stop. Only the members on the hosts in `others` count.
