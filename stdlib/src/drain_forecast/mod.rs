@@ -305,8 +305,12 @@ pub async fn of_plan(
     let turns = turns(plan, started);
     let mut replaced = replaced(plan, started, &turns);
     replaced.extend(replacement.iter().flat_map(Replacement::nodes));
-    let mut losses = PlannedLosses::new(plan, replacement.as_ref(), ports.clock.wall());
-    let (mut cluster, mut unknown) = match read_with_new_nodes(ports, &replaced, &mut losses).await {
+    let read = || async {
+        let mut losses = PlannedLosses::new(plan, replacement.as_ref(), ports.clock.wall());
+        let (cluster, unknown) = read_with_new_nodes(ports, &replaced, &mut losses).await?;
+        Ok((cluster, unknown, losses))
+    };
+    let (mut cluster, mut unknown, losses) = match retried(ports, read).await {
         Ok(read) => read,
         Err(failure) => return PlanForecast { unknown: vec![failure.message], ..PlanForecast::default() },
     };
@@ -329,20 +333,24 @@ pub async fn of_plan(
     // Tell the cluster for which applications and at which nodes the run waits.
     let Some(kube) = &ports.kube else { return PlanForecast::default() };
     let waits_at = |node: &str| plan.applications.as_ref().is_some_and(|own| !own.only_warns_at(node));
-    let of_annotations =
-        expect_waits(kube, &mut cluster, turns.iter().any(|turn| waits_at(&turn.node))).await;
+    let controllers = or_unknown(retried(ports, || controllers(kube)).await, &mut unknown);
+    let of_annotations = warnings::of_annotations(&controllers);
+    cluster.expect_waits(turns.iter().any(|turn| waits_at(&turn.node)), controllers);
     cluster.expect_waits_only(waits_at);
     let given_up = cluster.give_up_last_pods(plan);
 
     // Without the right to read them, a run marks no node either.
-    let services = balancers::all(kube).await.ok().flatten().unwrap_or_default();
+    let services =
+        or_unknown(retried(ports, || balancers::all(kube)).await, &mut unknown).unwrap_or_default();
     cluster.note_balancers(&services);
-    let has_autoscaler = cluster.shows_autoscaler() || has_autoscaler_status(kube).await == Ok(true);
+    let has_autoscaler = cluster.shows_autoscaler()
+        || or_unknown(retried(ports, || has_autoscaler_status(kube)).await, &mut unknown);
 
     // Only kup's own drains ask the gates.
     let gates = if replacement.is_some() { Found::default() } else { warnings::of_gates(kube, plan).await };
     let warnings =
-        [warnings::all(kube, plan, &cluster, &turns).await, gates.warnings, of_annotations].concat();
+        [warnings::all(kube, plan, &cluster, &turns, &mut unknown).await, gates.warnings, of_annotations]
+            .concat();
     let starting = cluster.apps.values().filter(|app| app.moves && app.has_young_pod);
     let starting = starting.map(|app| app.name.clone()).collect();
 
@@ -362,9 +370,24 @@ pub async fn of_plan(
     }
 }
 
-/// Lets the forecast of a cluster follow the setting `health`, and what its controllers want. Returns the warnings about their
-/// annotations.
-pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Vec<String> {
+/// Returns a part of the cluster that the forecast can do without. A failure goes to `unknown`, which the plan shows.
+fn or_unknown<T: Default>(read: Result<T>, unknown: &mut Vec<String>) -> T {
+    if let Err(failure) = &read
+        && !unknown.contains(&failure.message)
+    {
+        unknown.push(failure.message.clone());
+    }
+    read.unwrap_or_default()
+}
+
+/// Lets the forecast of a cluster follow the setting `health`, and what its controllers want.
+pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, waits: bool) -> Result<()> {
+    cluster.expect_waits(waits, controllers(kube).await?);
+    Ok(())
+}
+
+/// Reads the Deployments and StatefulSets, by `NAMESPACE/KIND/NAME`.
+async fn controllers(kube: &kube::Client) -> Result<HashMap<String, Controller>> {
     let mut controllers = HashMap::new();
     let mut add = |kind: &str, object: Json| {
         let [namespace, name] =
@@ -375,14 +398,14 @@ pub(crate) async fn expect_waits(kube: &kube::Client, cluster: &mut Cluster, wai
     // If kup may not read them, a run does not see their annotations either, and says so.
     let deployments = Api::<Deployment>::all(kube.clone());
     let add_deployment = |object: Json| add("Deployment", object);
-    drop(api::pages("list the Deployments", &deployments, ListParams::default(), add_deployment).await);
+    if_available(
+        api::pages("list the Deployments", &deployments, ListParams::default(), add_deployment).await,
+    )?;
     let sets = Api::<StatefulSet>::all(kube.clone());
     let add_set = |object: Json| add("StatefulSet", object);
-    drop(api::pages("list the StatefulSets", &sets, ListParams::default(), add_set).await);
+    if_available(api::pages("list the StatefulSets", &sets, ListParams::default(), add_set).await)?;
 
-    let misread = warnings::of_annotations(&controllers);
-    cluster.expect_waits(waits, controllers);
-    misread
+    Ok(controllers)
 }
 
 /// Returns the nodes that leave after a command of the user. Such a command usually adds the nodes that replace them.
@@ -425,14 +448,12 @@ async fn read_with_new_nodes(
     nodes.extend(new);
 
     // The forecast can do without the volumes and the webhooks.
-    let volumes = Volumes::read(&kube).await;
-    let all = webhooks::all(&kube).await;
+    let mut unread = Vec::new();
+    let volumes = or_unknown(retried(ports, || Volumes::read(&kube)).await, &mut unread);
+    let all = retried(ports, || webhooks::all(&kube)).await;
     let webhook_names = all.as_ref().ok().map(|all| all.iter().map(|webhook| webhook.name.clone()).collect());
     let webhooks = async { required_webhooks(&kube, all?).await }.await;
-    let unread = [volumes.as_ref().err(), webhooks.as_ref().err()].into_iter().flatten();
-    let mut unread: Vec<String> = unread.map(|failure| failure.message.clone()).collect();
-    let volumes = volumes.unwrap_or_default();
-    let webhooks = webhooks.unwrap_or_default();
+    let webhooks = or_unknown(webhooks, &mut unread);
 
     let read_at = ports.clock.wall();
     losses.daemon_sets.clone_from(&daemon_sets);

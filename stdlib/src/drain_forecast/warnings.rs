@@ -23,15 +23,22 @@ const KEEPS_LAST_REPLICA: [&str; 2] = [DEFAULT_POLICY, "allow-if-replica-is-stop
 const DEFAULT_POLICY: &str = "block-if-contains-last-replica";
 
 /// Returns the warnings for the drains of a plan, without those of a check that the plan has.
-pub(super) async fn all(kube: &kube::Client, plan: &Plan, cluster: &Cluster, turns: &[Turn]) -> Vec<String> {
+pub(super) async fn all(
+    kube: &kube::Client,
+    plan: &Plan,
+    cluster: &Cluster,
+    turns: &[Turn],
+    unknown: &mut Vec<String>,
+) -> Vec<String> {
     let has_check = |verb: &str| plan.steps.iter().any(|step| step.action == verb);
     let mut findings = Vec::new();
     if !has_check("check addons") {
-        findings.extend(api::daemon_sets(kube).await.unwrap_or_default().iter().filter_map(kured::reboots));
+        findings.extend(
+            super::or_unknown(api::daemon_sets(kube).await, unknown).iter().filter_map(kured::reboots),
+        );
     }
     if !has_check("check webhooks") {
-        // The forecast itself says if it cannot read them.
-        let found = webhooks::findings(kube).await.map(|(found, ..)| found).unwrap_or_default();
+        let found = super::or_unknown(webhooks::findings(kube).await.map(|(found, ..)| found), unknown);
         findings.extend(found.named.into_iter().chain(found.warnings));
     }
 

@@ -60,8 +60,8 @@ async fn save_and_clean_up(cx: &Context, etcd: &Etcd, before: u64) -> Result<Val
     let saved = save(cx, etcd, &Paths { inside: &inside, file: &file, folder: &folder }, before).await;
     // An interrupted save leaves a file with the ending `.part`.
     let left = ["rm", "-rf", &file, &format!("{file}.part"), &scratch(&file)];
-    if let Err(failure) = host.run(Command::change(left)).await {
-        tracing::warn!(host = host.name, file, failure.message, "a snapshot is left on the node");
+    if let Err(failure) = host.change(&left).await {
+        warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));
     }
     saved
 }

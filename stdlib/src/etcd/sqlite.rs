@@ -10,13 +10,8 @@ use crate::scripts;
 pub async fn save(cx: &Context, host: &Host, database: &str) -> Result<CopiedSnapshot> {
     let copy = format!("{database}.kup-{}", cx.run_id);
     let saved = save_through(cx, host, database, &copy).await;
-    if let Err(failure) = host.run(Command::change(["rm", "-f", &copy, &log(&copy)])).await {
-        tracing::warn!(
-            host = host.name,
-            copy,
-            failure.message,
-            "a copy of the datastore is left on the server"
-        );
+    if let Err(failure) = host.change(&["rm", "-f", &copy, &log(&copy)]).await {
+        warn_in_step(format!("the datastore copy {copy} may remain on {}: {failure}", host.name));
     }
     saved
 }

@@ -88,7 +88,7 @@ pub(crate) async fn spare(kube: &kube::Client, to: &Version, options: &mut Optio
         let pods = match pods_of(kube, name).await {
             // A role from kup 0.4.0 can lack this right.
             Err(failure) if name == DNS && failure.class == Class::Final => {
-                tracing::warn!("{}", failure.message);
+                warn_in_step(format!("kubeadm may overwrite a customized CoreDNS: {failure}"));
                 continue;
             }
             pods => pods?,

@@ -21,7 +21,9 @@ impl Action for KubeadmPlan {
         let mut options = Options::of(cx)?;
         match addons::spare(&api::client(&cx.ports)?, &to, &mut options).await {
             // Up to kup 0.4.0, this verb needed no rights.
-            Err(failure) if failure.class == Class::Final => tracing::warn!("{}", failure.message),
+            Err(failure) if failure.class == Class::Final => {
+                warn_in_step(format!("kup could not check for customized add-ons: {failure}"));
+            }
             spared => spared?,
         }
 

@@ -204,7 +204,14 @@ pub async fn seen_in_api(session: &Session) -> Vec<(String, String)> {
 /// leaves it cordoned if it is broken.
 pub async fn broken_nodes(before: &Inventory, session: &Session) -> Vec<String> {
     let Some(kube) = &session.ports.kube else { return Vec::new() };
-    let Ok(nodes) = api::live_nodes(kube).await else { return Vec::new() };
+    let nodes = match retried(&session.ports, || api::live_nodes(kube)).await {
+        Ok(nodes) => nodes,
+        Err(failure) => {
+            return vec![failure::printable(&format!(
+                "kup could not verify that all nodes are Ready: {failure}"
+            ))];
+        }
+    };
 
     let mut lines = Vec::new();
     for node in nodes.iter().filter(|node| !node.is_ready() && node.cordoned_by.is_none()) {

@@ -104,11 +104,7 @@ impl<'a> TrustedKey<'a> {
             Ok(None) => Ok(()),
             Err(failure) if self.is_enforced().await? => Err(failure),
             Err(failure) => {
-                tracing::warn!(
-                    host = self.host.name,
-                    failure.message,
-                    "rpm keeps its old key, which it still accepts"
-                );
+                warn_in_step(format!("rpm keeps its old signing key, which it still accepts: {failure}"));
                 Ok(())
             }
         }

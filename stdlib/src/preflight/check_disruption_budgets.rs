@@ -97,7 +97,7 @@ async fn try_surge(
         Err(failure) if failure.class == Class::Final => drain_forecast::Cluster::default(),
         Err(failure) => return Err(failure),
     };
-    drain_forecast::expect_waits(kube, &mut cluster, true).await;
+    drain_forecast::expect_waits(kube, &mut cluster, true).await?;
     let nodes: BTreeSet<String> = budgets.iter().flat_map(|budget| budget.nodes.iter().cloned()).collect();
     let freed = cluster.freed_by_surge(&nodes, args::is_true(cx, "surge"));
     let freed_with_setting = cluster.freed_by_surge(&nodes, true);

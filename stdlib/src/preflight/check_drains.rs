@@ -48,7 +48,7 @@ pub(crate) async fn evictions(cx: &Context) -> Result<Note> {
 pub(crate) async fn drains(cx: &Context) -> Result<Note> {
     let (mut cluster, unknown) = drain_forecast::read(&cx.ports).await?;
     let waits = args::is(cx, "health", "wait");
-    drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await;
+    drain_forecast::expect_waits(&api::client(&cx.ports)?, &mut cluster, waits).await?;
     let turns = turns(cx);
     let drains = cluster.forecast(&turns);
     let stopped = drain_forecast::stopped_by_batches(&cluster, &turns, &drains);

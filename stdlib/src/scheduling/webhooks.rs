@@ -203,7 +203,7 @@ async fn selects_system_pod(kube: &kube::Client, webhook: &Webhook) -> bool {
     let Some(selector) = webhook.objects.as_ref().filter(|_| webhook.has_object_selector()) else {
         return true;
     };
-    let Ok(pods) = api::other_system_pods(kube).await else { return true };
+    let Some(pods) = api::other_system_pods(kube).await.or_log() else { return true };
     pods.iter().any(|pod| selects(selector, pod.metadata.labels.as_ref()))
 }
 
@@ -264,7 +264,7 @@ pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
     all.append(&mut api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?);
     let mut webhooks: Vec<Webhook> =
         all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect();
-    name_namespaces(kube, &mut webhooks).await;
+    name_namespaces(kube, &mut webhooks).await?;
     Ok(webhooks)
 }
 
@@ -276,16 +276,20 @@ struct Labelled {
 
 /// Replaces each selector for labels of namespaces with one that lists their names. Without the right to list namespaces, kup
 /// assumes that they have no labels.
-async fn name_namespaces(kube: &kube::Client, webhooks: &mut [Webhook]) {
+async fn name_namespaces(kube: &kube::Client, webhooks: &mut [Webhook]) -> Result<()> {
     let selectors = webhooks.iter_mut().filter_map(|webhook| webhook.namespaces.as_mut());
     let selectors: Vec<&mut LabelSelector> =
         selectors.filter(|selector| keys(selector).any(|key| key != NAME)).collect();
     if selectors.is_empty() {
-        return;
+        return Ok(());
     }
-    let namespaces = api::parts::<Namespace, Labelled>("list the namespaces", kube).await.unwrap_or_default();
+    let namespaces = api::parts::<Namespace, Labelled>("list the namespaces", kube).await;
+    let Some(namespaces) = if_available(namespaces)? else {
+        warn_in_step("kup may not list namespaces, so it can miss webhooks that select them by label".into());
+        return Ok(());
+    };
     if namespaces.is_empty() {
-        return;
+        return Ok(());
     }
 
     for selector in selectors {
@@ -305,6 +309,7 @@ async fn name_namespaces(kube: &kube::Client, webhooks: &mut [Webhook]) {
         };
         *selector = LabelSelector { match_expressions: Some(vec![named]), match_labels: None };
     }
+    Ok(())
 }
 
 /// Returns the ready endpoints of a Service.

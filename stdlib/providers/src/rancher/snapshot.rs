@@ -63,8 +63,8 @@ impl Snapshot {
         let file = newest(host, &layout.snapshots, &base).await?;
         let copied = copy(cx, host, &file, None).await;
         // Delete the snapshot on the server, because only the local copy is needed.
-        if let Err(failure) = host.run(Command::change(["rm", "-f", &file])).await {
-            tracing::warn!(host = host.name, file, failure.message, "a snapshot is left on the server");
+        if let Err(failure) = host.change(&["rm", "-f", &file]).await {
+            warn_in_step(format!("the etcd snapshot {file} may remain on {}: {failure}", host.name));
         }
         copied
     }

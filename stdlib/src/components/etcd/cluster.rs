@@ -167,7 +167,7 @@ impl Etcd {
             if member.is_some_and(|member| member.name == sick.name) {
                 return Err(failure.with_hint(OTHER_MEMBER));
             }
-            tracing::warn!("{}", failure.message);
+            warn_in_step(failure.message);
         }
         Ok(own)
     }

@@ -16,12 +16,12 @@ pub(crate) struct RemainingPods;
 impl DrainCheck for RemainingPods {
     async fn expect_drained(&self, node: &str, ports: &Ports) -> Result<()> {
         let Some(kube) = &ports.kube else { return Ok(()) };
-        let pods = pods_on(kube, node, Source::Etcd);
-        let (pods, sets) = match futures::try_join!(pods, daemon_sets(kube)) {
+        let read = || async { futures::try_join!(pods_on(kube, node, Source::Etcd), daemon_sets(kube)) };
+        let (pods, sets) = match retried(ports, read).await {
             Ok(found) => found,
             // The step may repair the API, so it cannot wait for it.
             Err(failure) => {
-                tracing::warn!("cannot check whether {node} is drained: {}", failure.message);
+                warn_in_step(format!("kup could not verify that {node} is drained: {failure}"));
                 return Ok(());
             }
         };

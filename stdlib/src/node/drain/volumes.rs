@@ -62,7 +62,7 @@ pub(super) async fn of_evicted_pods(kube: &kube::Client, sorted: &SortedPods) ->
         match answer {
             Ok(claim) => volumes.extend(claim.and_then(|claim| claim.spec?.volume_name)),
             Err(failure) if failure.class == Class::Final => {
-                tracing::warn!("{}", failure.message);
+                warn_in_step(format!("kup did not wait for volumes to detach: {failure}"));
                 return Ok(Vec::new());
             }
             Err(failure) => return Err(failure),

@@ -228,11 +228,13 @@ async fn uploaded_settings(cx: &Context, plan: &Plan) -> String {
 async fn check_node(cx: &Context, plan: &Plan, node: &Node, turn: Turn, knows_kubelet: bool) -> Vec<Found> {
     let mut results = Vec::new();
     if let Some(step) = turn.restart.filter(|_| turn.starts_runtime || !knows_kubelet) {
-        results.push((step, "whether the node comes back", comes_back(cx, node, &turn, knows_kubelet).await));
+        let result = retried(&cx.ports, || comes_back(cx, node, &turn, knows_kubelet)).await;
+        results.push((step, "whether the node comes back", result));
     }
     if let Some(step) = turn.os_upgrade {
         let cx = Context { args: plan.step(step).args.clone(), ..cx.clone() };
-        results.push((step, "the holds", holds::check(&cx, node, turn.changes_repository).await));
+        let result = retried(&cx.ports, || holds::check(&cx, node, turn.changes_repository)).await;
+        results.push((step, "the holds", result));
     }
 
     let mut all = Vec::new();
@@ -319,7 +321,11 @@ async fn dead_webhooks(cx: &Context, plan: &Plan) -> Vec<Found> {
     let nodes: BTreeSet<&str> =
         drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
 
-    // The forecast of the drains says if it cannot read the webhooks.
-    let dead = webhooks::dead_for_pods_of(kube, &nodes).await.unwrap_or_default();
-    dead.into_iter().map(|finding| Found { step, refuses: true, finding }).collect()
+    match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes)).await {
+        Ok(dead) => dead.into_iter().map(|finding| Found { step, refuses: true, finding }).collect(),
+        Err(failure) => {
+            let finding = nameless(format!("kup cannot check the admission webhooks: {failure}"));
+            vec![Found { step, refuses: false, finding: finding.with_hint(failure.hint) }]
+        }
+    }
 }
