@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use runtime::failed_read::OrLog;
 use runtime::lock::notes;
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
@@ -76,8 +77,8 @@ pub fn add_to(cx: &Context, saved: &mut RunRecord) {
     let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() else { return };
 
     let asked = async {
-        let cluster = real::connect(&connection).await.ok()?;
-        read(&real::ports(Some(cluster), SshOptions::default())).await.ok()
+        let cluster = real::connect(&connection).await.or_log()?;
+        read(&real::ports(Some(cluster), SshOptions::default())).await.or_log()
     };
     let notes = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
     // A credential plugin can still be running.

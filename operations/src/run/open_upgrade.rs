@@ -1,6 +1,7 @@
 //! A cluster has one open upgrade. The same command again continues it, because only this run has the way back, the decisions of
 //! people, and the state of the applications before the upgrade.
 
+use runtime::failed_read::OrLog;
 use runtime::real::{self, SshOptions};
 
 use crate::Context;
@@ -56,7 +57,7 @@ pub fn find(cx: &Context, args: &RunOptions) -> Option<RunRecord> {
 fn cluster_id(cx: &Context) -> Option<String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let id = runtime.block_on(async {
-        let cluster = real::connect(&cx.global.connection()).await.ok()?;
+        let cluster = real::connect(&cx.global.connection()).await.or_log()?;
         stdlib::inventory::cluster_id(&real::ports(Some(cluster), SshOptions::default())).await
     });
     // A credential plugin can still be running.

@@ -5,6 +5,7 @@ use std::time::Duration;
 use dsl::program::Kind;
 use engine::plan::StepId;
 use engine::scheduler::StepState;
+use runtime::failed_read::OrLog;
 use runtime::port::Ports;
 use runtime::real::{self, SshOptions};
 use stdlib::leftovers::{ReleasedPod, released_pods};
@@ -31,7 +32,7 @@ pub fn of_run(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
     let environment = Environment::of(saved).ok()?;
     let ask = async {
         let Some(simulation) = environment.simulation() else {
-            return Ok(tokio::time::timeout(TIMEOUT, of_real_cluster(cx, saved)).await.ok().flatten());
+            return Ok(tokio::time::timeout(TIMEOUT, of_real_cluster(cx, saved)).await.or_log().flatten());
         };
         Ok(list(&simulation.connect(cx, Some(saved)).await?).await)
     };
@@ -40,7 +41,7 @@ pub fn of_run(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
 
 async fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<ReleasedPod>> {
     let access = RunAccess::of(cx, saved);
-    let cluster = real::connect(&access.cx.global.connection()).await.ok()?;
+    let cluster = real::connect(&access.cx.global.connection()).await.or_log()?;
     let ports = real::ports(Some(cluster), SshOptions::default());
     // The current context of the kubeconfig may have changed.
     if stdlib::inventory::cluster_id(&ports).await? != saved.stored.inventory.cluster {
@@ -50,5 +51,5 @@ async fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<Released
 }
 
 async fn list(ports: &Ports) -> Option<Vec<ReleasedPod>> {
-    released_pods(ports.kube.as_ref()?).await.ok()
+    released_pods(ports.kube.as_ref()?).await.or_log()
 }

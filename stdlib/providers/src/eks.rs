@@ -194,7 +194,7 @@ fn judge_way_back(cx: &Context, name: &str, cluster: &Json, findings: &mut Findi
 
 /// Adds the insights that block a rollback to the failure of its start. They can be a day old, so only EKS decides whether it starts.
 async fn explain_refusal(cx: &Context, failure: Failure) -> Failure {
-    let insights = insights(cx, "categories=ROLLBACK_READINESS").await.unwrap_or_default();
+    let insights = insights(cx, "categories=ROLLBACK_READINESS").await.or_log().unwrap_or_default();
     let errors: String =
         insights.iter().filter(|(is_error, _)| *is_error).map(|(_, text)| format!("; {text}")).collect();
     if errors.is_empty() {

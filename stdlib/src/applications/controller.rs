@@ -54,7 +54,7 @@ impl Controller {
 
 /// Returns whether the annotation of a Deployment would give its only pod a second one, and it does not have it yet.
 pub(crate) async fn lacks_surge(kube: &kube::Client, workload: &str) -> bool {
-    let Ok(Found::Object(object)) = find(kube, "apps/v1", workload).await else { return false };
+    let Some(Found::Object(object)) = find(kube, "apps/v1", workload).await.or_log() else { return false };
     let controller = Controller::new(&object);
     controller.surges(true) && !controller.surges(false)
 }

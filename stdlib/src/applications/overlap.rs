@@ -88,7 +88,7 @@ impl Watch {
 
         // The node is read only until it has passed. The end of the wait looks at it again.
         if known == Overlap::Undecided {
-            let Ok(Some(live)) = self.recent_node(node).await else { return false };
+            let Some(live) = self.recent_node(node).await.or_log().flatten() else { return false };
             if !live.is_ready() || !matches!(self.obstacle_on_node(&live, &note).await, Ok(None)) {
                 return false;
             }

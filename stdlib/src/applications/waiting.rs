@@ -178,7 +178,7 @@ impl Watch {
         let mut reason = obstacle.reason.clone();
         if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
-            drop(self.read_controllers(&[index], Moment::Wait).await);
+            self.read_controllers(&[index], Moment::Wait).await.or_log();
         }
 
         // Add the cause that a pod shows.
@@ -285,7 +285,7 @@ impl Watch {
     pub(super) async fn read_pod(&self, namespace: &str, name: &str) -> Option<Pod> {
         let pods = Api::<Pod>::namespaced(self.kube.clone(), namespace);
         let params = ListParams::default().fields(&format!("metadata.name={name}"));
-        api::list("read a pod", &pods, params).await.ok()?.pop()
+        api::list("read a pod", &pods, params).await.or_log()?.pop()
     }
 }
 

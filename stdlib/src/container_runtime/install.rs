@@ -143,6 +143,7 @@ impl InstallProgram {
             Source::Files(folder) => {
                 return Ok(Store::of_goal(cx, host, installed, folder)
                     .await
+                    .or_log()
                     .map_or(goal, |store| store.release));
             }
             Source::Package(name) => name,

@@ -86,8 +86,8 @@ async fn advise(cx: &Context, node: &Node, to: Minor) -> Advice {
     }
 
     let read = async {
-        let installed = installed::runtime(cx, &host, AUTO).await.ok()??;
-        Some((installed.offered(&host).await.ok()?, installed.goal))
+        let installed = installed::runtime(cx, &host, AUTO).await.or_log()??;
+        Some((installed.offered(&host).await.or_log()?, installed.goal))
     };
     // The run would be refused with the setting alone, so two of these sentences have no remedy.
     let setting = setting(String::new());

@@ -10,6 +10,7 @@ use runtime::port::Ports;
 
 use super::{DrainVerdict, read, turns};
 use crate::api;
+use crate::basics::OrLog;
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::pods::{daemon_sets, pods_on};
 
@@ -64,7 +65,7 @@ pub async fn moved_namespaces(
 /// Forecasts how long the drain of a step takes, in milliseconds. Returns `None` if this is unknown, or if the drain
 /// needs help to finish.
 pub async fn drain_time(ports: &Ports, plan: &Plan, step: StepId) -> Option<u64> {
-    let (cluster, _) = read(ports).await.ok()?;
+    let (cluster, _) = read(ports).await.or_log()?;
     let drain = cluster.forecast(&turns(plan, &[(0, step)])).pop()?;
     (drain.verdict != DrainVerdict::Blocked).then_some(drain.ms)
 }

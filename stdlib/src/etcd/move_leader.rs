@@ -73,9 +73,9 @@ pub(crate) async fn hand_over(cx: &Context, host: &Host) -> Result<Option<String
 
 /// Returns the member ID of a host, if its member is healthy.
 async fn healthy_id(host: &Host) -> Option<u64> {
-    let etcd = Etcd::on(host).await.ok()?;
-    let is_healthy = etcd.own_health().await.ok()?.error().is_none();
-    Some(etcd.status().await.ok().filter(|_| is_healthy)?.id())
+    let etcd = Etcd::on(host).await.or_log()?;
+    let is_healthy = etcd.own_health().await.or_log()?.error().is_none();
+    Some(etcd.status().await.or_log().filter(|_| is_healthy)?.id())
 }
 
 fn waiting_for(name: &str) -> Progress {

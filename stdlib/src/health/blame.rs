@@ -40,7 +40,8 @@ pub(crate) async fn find_unready(
 ) -> Problem {
     let selector = Selector::try_from(selector.clone()).ok()?;
     let pods = Api::<Pod>::namespaced(session.ports.kube.clone()?, namespace);
-    let pods = api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await.ok()?;
+    let pods =
+        api::list("list the pods", &pods, ListParams::default().labels_from(&selector)).await.or_log()?;
 
     let unfinished = pods.iter().filter(|pod| !api::is_finished(pod));
     let found = unfinished.filter_map(|pod| Some((explain(pod)?, pod)));
@@ -85,7 +86,7 @@ pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
         Some(_) | None => Reason::default().blaming(owner(pod)),
     };
 
-    let found = api::find_live_node(kube, name).await.ok().flatten();
+    let found = api::find_live_node(kube, name).await.or_log().flatten();
     let Some(failed) = found.filter(|found| !found.is_ready()).and_then(|found| node::problem(&found)) else {
         return verdict;
     };
@@ -222,6 +223,7 @@ async fn works_elsewhere(kube: &kube::Client, pod: &Pod) -> bool {
     let pods = Api::<Pod>::namespaced(kube.clone(), api::namespace(&pod.metadata));
     let pods = api::list("list the pods", &pods, ListParams::default().labels(&labels.join(",")))
         .await
+        .or_log()
         .unwrap_or_default();
 
     let images = |pod: &Pod| {

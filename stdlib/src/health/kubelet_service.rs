@@ -23,7 +23,7 @@ pub(crate) async fn crash(host: &Host) -> Reason {
         return Reason::default();
     }
     let service = tokio::time::timeout(TIMEOUT, Service::of(host, rancher::kubelet_unit(host))).await;
-    let problem = service.ok().and_then(|service| service.ok()?.problem);
+    let problem = service.or_log().and_then(|service| service.or_log()?.problem);
     problem.filter(|problem| !problem.causes().is_empty()).unwrap_or_default()
 }
 

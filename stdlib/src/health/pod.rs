@@ -6,6 +6,7 @@ use kube::api::{Api, ListParams};
 
 use super::{Problem, since};
 use crate::api;
+use crate::basics::OrLog;
 
 /// The maximum length of a quoted kubelet message.
 const LONGEST_MESSAGE: usize = 200;
@@ -54,7 +55,7 @@ pub(crate) async fn events(kube: &kube::Client, pod: &Pod) -> Vec<Event> {
     };
     let events = Api::<Event>::namespaced(kube.clone(), namespace);
     let of_pod = ListParams::default().fields(&format!("involvedObject.uid={uid}"));
-    api::list("list the events of a pod", &events, of_pod).await.unwrap_or_default()
+    api::list("list the events of a pod", &events, of_pod).await.or_log().unwrap_or_default()
 }
 
 /// Returns the causes in the last event of a pod, if it is a warning.

@@ -13,7 +13,7 @@ pub(crate) async fn read(host: &Host, namespace: &str, pod: &str) -> String {
         return String::new();
     }
     let command = Command::read(scripts::POD_LOG.argv(&[&format!("{namespace}_{pod}")]));
-    host.run(command.as_root()).await.map(|output| output.stdout).unwrap_or_default()
+    host.run(command.as_root()).await.or_log().map(|output| output.stdout).unwrap_or_default()
 }
 
 /// Returns the lines of a log from a time on. The runtime begins each line with its time.

@@ -63,7 +63,7 @@ fn error_of_runtime(journal: &str) -> Option<&str> {
 
 async fn read(host: &Host, unit: &str) -> Option<String> {
     let command = Command::read(["journalctl", "-u", unit, "-n", LINES_TO_READ, "--no-pager", "-o", "cat"]);
-    host.shell.run(&command.as_root()).await.ok().map(|output| output.stdout)
+    host.shell.run(&command.as_root()).await.or_log().map(|output| output.stdout)
 }
 
 fn explain(mut failure: Failure, unit: &str, journal: &str) -> Failure {

@@ -81,7 +81,7 @@ pub(super) async fn overdue(cx: &Context, host: &Host, name: &str, failure: Fail
         return failure.because(error);
     }
     let node = async { api::live_node(&api::client(&cx.ports)?, &host.name).await };
-    let Ok(node) = node.await else { return failure };
+    let Some(node) = node.await.or_log() else { return failure };
     let Some(why) = health::node::unfit(&node).filter(|_| !node.is_ready()) else { return failure };
     let since = health::since(node.ready.as_ref().and_then(|ready| ready.last_transition_time.as_ref()));
     let cause = health::node::kubelet_failure(cx, &host.name, format!("{why}{since}")).await;

@@ -293,7 +293,7 @@ async fn with_lost_member(cx: &Context, host: &Host, failure: Failure, said: &st
         etcd.unhealthy_members(&members).await
     };
     // If this etcd member does not answer either, nothing is known about the others.
-    let Ok(sick) = look.await else { return failure };
+    let Some(sick) = look.await.or_log() else { return failure };
     let is_other_node = |name: &&String| cx.inventory.nodes.contains_key(*name) && **name != host.name;
     let Some(name) = sick.iter().map(|sick| &sick.name).find(is_other_node) else { return failure };
     let message = format!("{}; the etcd member of {name} does not answer", failure.message);
@@ -317,7 +317,7 @@ async fn with_etcd_log(host: &Host, failure: Failure, said: &str) -> Failure {
         return failure;
     }
     let found = host.run(Command::read(scripts::ETCD_LOG.argv(&[])).as_root()).await;
-    let found = found.map(|output| output.stdout).unwrap_or_default();
+    let found = found.or_log().map(|output| output.stdout).unwrap_or_default();
     if let Some(known) = failure::known(&found) {
         // kubeadm would stop etcd for some minutes again, and fail in the same way.
         let class = if known.class == Class::Final { Class::Final } else { failure.class };

@@ -239,7 +239,7 @@ async fn stuck_pod(cx: &Context) -> Result<Problem> {
 /// Returns the failure for a node that does not become healthy. It names what stays.
 async fn stays(cx: &Context, reason: &Reason) -> Failure {
     let name = args::node_of(cx).unwrap_or_default();
-    let leftovers = Found::of(cx).await.map(|found| found.leftovers).unwrap_or_default();
+    let leftovers = Found::of(cx).await.or_log().map(|found| found.leftovers).unwrap_or_default();
     let mut text = format!("{name} is not healthy");
     if !leftovers.is_empty() {
         text.push_str(&format!(", so this stays: {}", describe(&leftovers)));

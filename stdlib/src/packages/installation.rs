@@ -156,7 +156,7 @@ pub(crate) async fn start(
         Ok(Err(output)) => ended(cx, packages, exact, &held, &output).await,
         Err(failure) => {
             // If this also fails, the file on the node still has the names of the packages to hold.
-            hold_again(cx, packages, &held).await.ok();
+            hold_again(cx, packages, &held).await.or_log();
             Err(failure)
         }
     }
@@ -173,7 +173,7 @@ pub(crate) async fn poll(cx: &Context, handle: &Value) -> Result<Progress> {
         Ok(unit) => Ok(background::pending(cx, handle, &host, WHAT, &unit)),
         Err(failure) => {
             let packages = Packages::of(&host).await?;
-            hold_again(cx, &packages, &held).await.ok();
+            hold_again(cx, &packages, &held).await.or_log();
             Err(failure)
         }
     }
@@ -269,7 +269,7 @@ async fn ended(
     output: &Output,
 ) -> Result<Progress> {
     if let Err(failure) = packages.expect(WHAT, output).await {
-        hold_again(cx, packages, held).await.ok();
+        hold_again(cx, packages, held).await.or_log();
         return Err(failure);
     }
     hold_again(cx, packages, held).await?;

@@ -337,7 +337,7 @@ impl<'a> Packages<'a> {
             other_repository::explain(self.project, failure::classify(&words(command), output), &said);
         let Some((pid, "")) = failure::holder(&said).filter(|_| failure.busy) else { return Err(failure) };
         let named = self.host.run(Command::read(["cat", &format!("/proc/{pid}/comm")])).await;
-        let name = named.ok().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
+        let name = named.or_log().filter(Output::ok).map(|output| failure::printable(output.stdout.trim()));
         let Some(name) = name else { return Err(failure) };
 
         // The message ends with the process.

@@ -121,7 +121,7 @@ impl<'a> TrustedKey<'a> {
         let newest =
             cx.inventory.releases.releases.last().map(Version::minor).filter(|newest| *newest > minor);
         if let Some(newest) = newest.filter(|_| end_of(&new.keyring) < now + SOON)
-            && let Ok(other) = self.download(base, newest).await
+            && let Some(other) = self.download(base, newest).await.or_log()
             && end_of(&other.keyring) > end_of(&new.keyring)
         {
             new = other;

@@ -12,6 +12,7 @@ use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
 use super::Executor;
 use crate::action::Sources;
 use crate::driver::within;
+use crate::failed_read::OrLog;
 
 /// How often a wait reports its reason, in milliseconds. A healthy node needs less time, so it has no report.
 const REPORT_INTERVAL: u64 = 10_000;
@@ -35,7 +36,7 @@ impl Executor {
                 // No wait can show this problem, so note it on the node for other runs. If the API does not answer, the failure
                 // below still keeps the cordon.
                 if let Some(quarantine) = &self.actions.quarantine {
-                    quarantine.note_broken(&self.session, node, "pods did not run there").await.ok();
+                    quarantine.note_broken(&self.session, node, "pods did not run there").await.or_log();
                 }
                 let failure = Failure::last(format!("{node} could not run pods, so it stays cordoned"));
                 let hint = format!(

@@ -34,7 +34,7 @@ impl Action for UpgradeKubelet {
             windows::stop(&host).await?;
             if let Err(failure) = program.swap(&host).await {
                 // Start the old kubelet again, so that the node is not left without one.
-                let _ = restart(&host).await;
+                restart(&host).await.or_log();
                 return Err(failure);
             }
         }

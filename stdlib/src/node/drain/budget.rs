@@ -30,12 +30,12 @@ pub(super) async fn causes(
     name: &str,
 ) -> Option<(Reason, Vec<String>)> {
     let budgets = Api::<PodDisruptionBudget>::namespaced(kube.clone(), namespace);
-    let budgets = api::list("list the disruption budgets", &budgets, ListParams::default()).await.ok()?;
+    let budgets = api::list("list the disruption budgets", &budgets, ListParams::default()).await.or_log()?;
     let budget = budgets.iter().find(|budget| api::name(&budget.metadata) == name)?;
     let selector = Selector::try_from(budget.spec.as_ref()?.selector.clone()?).ok()?;
     let pods = Api::<Pod>::namespaced(kube.clone(), namespace);
     let params = ListParams::default().labels_from(&selector);
-    let pods = api::list("list the pods of a disruption budget", &pods, params).await.ok()?;
+    let pods = api::list("list the pods of a disruption budget", &pods, params).await.or_log()?;
     let nodes = cordoned_for(kube, drained, &pods).await.or_log()?;
     // If only a person can help, the drain names its own node. A run that stops does not wait for it.
     let only_own = || vec![drained.to_string()];
@@ -66,7 +66,7 @@ async fn on_failed_node(kube: &kube::Client, pods: &[Pod]) -> Problem {
     let sick = pods.iter().filter(|pod| !api::is_finished(pod) && !api::is_ready(pod) && !is_replaced(pod));
     let by_node: BTreeMap<&str, &Pod> = sick.filter_map(|pod| Some((api::node_name(pod)?, pod))).collect();
     for (node, pod) in by_node.into_iter().take(NODES) {
-        let found = api::find_live_node(kube, node).await.ok().flatten();
+        let found = api::find_live_node(kube, node).await.or_log().flatten();
         let Some(found) = found.filter(|found| !found.is_ready()) else { continue };
         if found.ready.as_ref().is_some_and(|ready| ready.status == "False") {
             // The kubelet itself reports the cause, for example that the network plugin is not ready. So its machine is not off.

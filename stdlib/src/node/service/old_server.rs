@@ -43,10 +43,11 @@ impl OldServer {
         if !has_other_server(cx, host) || !args::is_on(cx, "ends_old_server") {
             return None;
         }
-        let flags = probe::manifest_flags(host).await.ok().filter(|flags| !shutdown::ends_watches(flags))?;
+        let flags =
+            probe::manifest_flags(host).await.or_log().filter(|flags| !shutdown::ends_watches(flags))?;
         let url = format!("{}/readyz", component::server_address(&flags));
-        let container = containers::container(host, SERVER).await.ok()??.id;
-        component::http_status(host, &url).await.ok()?.ok().then_some(OldServer { container, url })
+        let container = containers::container(host, SERVER).await.or_log()??.id;
+        component::http_status(host, &url).await.or_log()?.ok().then_some(OldServer { container, url })
     }
 
     /// Adds the server to the handle of a step.
