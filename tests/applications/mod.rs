@@ -2,6 +2,7 @@
 //! by what they see in the cluster.
 
 mod blocked_drains;
+mod failed_reads;
 mod forecast;
 mod gates;
 mod harm;

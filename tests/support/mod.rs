@@ -5,6 +5,7 @@ pub(crate) mod by_hand;
 pub(crate) mod crash_injection;
 pub(crate) mod editor;
 pub(crate) mod playbooks;
+pub(crate) mod read_injection;
 pub(crate) mod simulation;
 pub(crate) mod sshd;
 pub(crate) mod terminal;
