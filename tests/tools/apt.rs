@@ -19,6 +19,8 @@ use crate::support::web::Web;
 
 const LIST: &str = "/etc/apt/sources.list.d/kubernetes.list";
 const KEYRING: &str = "/etc/apt/keyrings/kubernetes.asc";
+/// Lists the packages that the script `kup-keep` cannot keep.
+const NOT_KEPT: &str = "/not-kept";
 const NOBODY: u32 = 65534;
 
 /// The files of a node, in a directory.
@@ -186,7 +188,10 @@ impl Shell for System {
             | "mkdir"
             | "rm" => {}
             // `scripts/old_packages.rs` tests this script. Without its files, the undo uses the repository.
-            "sh" if args.get(2).is_some_and(|script| script == "kup-keep") => return Ok(Output::default()),
+            "sh" if args.get(2).is_some_and(|script| script == "kup-keep") => {
+                let stdout = fs::read_to_string(self.file(NOT_KEPT)).unwrap_or_default();
+                return Ok(Output { stdout, ..Output::default() });
+            }
             // There is no running system.
             "systemctl" | "journalctl" => return Ok(Output::default()),
             "sh" if args[1].contains("systemctl cat") => return Ok(Output::default()),
@@ -387,5 +392,28 @@ fn cri_o_gets_the_minor_version_of_kubernetes_and_goes_back_with_its_hold() {
         action.undo(&cx, &undo_state).await.unwrap();
         assert_eq!(system.version_of("cri-o").await, "1.33.2-1.1");
         assert_eq!(holds().await, "cri-o\n");
+    });
+}
+
+#[test]
+fn an_old_package_that_apt_cannot_download_stops_the_installation() {
+    let Some(system) = System::new() else { return };
+    let old = system.offers("/old", &[("kubeadm", "1.33.4-1.1")]);
+    let new = system.offers("/new", &[("kubeadm", "1.34.2-1.1")]);
+    system.put(NOT_KEPT, "kubeadm\n", 0o644);
+    system.put(LIST, &old, 0o644);
+
+    sim::runtime().block_on(async {
+        system.installs(&["kubeadm"]).await;
+        let mut cx = system.step("keep");
+        Arc::make_mut(&mut cx.args).insert("packages".into(), super::dnf::packages(&["kubeadm"]).1);
+
+        system.put(LIST, &new, 0o644);
+        let failure = begin(&cx, "install").await.unwrap_err();
+        assert!(failure.findings.iter().any(|finding| finding.name() == "no-old-package@a1"), "{failure:?}");
+
+        system.put(LIST, old + &new, 0o644);
+        begin(&cx, "install").await.unwrap();
+        assert_eq!(system.version_of("kubeadm").await, "1.34.2-1.1");
     });
 }

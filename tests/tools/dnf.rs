@@ -480,3 +480,21 @@ fn a_system_update_with_dnf_brings_a_patch_of_the_runtime_but_no_new_minor_versi
         }
     });
 }
+
+#[test]
+fn one_old_package_that_dnf_cannot_download_stops_the_installation() {
+    let Some(system) = System::new() else { return };
+    system.offers("repo", &[("kubelet", "1.33.4"), ("kubectl", "1.33.4")]);
+    system.repository("");
+    assert_eq!(system.dnf(&["-y", "install", "kubelet", "kubectl"]).code, 0);
+    fs::remove_file(system.path("repo/noarch/kubelet-1.33.4-1.noarch.rpm")).expect("a file");
+    system.offers("repo", &[("kubelet", "1.34.4"), ("kubectl", "1.34.4")]);
+
+    let args = [packages(&["kubelet", "kubectl"]), version("v1.34.4")];
+    let refused = sim::runtime().block_on(system.change("install", &args)).unwrap_err();
+    assert!(refused.contains("could not go back to kubelet 1.33.4-1"), "{refused}");
+
+    system.offers("repo", &[("kubelet", "1.33.4")]);
+    sim::runtime().block_on(system.change("install", &args)).unwrap();
+    assert_eq!(system.installed(), ["kubectl 1.34.4", "kubelet 1.34.4"]);
+}

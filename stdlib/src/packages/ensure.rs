@@ -95,7 +95,7 @@ impl Action for EnsurePackages {
         if removed.is_empty() {
             return Ok(());
         }
-        let command = match old_packages::files(&packages, &removed).await {
+        let command = match old_packages::files(&packages, &removed).await? {
             Some(files) => packages.tool.install_files(&packages, &files),
             None => packages.install(&removed, InstallMode::Upgrade).await?,
         };

@@ -203,7 +203,7 @@ pub(crate) async fn undo(cx: &Context, mut packages: Packages<'_>, before: &Valu
     }
 
     let replaced: Vec<Package> = old.iter().filter(|package| !installed.contains(package)).cloned().collect();
-    let command = match old_packages::files(&packages, &replaced).await {
+    let command = match old_packages::files(&packages, &replaced).await? {
         Some(files) => packages.tool.install_files(&packages, &files),
         None => {
             let exact = find_old(&mut packages, &names, &old).await?;
@@ -232,7 +232,7 @@ async fn find_old(packages: &mut Packages<'_>, names: &[String], old: &[Package]
 }
 
 /// Returns the packages as the index names them, or `None` if it lacks one.
-async fn find_in_index(
+pub(super) async fn find_in_index(
     packages: &Packages<'_>,
     names: &[String],
     wanted: &[Package],

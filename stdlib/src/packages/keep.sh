@@ -7,11 +7,17 @@ folder=$2
 caches=$3
 shift 3
 
+# An unreadable package database ends the script. dpkg-query then exits with 2, and rpm prints an error.
 is_installed() {
   # shellcheck disable=SC2016
   case $format in
-    deb) [ "$(dpkg-query -W '-f=${Package} ${Version} ${db:Status-Status}\n' "$name")" = "$name $version installed" ] ;;
-    rpm) rpm -q "$name-$version" > /dev/null ;;
+    deb)
+      found=$(dpkg-query -W '-f=${Package} ${Version} ${db:Status-Status}\n' "$name") || [ $? = 1 ] || exit 2
+      [ "$found" = "$name $version installed" ] ;;
+    rpm)
+      if found=$(rpm -q "$name-$version" 2>&1); then return; fi
+      if echo "$found" | grep '^error:' >&2; then exit 2; fi
+      return 1 ;;
   esac
 }
 
@@ -56,9 +62,15 @@ pack_again() {
   done
   sort_configuration_files
 
-  # Other lines name a file that has been diverted, so that the path has the file of another package.
-  dpkg-query -L "$name" > "$work/paths"
-  if grep -v '^/' "$work/paths" >&2; then return 1; fi
+  # A line that is no path says that the previous path is diverted, so another package owns the file there. A diverted directory
+  # is harmless: Ubuntu 24.04 diverts /lib.
+  dpkg-query -L "$name" > "$work/listed"
+  while IFS= read -r line; do
+    case $line in
+      /*) path=$line; printf '%s\n' "$path" ;;
+      *) [ -d "$path" ] || { echo "$path: $line" >&2; return 1; } ;;
+    esac
+  done < "$work/listed" > "$work/paths"
 
   # shellcheck disable=SC2094  # The loop only reads the list.
   while IFS= read -r path; do

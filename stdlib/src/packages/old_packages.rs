@@ -2,6 +2,7 @@
 //! its repository when it publishes the next one, and a mirror may do the same.
 
 use super::format::Format;
+use super::installation::find_in_index;
 use super::{InstallMode, Package, Packages, without_epoch};
 use crate::finding::NO_OLD_PACKAGE;
 use crate::scripts;
@@ -38,34 +39,50 @@ pub(crate) async fn try_to_keep(packages: &Packages<'_>, old: &[Package]) -> Res
     let updated = source.use_repository_of(first).await;
     let downloaded = source.ask(source.install(&missing, InstallMode::DownloadInstalled).await?).await;
 
-    // A broken repository of another vendor only matters if the download fails.
-    match downloaded.or_else(|failure| updated.and(Err(failure))) {
-        Err(failure) if failure.class != Class::Final => Err(failure),
-        Err(_) => Ok(missing),
-        Ok(()) => {
-            // The repository has them, so an undo can still download them.
-            for package in copy(packages, &missing).await? {
-                tracing::warn!("{} does not keep the file of {}", packages.host.name, package.name);
-            }
-            Ok(Vec::new())
+    // apt and dnf exit with 0 if no repository offers a package, so only the kept file or the index is evidence.
+    let missing = copy(packages, &missing).await?;
+    if missing.is_empty() {
+        return Ok(missing);
+    }
+    // If one file is missing, an undo downloads all packages.
+    if downloaded.is_ok() && offers_all(&source, old).await? {
+        for package in &missing {
+            tracing::warn!("{} does not keep the file of {}", packages.host.name, package.name);
         }
+        return Ok(Vec::new());
+    }
+
+    // A broken repository of another vendor only matters if a package is missing.
+    match updated.and(downloaded) {
+        Err(failure) if failure.class != Class::Final => Err(failure),
+        Err(failure) => {
+            tracing::warn!("{} cannot download its old packages: {}", packages.host.name, failure.message);
+            Ok(missing)
+        }
+        Ok(()) => Ok(missing),
     }
 }
 
+/// Returns whether the index lists all these packages.
+async fn offers_all(source: &Packages<'_>, wanted: &[Package]) -> Result<bool> {
+    let names: Vec<String> = wanted.iter().map(|package| package.name.clone()).collect();
+    Ok(find_in_index(source, &names, wanted).await?.is_some())
+}
+
 /// Returns the paths of the kept files, or `None` if one of them is missing.
-pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Option<Vec<String>> {
-    let kept = packages.host.files("-A", FOLDER).await.ok()?;
+pub(super) async fn files(packages: &Packages<'_>, old: &[Package]) -> Result<Option<Vec<String>>> {
+    let kept = packages.host.files("-A", FOLDER).await?;
     let format = packages.tool.conventions().format;
 
     let mut paths = Vec::new();
     for package in old {
         let name = file_name(format, package);
         if !kept.contains(&name) {
-            return None;
+            return Ok(None);
         }
         paths.push(format!("{FOLDER}/{name}"));
     }
-    Some(paths)
+    Ok(Some(paths))
 }
 
 /// Keeps the packages that the node can provide by itself. Returns the others.

@@ -68,6 +68,44 @@ fn a_deb_that_is_packed_again_goes_back_and_an_edited_file_survives_the_next_upg
 }
 
 #[test]
+fn a_deb_is_packed_despite_a_diverted_directory_but_not_with_a_diverted_file() {
+    if !tool::has(&["dpkg-deb"]) {
+        return;
+    }
+    let code = format!("export DPKG_ADMINDIR=$PWD/db\n{}", script(SCRIPT));
+    let args = ["deb", "kup/kept", "cache", "tool", "1.7-1", "tool.deb"];
+    for sh in shells() {
+        sh.ask("mkdir -p db/updates db/info cache && touch db/status", &[]);
+        build_deb(&sh, "1.7-1");
+        sh.ask(INSTALL, &["1.7-1.deb"]);
+
+        for (diverted, missing) in [("node/a program", "tool\n"), ("node", "")] {
+            let path = sh.path(diverted).display().to_string();
+            sh.put("db/diversions", format!("{path}\n{path}.moved\nbase-files\n"));
+            assert_eq!(sh.run(&code, &args).result(), (0, missing), "{diverted}");
+        }
+        assert!(sh.ask("dpkg-deb --contents kup/kept/tool.deb", &[]).contains("node/a program"));
+    }
+}
+
+#[test]
+fn an_unreadable_package_database_fails_the_script() {
+    if !tool::has(&["dpkg-deb"]) {
+        return;
+    }
+    let code = format!("export DPKG_ADMINDIR=$PWD/db\n{}", script(SCRIPT));
+    for sh in shells() {
+        for (status, exit) in [("", 0), ("damaged\n", 2)] {
+            sh.put("db/status", status);
+            assert_eq!(
+                sh.run(&code, &["deb", "kup/kept", "cache", "tool", "1", "tool.deb"]).result(),
+                (exit, "")
+            );
+        }
+    }
+}
+
+#[test]
 fn an_rpm_is_kept_only_if_a_cache_has_the_installed_one() {
     if !tool::has(&["rpmbuild", "createrepo_c"]) {
         return;
