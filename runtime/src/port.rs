@@ -140,6 +140,8 @@ pub struct Command {
     pub argv: Vec<String>,
     /// The environment variables, which are set inside sudo.
     pub env: Vec<(String, String)>,
+    /// A directory with binaries that comes first in the search path, or an empty string.
+    pub tools: String,
     /// Whether the command needs root. The port adds `sudo -n` if the login user is not root.
     pub root: bool,
     /// Whether the command may change anything. A read-only port refuses such commands.

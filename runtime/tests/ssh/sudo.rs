@@ -100,6 +100,24 @@ async fn a_node_that_needs_no_password_is_sent_none() {
 }
 
 #[tokio::test]
+async fn a_command_searches_usr_local_bin_although_sudo_does_not() {
+    let listed = "ops ALL=(root) NOPASSWD: /usr/bin/sh, /usr/bin/printenv";
+    for (sudoers, passwords) in [(ASKS, with(PASSWORD)), (listed, Passwords::default())] {
+        let Some(sshd) = Sshd::with_sudo(HASH, sudoers) else { return };
+        let shell = sshd.shells_with("config", passwords).on("node");
+
+        for (tools, first) in [("", "/usr/sbin:"), ("/opt/bin", "/opt/bin:")] {
+            let command = Command { tools: tools.into(), ..Command::read(["printenv", "PATH"]).as_root() };
+            let output = shell.run(&command).await.unwrap();
+            assert!(
+                output.stdout.starts_with(first) && output.stdout.contains(":/usr/local/bin"),
+                "{output:?}"
+            );
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_wrong_password_is_tried_once_and_on_one_node() {
     let Some([first, second]) = two((HASH, ASKS), (HASH, ASKS)) else { return };
     let shells = first.shells_with("both", with("wrong"));

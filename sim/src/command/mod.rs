@@ -112,12 +112,6 @@ fn is_missing(node: &Node, program: &str) -> bool {
     }
 }
 
-/// Returns whether sudo does not find the programs of Kubespray. On RHEL, it does not search /usr/local/bin.
-fn is_hidden_by_sudo(process: &Process, command: &Command) -> bool {
-    let has_path = command.env.iter().any(|(name, _)| name == "PATH");
-    command.root && !has_path && process.on(|n| n.kubespray && n.packages.manager == PackageManager::Dnf)
-}
-
 /// Runs a program that answers at once, as most do. Returns `None` for other programs.
 fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Output> {
     if !command.root
@@ -127,7 +121,6 @@ fn run_instant(process: &Process, argv: &[&str], command: &Command) -> Option<Ou
     }
     Some(match argv {
         [program, ..] if process.on(|n| is_missing(n, program)) => not_found(argv),
-        ["kubeadm", ..] if is_hidden_by_sudo(process, command) => not_found(argv),
         _ if !process.is_user && named::names(argv).is_some() => return None,
         ["update-grub"] | ["grubby", ..] => process.on(|n| cgroups::configure_boot(n, argv)),
         ["stat", "-fc" | "-f", .., "/sys/fs/cgroup"] => process.on(|n| success(cgroups::file_system(n))),

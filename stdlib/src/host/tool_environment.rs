@@ -1,6 +1,5 @@
 //! Gives the tools on a host what they cannot find by themselves: the folder of programs that no package has installed, and the
-//! socket of the container runtime. On RHEL, sudo does not search /usr/local/bin, and no system searches /opt/bin.
-//! <https://github.com/k3s-io/k3s/issues/10175>
+//! socket of the container runtime. No system searches /opt/bin, for example.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -9,9 +8,6 @@ use runtime::port::{Encryption, OnceOutput, Shell, ShellError};
 
 use crate::basics::*;
 use crate::host::runtimes::Runtime;
-
-/// The programs that get the search path. `systemd-run` looks for the program that it starts.
-const TOOLS: [&str; 6] = ["kubeadm", "crictl", "ctr", "etcdctl", "etcdutl", "systemd-run"];
 
 /// The folders that systemd searches (systemd.exec(5), `$PATH`).
 const USUAL: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
@@ -54,17 +50,15 @@ fn asks_runtime(command: &Command) -> bool {
 #[async_trait]
 impl Shell for ToolEnvironment {
     async fn run(&self, command: &Command) -> Result<Output, ShellError> {
-        let program = command.argv.first().map_or("", String::as_str);
         // A unit inherits no variables.
-        let is_unit = program == "systemd-run";
+        let is_unit = command.argv.first().is_some_and(|program| program == "systemd-run");
         let mut command = command.clone();
 
-        if let Some(folder) = self.folder.as_deref().filter(|_| TOOLS.contains(&program)) {
-            let path = format!("{folder}:{USUAL}");
-            command = command.with_env("PATH", &path);
+        if let Some(folder) = &self.folder {
+            command.tools.clone_from(folder);
             // kubeadm looks for the kubelet and for crictl.
             if is_unit && !USUAL.split(':').any(|usual| usual == folder) {
-                command.argv.insert(1, format!("--setenv=PATH={path}"));
+                command.argv.insert(1, format!("--setenv=PATH={folder}:{USUAL}"));
             }
         }
 
@@ -93,7 +87,8 @@ impl Shell for ToolEnvironment {
     }
 
     async fn once(&self, command: &Command, marker: &str) -> Result<OnceOutput, ShellError> {
-        self.shell.once(command, marker).await
+        let tools = self.folder.clone().unwrap_or_default();
+        self.shell.once(&Command { tools, ..command.clone() }, marker).await
     }
 }
 

@@ -23,6 +23,18 @@ fn a_command_keeps_its_exit_code_and_a_signal_becomes_one() {
 }
 
 #[test]
+fn the_search_path_keeps_the_directories_of_sudo_in_their_order() {
+    let code = format!("PATH=/bin:/usr/bin\n{}", script("runtime/src/real/ssh/path.sh"));
+    for sh in shells() {
+        for (own, start) in [("", ""), ("/opt/a b", "/opt/a b:")] {
+            let path = sh.ask(&code, &[own, "sh", "-c", "echo \"$PATH\""]);
+            assert_eq!(path, format!("{start}/bin:/usr/bin:/usr/local/sbin:/usr/local/bin\n"));
+        }
+        assert_eq!(sh.run(&code, &["", "no-such-binary"]).result(), (127, ""));
+    }
+}
+
+#[test]
 fn the_fence_refuses_only_a_lower_number() {
     let code = script(FENCE);
     for sh in shells() {

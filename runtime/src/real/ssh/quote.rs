@@ -9,6 +9,9 @@ use crate::shell_script::{ShellScript, code};
 /// those of the user's command.
 const WRAP: ShellScript = ShellScript::sh("sh", include_str!("wrap.sh"));
 
+/// Extends the search path. Unlike `env`, `sh` is in each list of programs that `kup rbac` has printed for sudo.
+const SEARCH: ShellScript = ShellScript::sh("sh", include_str!("path.sh"));
+
 const HAS_NUL: &str = "an argument contains a NUL byte";
 
 /// Returns the words that run a command, with sudo and environment variables. The first word is the name of a
@@ -22,6 +25,10 @@ pub(in crate::real) fn words(command: &Command, is_root: bool) -> Result<Vec<Str
     let mut words = Vec::with_capacity(command.argv.len() + 4);
     if command.root && !is_root {
         words.extend(["sudo", "-n", "--"].map(String::from));
+        words.extend(SEARCH.argv(&[&command.tools]));
+    } else if !command.tools.is_empty() && program != "cat" {
+        // A persistent shell answers a bare `cat` without a new process.
+        words.extend(SEARCH.argv(&[&command.tools]));
     }
     if !command.env.is_empty() {
         words.push("env".to_string()); // after sudo, which clears the environment
@@ -105,7 +112,7 @@ impl Invocation {
 
     /// Like `line`, but with a sudo that may ask for a password.
     pub(super) fn line_with_sudo(self, marks: &SudoMarks) -> Result<String, ShellError> {
-        line(&marks.around(self.whole()))
+        line(&marks.around([SEARCH.argv(&[""]), self.whole()].concat()))
     }
 
     fn whole(self) -> Vec<String> {
@@ -249,7 +256,7 @@ mod tests {
             install.clone(),
             false,
             expect![[
-                r#"sh -c '"$@"; exit $?' sh env 'LC_ALL=C' sudo -n -- env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#
+                r#"sh -c '"$@"; exit $?' sh env 'LC_ALL=C' sudo -n -- sh -c 'export PATH="${1:+$1:}$PATH:/usr/local/sbin:/usr/local/bin"; shift; exec "$@"' sh '' env 'DEBIAN_FRONTEND=a b' apt-get install 'kubeadm=1.34.*'"#
             ]],
         );
         check(
