@@ -222,6 +222,8 @@ pub struct Notes {
     pub unused_turns: BTreeSet<String>,
     /// The workloads that had no ready pod when this process of the run last saw them.
     pub down: BTreeSet<String>,
+    /// The workloads whose pods an undone drain had evicted from each node. The next drain can begin before they are back.
+    pub evicted_earlier: BTreeMap<String, BTreeSet<String>>,
     /// Whether a rollback of the whole run has started. It can return the nodes that were left out.
     pub goes_back: bool,
 }
@@ -321,7 +323,14 @@ impl Notes {
                 self.nodes.get_mut(node)?.has_failed = true;
                 Some(node)
             }
-            Event::UndoDone { step } => self.forget(Name::Drained.subject_in(&plan.step(*step).ensures)?),
+            Event::UndoDone { step } => {
+                let node = Name::Drained.subject_in(&plan.step(*step).ensures)?;
+                if let Some(note) = self.nodes.get(node) {
+                    let evicted = self.evicted_earlier.entry(node.to_string()).or_default();
+                    evicted.extend(note.takes.keys().cloned());
+                }
+                self.forget(node)
+            }
             Event::NodeLeftOut { node, .. } => {
                 self.left_out_nodes.insert(node.clone());
                 for (name, pods) in &self.nodes.get(node)?.takes {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::claim::Name;
 use crate::event::Event;
 use crate::omitted::omits;
-use crate::plan::{Plan, StepId};
+use crate::plan::{Plan, StepId, Work, service};
 
 /// The facts of a node: the value of each name in each group, such as the limits of its pods. A group that kup could not read is
 /// missing. The standard library knows their meaning.
@@ -55,6 +55,14 @@ pub struct Notes {
     pub passed: BTreeSet<String>,
     /// The differences that the run has shown.
     pub shown: BTreeSet<String>,
+    /// The nodes that are back in service although they failed their test, because applications were down.
+    pub returned: BTreeSet<String>,
+    /// The nodes that were excluded after a failed test, until the run starts more work. A later uncordon means a repair.
+    pub to_cordon: BTreeSet<String>,
+    /// The nodes on which pods worked in a failed test. A change or a pause makes this result outdated.
+    pub(crate) pods_work: BTreeSet<String>,
+    /// The last test that has started on each node, until the node passes.
+    last_tests: BTreeMap<String, StepId>,
     left_out: BTreeSet<String>,
 }
 
@@ -64,8 +72,17 @@ impl Notes {
         self.before.contains_key(node) || self.left_out.contains(node)
     }
 
+    /// Returns whether the last test of a node guards its uncordon. Other tests, as in `std/validate`, only read.
+    pub fn guards_uncordon(&self, plan: &Plan, node: &str) -> bool {
+        let Some(test) = self.last_tests.get(node) else { return false };
+        let mut later = plan.steps.iter().skip(test.0 as usize);
+        let next = later.find(|step| service::kept_out(step).or(service::returned(step)) == Some(node));
+        next.is_some_and(|step| service::returned(step).is_some() && !matches!(step.work, Work::NotNeeded(_)))
+    }
+
     /// Adds an event of the run.
     pub fn add(&mut self, plan: &Plan, event: &Event) {
+        self.follow_failures(plan, event);
         match event {
             Event::NodeTested(tested) => {
                 self.shown.extend(tested.differences.iter().cloned());
@@ -106,6 +123,58 @@ impl Notes {
                     before.may_be_edited |= !before.has_failed;
                 }
             }
+            _ => {}
+        }
+    }
+
+    /// Records what becomes of the nodes that fail their test.
+    fn follow_failures(&mut self, plan: &Plan, event: &Event) {
+        match event {
+            Event::AttemptStarted { step, .. } => {
+                if let Some(node) = plan.step(*step).tested_node() {
+                    self.last_tests.insert(node.to_string(), *step);
+                    self.pods_work.remove(node);
+                    self.returned.remove(node);
+                }
+            }
+            Event::StepFailed { step, failure, .. } | Event::UndoRetried { step, failure, .. }
+                if failure.pods_work =>
+            {
+                self.pods_work.extend(plan.step(*step).node.clone());
+            }
+            Event::WorkFound { step, .. } => {
+                self.to_cordon.clear();
+                if let Some(node) = service::kept_out(plan.step(*step)) {
+                    self.returned.remove(node);
+                }
+            }
+            Event::UndoStarted { step, .. } => {
+                if let Some(node) = &plan.step(*step).node
+                    && !plan.takes_out(*step)
+                {
+                    self.pods_work.remove(node);
+                }
+            }
+            Event::UndoDone { step } | Event::UndoFailed { step, .. } => {
+                let Some(node) = service::kept_out(plan.step(*step)) else { return };
+                if matches!(event, Event::UndoDone { .. }) && self.pods_work.contains(node) {
+                    self.returned.insert(node.to_string());
+                } else {
+                    self.returned.remove(node);
+                }
+            }
+            // The node has passed, which can also happen in a rollback.
+            Event::NodeTested(tested) if tested.before.is_none() => {
+                self.pods_work.remove(&tested.node);
+                self.last_tests.remove(&tested.node);
+            }
+            Event::NodeLeftOut { node, .. } => {
+                let has_failed = self.before.get(node).is_some_and(|before| before.has_failed);
+                if has_failed && !self.returned.contains(node) && self.guards_uncordon(plan, node) {
+                    self.to_cordon.insert(node.clone());
+                }
+            }
+            Event::RunResumed { .. } => self.pods_work.clear(),
             _ => {}
         }
     }

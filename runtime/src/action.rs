@@ -220,6 +220,7 @@ pub trait Quarantine: Send + Sync {
         session: &Session,
         node: &str,
         was_in_run: bool,
+        has_failed_test: bool,
     ) -> Result<Option<String>, Failure>;
 
     /// Records on the cluster why a node that kup has cordoned must stay cordoned, although it looks healthy.

@@ -58,6 +58,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
         ("left the cluster", names(&summary.gone)),
         ("restored", restored_servers(saved)),
         ("cordoned by this run", names(&summary.cordoned)),
+        ("back in service", returned(scheduler)),
         ("stopped by this run", stopped_pods(scheduler)),
         ("taken out of service by this run", out_of_rotation(scheduler)),
         ("rolled back, and to do again", rolled_back(scheduler)),
@@ -201,6 +202,25 @@ fn unready_and_unchanged(saved: &RunRecord) -> BTreeSet<String> {
         }
     }
     nodes
+}
+
+/// Names the nodes that the run has returned after a failure.
+fn returned(scheduler: &Scheduler) -> String {
+    let state = scheduler.state();
+    let mut texts = Vec::new();
+    if !state.node_tests.returned.is_empty() {
+        let nodes = names(&state.node_tests.returned);
+        texts.push(format!("{nodes}, despite the failed node test, because applications were down"));
+    }
+
+    let mut unfinished = scheduler.returned_nodes();
+    unfinished.retain(|node| state.can_go_forward() && state.exceptions.of(node).is_none());
+    if !unfinished.is_empty() {
+        let others = unfinished.iter().filter(|node| !state.node_tests.returned.contains(**node));
+        texts.extend(others.map(ToString::to_string));
+        texts.push("`kup resume` repeats the drain".to_string());
+    }
+    texts.join("; ")
 }
 
 /// Names the nodes that have gone back alone, if a resumed run would change them again.

@@ -2,6 +2,7 @@
 //! by what they see in the cluster.
 
 mod blocked_drains;
+mod failed_node_test;
 mod failed_reads;
 mod forecast;
 mod gates;
@@ -126,12 +127,16 @@ impl Trial {
     async fn accept(&self, finding: &str) -> Outcome {
         let accepted =
             Accepted { finding: finding.into(), by: "ann".into(), why: "test".into(), found: false };
+        self.record(Event::FindingAccepted(accepted));
+        self.resume().await
+    }
+
+    /// Adds the decision of a user to the journal.
+    fn record(&self, event: Event) {
         let (mut journal, _) =
             self.store.open(Some(self.run.run)).unwrap().resume(&self.run.stored, false).unwrap();
         let at = journal.last_at();
-        journal.append(&[(at, Event::FindingAccepted(accepted))]).unwrap();
-        drop(journal);
-        self.resume().await
+        journal.append(&[(at, event)]).unwrap();
     }
 
     /// Reads or changes the cluster.

@@ -41,7 +41,7 @@ async fn a_node_that_has_lost_something_stays_cordoned() {
 
         assert_eq!(trial.drained(), ["w1"]);
         trial.world(|world| assert!(is_cordoned(world, "w1") && test_pods(world) == 0));
-        trial.status_has(&["w1 does not work as it did before its change", text, finding]);
+        trial.status_has(&["w1 failed its node test", text, finding]);
     }
 }
 
@@ -54,7 +54,7 @@ async fn one_accept_counts_for_all_nodes_and_only_for_this_loss() {
 
     assert_eq!(trial.accept("node-test@open-files").await, Outcome::Paused);
     assert_eq!(trial.drained(), ["w1", "w2", "w3"]);
-    trial.status_has(&["w3 does not work as it did before its change: /var/lib/containerd is not mounted"]);
+    trial.status_has(&["w3 failed its node test: /var/lib/containerd is not mounted"]);
 
     assert_eq!(trial.accept("node-test@/var/lib/containerd").await, Outcome::Done);
     assert_eq!(trial.journal().matches("accepted: the limit of pods for open files").count(), 1);
@@ -170,5 +170,5 @@ fn validate_compares_a_node_with_the_others() {
     kup.run(&format!("{UPGRADE} --fault F69@w2 --set turn_off=node_test --yes")).exits(0);
 
     let ran = kup.run(&format!("run std/validate {} --yes", same_cluster(&kup)));
-    ran.says("w2 does not work like w").says("pods get no answer from the DNS");
+    ran.says("w2 failed its node test").says("pods get no answer from the DNS");
 }

@@ -356,7 +356,7 @@ pub(super) const REHEARSALS: [Rehearsal; 33] = [
         rollback: [Rollback::Nothing, Rollback::Nothing],
         faults: &[
             ("F56@w1", 0, FaultResult::Pauses("cannot reach w1")),
-            ("F69@w1", 0, FaultResult::Pauses("does not work as it did before")),
+            ("F69@w1", 0, FaultResult::Pauses("failed its node test")),
         ],
     },
     Rehearsal {

@@ -214,6 +214,8 @@ pub(crate) struct SimulatedRun {
     pub(crate) stored: StoredPlan,
     /// The ID of the run.
     pub(crate) run: &'static str,
+    /// Whether the run measures which applications are down, as the command does.
+    pub(crate) measures: bool,
     limit: ChangeLimit,
     /// The time of the cluster at which a process has last begun to drive the run.
     driven_since: Mutex<Duration>,
@@ -288,6 +290,7 @@ impl SimulatedRun {
                 inventory,
             },
             run,
+            measures: false,
             limit,
             driven_since: Mutex::default(),
             writes: Arc::default(),
@@ -383,10 +386,11 @@ impl SimulatedRun {
         // A user is present and approves everything.
         scheduler.set_attended();
         let mut told = |_, event: &Event| agree(event, &people);
+        let actions = operations::library::actions();
         let run = Run {
             scheduler,
             journal,
-            actions: operations::library::actions(),
+            actions: if self.measures { actions.measuring_harm() } else { actions },
             session: session(self.run, &self.stored.playbook_dir, &self.ports, &self.stored.inventory),
         };
         *self.driven_since.lock().unwrap() = self.cluster.clock().now();

@@ -46,6 +46,9 @@ pub struct Failure {
     /// Whether applications have not recovered from a drain. The run then pauses, whatever its `on failure` says.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pauses: bool,
+    /// For a node test: whether pods work on the node despite its regressions, so that it may end an outage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pods_work: bool,
     /// What someone has to repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub culprit: Option<Box<Culprit>>,
@@ -85,6 +88,7 @@ impl Failure {
             busy: false,
             unreachable: false,
             pauses: false,
+            pods_work: false,
             culprit: None,
         }
     }

@@ -33,6 +33,7 @@
 //! BackingOff   UndoStarted      Undoing
 //! UndoFailed   UndoStarted      Undoing
 //! Skipped      UndoStarted      Undoing              (a user skipped it after it had started)
+//! Undone       UndoStarted      Undoing              (a drain: see `early_returns.rs`)
 //! Undone       AttemptStarted   Running(probing)     (a step that failed or gave way, and was undone)
 //! UndoFailed   AttemptStarted   Running(probing)     (a failed step whose undo failed)
 //! Undoing      UndoDone         Undone
@@ -87,6 +88,7 @@ impl State {
         self.exceptions.add(plan, event);
         self.applications.add(plan, event);
         self.node_tests.add(plan, event);
+        self.note_early_return(plan, event);
 
         match event {
             Event::RunStarted => self.started = true,

@@ -11,6 +11,7 @@ mod apply;
 mod calls;
 mod changes;
 mod decide;
+mod early_returns;
 mod input;
 mod operation;
 mod redo;

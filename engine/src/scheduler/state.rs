@@ -8,6 +8,7 @@ use petgraph::stable_graph::NodeIndex;
 use petgraph::visit::{EdgeRef, IntoEdgeReferences};
 
 use super::changes::Changes;
+use super::early_returns::EarlyReturns;
 use super::suspects::Suspects;
 use crate::applications::Notes;
 use crate::event::{Fired, Outcome};
@@ -75,6 +76,8 @@ pub struct State {
     pub(super) redo: BTreeSet<StepId>,
     /// The lanes whose nodes were rolled back alone, until the run changes them again.
     pub(super) rolled_back_lanes: BTreeSet<ScopeId>,
+    /// The drains that were undone before a pause.
+    pub(super) early_returns: EarlyReturns,
     /// The nodes that looked healthy, but could not run pods.
     pub(super) suspects: Suspects,
     /// The changes so far that matter to later steps.

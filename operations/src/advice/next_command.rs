@@ -2,9 +2,10 @@
 //! the same command with other values.
 
 use engine::event::Outcome;
+use engine::law;
 use engine::plan::StepId;
 use engine::problem::{Remedy, Values, culprit};
-use engine::scheduler::Mode;
+use engine::scheduler::{Mode, StepState};
 
 use super::before_run::{new_values, with_values};
 use super::release;
@@ -143,13 +144,22 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
     commands.extend(culprits::replacement(saved));
 
     // While applications are down, the first command is the one that brings their node back.
-    let needed = saved.scheduler().needed_nodes();
+    let mut needed = saved.scheduler().needed_nodes();
+    let tried = kept_cordoned(saved);
+    needed.retain(|node| !tried.contains(node));
     let ends_outage = |command: &Proposal| matches!(command.remedy(), Some(Remedy::Rollback { node: Some(node) }) if needed.contains(&node.as_str()));
     if !needs_decision && let Some(place) = commands.iter().position(ends_outage) {
         commands[..=place].rotate_right(1);
         commands[0].purpose = "end the outage first".to_string();
     }
     commands
+}
+
+/// Returns the nodes that a rollback could not uncordon.
+fn kept_cordoned(saved: &RunRecord) -> Vec<&str> {
+    let plan = saved.plan();
+    let failed = plan.ids().filter(|id| saved.state().step(*id).state == StepState::UndoFailed);
+    failed.filter_map(|id| law::kept_out(plan.step(id))).collect()
 }
 
 /// Returns the command that continues a run as it is.

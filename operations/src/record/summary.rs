@@ -397,6 +397,12 @@ impl RunSummary {
             Event::StepWaiting { step, .. } if of(step).1.is_some() && self.is_undoing(*step) => {
                 (of(step).1, None)
             }
+            // A rollback can have drained a node again that had returned early.
+            Event::UndoStarted { step, .. }
+                if self.steps.get(step).is_some_and(|step| step.undo_attempts > 0) =>
+            {
+                (of(step).0, None)
+            }
             Event::StepDone { step, .. } => of(step),
             Event::UndoDone { step } if self.was_kept_cordoned(plan, *step) => return,
             Event::UndoDone { step } => (of(step).1, of(step).0),

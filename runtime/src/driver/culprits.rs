@@ -23,16 +23,23 @@ impl Executor {
 
         for node in &self.session.inventory.excluded {
             let was_in_run = scheduler.state().excluded_nodes.contains(node);
-            events.extend(self.cordon_if_broken(node, was_in_run).await);
+            events.extend(self.cordon_if_broken(node, was_in_run, scheduler).await);
         }
         events
     }
 
     /// Does the same for one node. If this fails, the run continues. It pauses when pods get stuck there, and names the node.
-    pub(super) async fn cordon_if_broken(&self, node: &str, was_in_run: bool) -> Option<Event> {
+    pub(super) async fn cordon_if_broken(
+        &self,
+        node: &str,
+        was_in_run: bool,
+        scheduler: &Scheduler,
+    ) -> Option<Event> {
+        let has_failed_test = scheduler.state().node_tests.to_cordon.contains(node);
         let quarantine = self.actions.quarantine.as_ref()?;
-        let cordon =
-            retried(&self.session.ports, || quarantine.cordon_if_broken(&self.session, node, was_in_run));
+        let cordon = retried(&self.session.ports, || {
+            quarantine.cordon_if_broken(&self.session, node, was_in_run, has_failed_test)
+        });
         match within(&*self.session.ports.clock, CORDON_TIMEOUT, cordon).await? {
             Ok(cordoned) => cordoned.map(|why| Event::NodeCordoned {
                 node: node.to_string(),

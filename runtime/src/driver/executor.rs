@@ -254,7 +254,7 @@ impl Executor {
             } => {
                 Box::pin(async move {
                     // An unhealthy node stays cordoned, unless it has left the cluster: then there is nothing to undo.
-                    if let Err(failure) = self.await_health(step, attempt, health).await
+                    if let Err(failure) = self.await_health(step, attempt, health, &calls).await
                         && !self.is_missing(self.plan.step(step).node.as_deref()).await
                     {
                         return self.send(Input::StaysCordoned(step, attempt, failure));

@@ -90,7 +90,7 @@ pub async fn rebuild(
         }
         if let Event::NodeCordoned { node, .. } = event {
             let was_in_run = true;
-            executor.cordon_if_broken(node, was_in_run).await;
+            executor.cordon_if_broken(node, was_in_run, &scheduler).await;
         }
 
         // Start the work that followed the event in the original run.
@@ -448,7 +448,7 @@ async fn repeat(
         }
         Operation::Undo { step, attempt, before, drain, is_drained, unfinished, health, .. } => {
             executor.await_unfinished(step, attempt, unfinished).await?;
-            executor.await_health(step, attempt, health).await?;
+            executor.await_health(step, attempt, health, &calls).await?;
             executor.undo(step, attempt, calls, &before, drain, is_drained).await
         }
         // No event has their results.

@@ -6,6 +6,7 @@
 //! compare    the losses and the other differences between two looks
 //! step       the verb `try node`, which is declared in `node.kup`
 //! outcome    how that verb ends
+//! hints      where to look after each regression
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
 //! of_plan    the tests that a run will not be able to do
@@ -13,6 +14,7 @@
 
 mod compare;
 mod facts;
+mod hints;
 mod in_api;
 mod look;
 mod network;

@@ -3,12 +3,18 @@
 use engine::node_test::{Facts, Tested};
 
 use super::compare::Loss;
-use super::facts::{self, KUBELET, OK, OWN_KUBELET, POD, PORT, REACHED_PORT, TEST};
-use super::step::{History, Verdict};
-use super::{Tester, new_node};
+use super::facts::{
+    self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
+    REACHED_PORT, TEST, TO_OTHER_NODE,
+};
+use super::step::Verdict;
+use super::{Tester, hints, new_node};
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
 use crate::verb::*;
+
+/// The directories in which container runtimes keep images, which a node can pull again.
+const IMAGE_STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];
 
 /// Returns whether the user has accepted a regression.
 pub(super) fn is_accepted(cx: &Context, _node: &Node, loss: &Loss) -> bool {
@@ -17,12 +23,38 @@ pub(super) fn is_accepted(cx: &Context, _node: &Node, loss: &Loss) -> bool {
     is_accepted(NODE_TEST) || (loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING))
 }
 
+/// Returns whether a regression keeps pods off a node even during an outage.
+fn endangers_pods(loss: &Loss) -> bool {
+    let (group, name) = &loss.fact;
+    match *group {
+        TEST => {
+            matches!(name.as_str(), POD | API | DNS | TO_OTHER_NODE | FROM_OTHER_NODE | "service-updates")
+        }
+        // A database would start with an empty directory.
+        MOUNT => !IMAGE_STORES.contains(&name.as_str()),
+        ADDRESS | CONFINEMENT => true,
+        _ => false,
+    }
+}
+
+/// Cordons a node that someone has uncordoned before its test.
+async fn keep_cordoned(cx: &Context, node: &Node) -> Result<()> {
+    if Tester::of(cx).is_some_and(|tester| tester.notes().guards_uncordon(&tester.plan, &node.name)) {
+        cordon::cordon_again(&api::client(&cx.ports)?, &node.name, &cx.run_id).await?;
+    }
+    Ok(())
+}
+
 impl Verdict {
+    fn has_pod(&self) -> bool {
+        facts::get(&self.look.facts, TEST, POD) == Some(OK)
+    }
+
     /// Ends the step of a node that has lost nothing.
     pub(super) fn passed(mut self, cx: &Context, node: &Node) -> Progress {
         let results = self.look.facts.get(TEST).into_iter().flatten();
         let passed = results.filter(|(_, result)| *result == OK).count();
-        let has_pod = facts::get(&self.look.facts, TEST, POD) == Some(OK);
+        let has_pod = self.has_pod();
 
         self.differences.extend(self.accepted.iter().map(|loss| format!("accepted: {}", loss.text)));
         if let Some(tester) = Tester::of(cx) {
@@ -38,8 +70,8 @@ impl Verdict {
         Progress::Done(Value::Text(result))
     }
 
-    /// Returns the failure of a node with losses, and notes them on the node.
-    pub(super) async fn failure(self, cx: &Context, node: &Node, history: &History) -> Failure {
+    /// Returns the failure of a node with regressions. Keeps it cordoned, and records them on it.
+    pub(super) async fn failure(self, cx: &Context, node: &Node) -> Failure {
         let mut texts = Vec::new();
         for loss in &self.losses {
             let (_, name) = &loss.fact;
@@ -50,29 +82,25 @@ impl Verdict {
                 None => loss.text.clone(),
             });
         }
-        let is_from_there = |loss: &Loss| loss.fact.0 == TEST && history.passes_there.contains(&loss.fact.1);
-        let group = new_node::group_of(cx);
-        let start = match (&history.reference, group) {
-            (Some(other), _) if self.losses.iter().all(is_from_there) => {
-                format!("{} does not work like {other}", node.name)
-            }
-            (_, Some(group)) => {
-                format!("the new node {} does not work like the old ones of {group}", node.name)
-            }
-            (_, None) => format!("{} does not work as it did before its change", node.name),
-        };
-        let text = shown(cx, &format!("{start}: {}", texts.join("; ")));
+        let text = shown(cx, &format!("{} failed its node test: {}", node.name, texts.join("; ")));
 
         let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
         places.sort();
         places.dedup();
         let culprit = self.culprit(cx, node);
-        let subject = culprit.as_node().or(group).unwrap_or("the cluster");
-        let hint = format!(
-            "repair {subject}, and kup tests it again; if you accept the finding, this counts for all nodes"
-        );
+        let hint = if culprit.as_node().or(new_node::group_of(cx)).is_some() {
+            shown(cx, &hints::of_node(node, &self.losses))
+        } else {
+            hints::of_cluster(&self.losses).to_string()
+        };
 
         let mut failure = Failure::of(vec![Finding { places, ..NODE_TEST.here(text).with_hint(hint) }]);
+        failure.pods_work = self.has_pod() && !self.losses.iter().any(endangers_pods);
+        if let Err(refused) = keep_cordoned(cx, node).await {
+            // After a transient error, the step is retried, and so is the cordon.
+            failure.class = refused.class;
+            failure.add_remark(&format!("{} may still receive pods: {}", node.name, refused.message));
+        }
         if culprit.as_node().is_some()
             && let Err(unnoted) = self.note_on_node(cx, node).await
         {
@@ -97,7 +125,7 @@ impl Verdict {
             }
         }
 
-        let why = shown(cx, &format!("it has failed its test: {}", self.losses[0].text));
+        let why = shown(cx, &format!("it failed its node test: {}", self.losses[0].text));
         let patch = json!({ "metadata": { "annotations": { BROKEN: why, LOST: json!(lost).to_string() } } });
         let note =
             |live: &api::LiveNode| (cordon::cordon_owner(live) == CordonOwner::Kup).then(|| patch.clone());

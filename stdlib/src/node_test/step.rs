@@ -80,7 +80,7 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     }
 
     pod::remove(cx, &node.name).await;
-    Err(verdict.failure(cx, node, &history).await)
+    Err(verdict.failure(cx, node).await)
 }
 
 fn node_of(cx: &Context) -> Result<&Node> {

@@ -73,6 +73,13 @@ pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result
     .await
 }
 
+/// Cordons a broken node that someone has uncordoned. Unlike [`cordon`], this keeps the record of its regressions.
+pub(crate) async fn cordon_again(kube: &kube::Client, name: &str, run: &str) -> Result<bool> {
+    let patch =
+        json!({ "metadata": { "annotations": { CORDONED: run } }, "spec": { "unschedulable": true } });
+    change(kube, name, |node| (!node.is_unschedulable).then(|| patch.clone())).await
+}
+
 /// Uncordons a node if kup cordoned it. Returns whether it changed the node. If a user has already uncordoned
 /// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
 pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {

@@ -266,6 +266,12 @@ impl Scheduler {
             OnFailure::Abort => AfterStop::Abort,
             // A server may be down, and only a run that has stopped restores it.
             OnFailure::Continue(_) if self.may_need_restore(step) => AfterStop::Pause(reason),
+            // Only a run that has stopped returns the node.
+            OnFailure::Continue(_)
+                if plan.step(step).tested_node().is_some_and(|node| self.can_end_outage(node)) =>
+            {
+                AfterStop::Pause(reason)
+            }
             // The playbook accepts this failure, so the run continues.
             OnFailure::Continue(_) if !self.state.pauses_after(&plan, step) => {
                 if may_be_lost {

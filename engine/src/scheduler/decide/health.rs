@@ -37,6 +37,10 @@ impl Scheduler {
     /// Returns the test after a drain, if the node has failed it, if the rollback has repeated a restart, or if changes stay.
     /// Such a node looks healthy, so only this test shows whether it works as before.
     fn test_before_undo(&self, node: &str, drain: StepId) -> Option<StepId> {
+        if self.can_end_outage(node) {
+            return None;
+        }
+
         let has_failed = self.state.node_tests.before.get(node).is_some_and(|before| before.has_failed);
         let is_repeated =
             |id: StepId| !self.plan.step(id).undo_after.is_empty() && self.state.step(id).undo_attempt > 0;
@@ -92,6 +96,13 @@ impl Scheduler {
             return;
         }
         let failure = Failure { class: Class::Final, ..failure };
+
+        // The next attempt returns the node without another test.
+        let node = service::kept_out(self.plan.step(drain)).unwrap_or_default();
+        if failure.pods_work && self.needed_nodes().contains(&node) {
+            self.emit(Event::UndoRetried { step: drain, attempt, failure, until: self.now });
+            return self.start_undo_attempt(drain);
+        }
 
         let plan = self.plan.clone();
         let lane = plan.lane_or_stage(drain);

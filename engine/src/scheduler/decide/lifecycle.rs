@@ -176,7 +176,13 @@ impl Scheduler {
         if self.continue_node_rollback() || self.restore_servers() {
             return;
         }
-        if matches!(self.run.after_stop, AfterStop::Pause(_)) && self.return_needed_node() {
+
+        let pauses = match self.run.after_stop {
+            AfterStop::Pause(_) => !self.state.goes_back(),
+            AfterStop::Rollback { .. } => self.point_of_no_return().is_some(),
+            AfterStop::Abort | AfterStop::Nothing => false,
+        };
+        if pauses && self.return_needed_node() {
             return;
         }
         match std::mem::take(&mut self.run.after_stop) {

@@ -4,7 +4,7 @@
 //! left out the node of the failed undo. After a failed undo on a control plane node, it changes no other one.
 
 use std::cmp::Reverse;
-use std::collections::{HashSet, VecDeque};
+use std::collections::{BTreeSet, HashSet, VecDeque};
 
 use dsl::program::Effect;
 use dsl::value::Value;
@@ -19,6 +19,7 @@ use crate::plan::{Plan, ScopeId, ScopeKind, Step, StepId, Undo, Vertex, service}
 use crate::problem::{Class, Failure};
 use crate::retry::{self, Tries};
 use crate::scheduler::calls::with_round;
+use crate::scheduler::early_returns::EarlyReturn;
 use crate::scheduler::timers::Timer;
 use crate::scheduler::{Health, Operation, Scheduler, StepState, UnfinishedWork};
 
@@ -82,7 +83,14 @@ impl Scheduler {
     }
 
     /// Sorts steps for a rollback, and queues those that can be undone.
-    pub(super) fn queue_undos(&mut self, ids: Vec<StepId>) {
+    pub(super) fn queue_undos(&mut self, mut ids: Vec<StepId>) {
+        // These drains need another undo, because the undo of a later step repeats them.
+        let undos = ids.iter().filter(|id| self.can_undo(**id));
+        let repeated: BTreeSet<StepId> =
+            undos.filter_map(|id| self.state.early_return_around(&self.plan, *id)).collect();
+        ids.retain(|id| !repeated.contains(id));
+        ids.extend(&repeated);
+
         let mut steps: Vec<(StepId, u32)> = Vec::new();
         for id in ids {
             // A step that never ended counts as the newest.
@@ -91,7 +99,7 @@ impl Scheduler {
         }
 
         let mut next = newest_first(&self.plan, steps);
-        next.retain(|id| self.can_undo(*id));
+        next.retain(|id| self.can_undo(*id) || repeated.contains(id));
         restart_after_undos(&self.plan, &mut next);
         self.run.undos.clear();
         self.run.rollback = RollbackQueue { next, not_undone: Vec::new() };
@@ -228,7 +236,13 @@ impl Scheduler {
 
     /// Returns the drain that the undo of a step needs.
     fn drain_before_undo(&self, id: StepId) -> Option<StepId> {
-        self.last_drain(law::undo_needs_drained(self.plan.step(id))?, id)
+        let returned =
+            self.state.early_return_around(&self.plan, id).filter(|drain| self.has_changed(*drain));
+        let node = match returned {
+            Some(drain) => service::kept_out(self.plan.step(drain)),
+            None => law::undo_needs_drained(self.plan.step(id)),
+        };
+        self.last_drain(node?, id)
     }
 
     /// Returns the timeout of an undo attempt. It may have to drain the node first, or wait for its health.
@@ -341,6 +355,7 @@ impl Scheduler {
     /// Returns whether the step may have made a change that was not undone.
     pub(super) fn has_changed(&self, id: StepId) -> bool {
         match self.state.step(id).state {
+            _ if self.state.early_returns.get(&id) == Some(&EarlyReturn::DrainedAgain) => true,
             StepState::Done => self.state.step(id).changed,
             StepState::Undoing | StepState::UndoFailed => true,
             // It runs again, because a person has undone a part of its work.

@@ -9,7 +9,7 @@ use engine::plan::StepId;
 use engine::problem::{Culprit, Failure, Reason};
 use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
 
-use super::Executor;
+use super::{Calls, Executor};
 use crate::action::Sources;
 use crate::driver::within;
 use crate::failed_read::OrLog;
@@ -27,6 +27,7 @@ impl Executor {
         drain: StepId,
         attempt: u32,
         health: Option<Health>,
+        calls: &Calls,
     ) -> Result<(), Failure> {
         let node = kept_out(self.plan.step(drain)).unwrap_or_default();
         let wait = match health {
@@ -47,7 +48,8 @@ impl Executor {
         };
 
         let step = self.plan.step(wait);
-        let call = Call { key: step.key.clone(), args: step.args.clone(), ..Call::default() };
+        let accepted = calls.iter().flatten().next().map(|call| call.accepted.clone()).unwrap_or_default();
+        let call = Call { key: step.key.clone(), args: step.args.clone(), accepted, ..Call::default() };
         let job = self.step(wait, attempt, vec![call])?;
 
         // Run the wait of the playbook for a limited time, and report its last reason at intervals.
@@ -69,6 +71,10 @@ impl Executor {
                 // An empty reason means that the wait is over.
                 self.send(Input::Waiting(drain, attempt, Reason::default()));
                 return Ok(());
+            }
+            // A node test has its own hint, and findings that a user can accept.
+            Some(Err(failure)) if step.tested_node().is_some() && !failure.findings.is_empty() => {
+                return Err(Failure { culprit: Some(Box::new(Culprit::node(node).lasting())), ..failure });
             }
             Some(Err(failure)) => failure.reason(),
             // The time is up.

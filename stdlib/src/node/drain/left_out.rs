@@ -24,6 +24,7 @@ impl Quarantine for CordonBrokenNode {
         session: &Session,
         name: &str,
         was_in_run: bool,
+        has_failed_test: bool,
     ) -> Result<Option<String>> {
         let Some(kube) = &session.ports.kube else { return Ok(None) };
         let Some(node) = api::find_live_node(kube, name).await? else { return Ok(None) };
@@ -33,13 +34,20 @@ impl Quarantine for CordonBrokenNode {
         let why = match health::node::unfit(&node) {
             Some(why) if was_in_run => why,
             Some(_) => return Ok(None),
+            None if has_failed_test => {
+                node.broken.clone().unwrap_or_else(|| "it failed its node test".to_string())
+            }
             None => match stuck_because_of(session, name, &pods).await {
                 Some(pod) => format!("pod {} does not run there", api::full_name(&pod.metadata)),
                 None => return Ok(None),
             },
         };
 
-        let mut has_changed = cordon::cordon(kube, name, &session.run_id).await?;
+        let mut has_changed = if has_failed_test {
+            cordon::cordon_again(kube, name, &session.run_id).await?
+        } else {
+            cordon::cordon(kube, name, &session.run_id).await?
+        };
         if node.is_ready() {
             self.note_broken(session, name, &why).await?;
         }

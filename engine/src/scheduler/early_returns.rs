@@ -1,0 +1,49 @@
+//! The drains that a run has undone to end an outage, while the changes after them remain. A rollback of these changes must drain
+//! the node again, and then undo the drain a second time.
+
+use std::collections::BTreeMap;
+
+use super::state::State;
+use crate::event::Event;
+use crate::plan::{Plan, StepId, service};
+
+/// What has become of the node of each such drain.
+pub(super) type EarlyReturns = BTreeMap<StepId, EarlyReturn>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EarlyReturn {
+    InService,
+    DrainedAgain,
+}
+
+impl State {
+    /// Adds an event of the run.
+    pub(super) fn note_early_return(&mut self, plan: &Plan, event: &Event) {
+        let rolls_back = self.rollback_started || self.node_rollback.is_some();
+        match event {
+            Event::UndoDone { step } if !rolls_back => {
+                let is_drain = service::kept_out(plan.step(*step)).is_some();
+                if is_drain && plan.steps_beside(*step).any(|id| id > *step && self.step(id).failed) {
+                    self.early_returns.insert(*step, EarlyReturn::InService);
+                }
+            }
+            Event::UndoStarted { step, .. } if rolls_back => {
+                if let Some(drain) = self.early_return_around(plan, *step) {
+                    self.early_returns.insert(drain, EarlyReturn::DrainedAgain);
+                }
+            }
+            Event::UndoDone { step } | Event::AttemptStarted { step, .. } => {
+                self.early_returns.remove(step);
+            }
+            _ => {}
+        }
+    }
+
+    /// Returns the drain under which a step has run, if its node has returned early.
+    pub(super) fn early_return_around(&self, plan: &Plan, id: StepId) -> Option<StepId> {
+        if self.early_returns.is_empty() {
+            return None;
+        }
+        plan.drain_around(id).filter(|drain| self.early_returns.contains_key(drain))
+    }
+}
