@@ -346,6 +346,7 @@ pub enum Event {
     ApplicationsNoted(Box<Noted>),
     /// The run has tested a node. Before its first change, `before` has its facts. When it has passed the step `try node`,
     /// `differences` has the changes that no earlier node has shown, and `untested` what kup could not test.
+    /// `accepted` lists the accepted regressions of the node, if there are any.
     /// `{"type":"node_tested","node":"w1","before":{"limit":{"open-files":"1048576"},"test":{"dns":"ok","pod":"ok"}}}`
     /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
     /// "untested":["the network of pods: the node has no nsenter"]}`

@@ -31,6 +31,9 @@ pub struct Tested {
     /// What kup could not test, each with the reason.
     #[serde(skip_serializing_if = "omits")]
     pub untested: Vec<String>,
+    /// The regressions of this node that a user has accepted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accepted: Vec<String>,
 }
 
 /// A node before its first change.

@@ -1,7 +1,7 @@
 //! `kup resume [RUN]` and `takeover`: continue a run from its journal.
 
 use engine::event::Outcome;
-use engine::problem::{Accepted, named};
+use engine::problem::Accepted;
 use engine::scheduler::Input;
 use operations::identity::whoami;
 use operations::plan::accept;
@@ -147,9 +147,13 @@ fn exit_if_over(cli: &Cli, saved: &RunRecord) -> Result<Option<Exit>> {
 
 /// Prints the accepted findings that no failed check of the run has reported.
 fn print_unreported(console: Console, saved: &RunRecord, accepted: &[Accepted]) {
-    let findings = saved.summary().failures().into_iter().flat_map(|(_, failed)| &failed.failure.findings);
-    let found: Vec<String> =
-        findings.flat_map(|finding| finding.places.iter().map(|place| named(&finding.kind, place))).collect();
+    let mut found = Vec::new();
+    for (step, failed) in saved.summary().failures() {
+        for finding in &failed.failure.findings {
+            found.extend(stdlib::finding::accepting_names(finding, saved.plan().step(step).node.as_deref()));
+        }
+    }
+
     // A drain asks for this one itself.
     let data_loss = stdlib::finding::DATA_LOSS.here("").kind;
     let others = accepted.iter().filter(|accepted| !accepted.finding.starts_with(&data_loss));

@@ -71,7 +71,11 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
         console.wrapped(&(harm.join("\n") + "\n"));
     }
     print_joined(console, saved);
-    for line in node_lines(saved, run.alive).into_iter().chain(ending::untested(saved)) {
+    for line in node_lines(saved, run.alive)
+        .into_iter()
+        .chain(ending::regressions(saved, usize::MAX))
+        .chain(ending::untested(saved))
+    {
         console.wrapped(&line);
     }
 

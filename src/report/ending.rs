@@ -7,6 +7,7 @@ use dsl::value::Version;
 use engine::event::Outcome;
 use engine::plan::USUAL_ADVICE;
 use engine::scheduler::{Mode, StepState};
+use indexmap::IndexMap;
 use operations::one_line;
 use operations::plan::estimate::about;
 use operations::record::node_progress::{self, NodeProgress, NodeState};
@@ -60,8 +61,14 @@ fn done(saved: &RunRecord) -> String {
     let cluster = saved.cluster().bare();
     let time = took(saved.summary().end);
     let exceptions = saved.exceptions();
-    let except =
-        if exceptions.is_empty() { String::new() } else { format!(", {}", one_line(&exceptions.text())) };
+    let mut except = String::new();
+    if !exceptions.is_empty() {
+        except += &format!(", {}", one_line(&exceptions.text()));
+    }
+    let regressions = saved.summary().regressions.len();
+    if regressions > 0 {
+        except += &format!(", with {}", count(regressions, "accepted regression"));
+    }
     let changes = saved.plan().ids().filter(|id| saved.state().step(*id).changed).count();
 
     let text = match new_kubelet(saved, &node_progress::of_run(saved)) {
@@ -73,7 +80,7 @@ fn done(saved: &RunRecord) -> String {
         None if changes == 0 => format!("Done in {time}{except}. Nothing had to be changed on {cluster}."),
         None => format!("Done{except}: {} on {cluster} in {time}.", count(changes, "change")),
     };
-    format!("{BOLD}{}{text}{RESET}", if exceptions.is_empty() { GREEN } else { YELLOW })
+    format!("{BOLD}{}{text}{RESET}", if except.is_empty() { GREEN } else { YELLOW })
 }
 
 fn rolled_back(saved: &RunRecord) -> String {
@@ -146,7 +153,7 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
 
 /// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real.
 pub(crate) fn effects(saved: &RunRecord) -> Vec<String> {
-    let mut sentences = harm_sentences(&saved.summary().harm, saved.is_over());
+    let mut sentences = harm_sentences(saved.summary(), saved.is_over());
     sentences.extend(untested(saved));
     if saved.is_simulated() {
         sentences.push("All times are simulated.".to_string());
@@ -162,4 +169,22 @@ pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
         sentences.push(one_line(&format!("On {nodes}, kup has not tested {}.", gap.trim_end_matches('.'))));
     }
     sentences
+}
+
+/// Lists the accepted regressions, with at most so many nodes each. Those of the same nodes share a line.
+pub(crate) fn regressions(saved: &RunRecord, most_nodes: usize) -> Vec<String> {
+    let mut by_nodes: IndexMap<Vec<&str>, Vec<&str>> = IndexMap::new();
+    for (regression, nodes) in &saved.summary().regressions {
+        by_nodes.entry(nodes.iter().map(String::as_str).collect()).or_default().push(regression);
+    }
+
+    let mut lines = Vec::new();
+    for (nodes, regressions) in by_nodes {
+        let mut names = nodes[..nodes.len().min(most_nodes)].join(", ");
+        if nodes.len() > most_nodes {
+            names += &format!(" and {} more (see `kup report`)", nodes.len() - most_nodes);
+        }
+        lines.push(one_line(&format!("accepted on {names}: {}", regressions.join("; "))));
+    }
+    lines
 }

@@ -274,7 +274,8 @@ pub(super) fn without_kind(workload: &str) -> String {
 
 /// Sums up the harm in a few sentences, however many workloads there are. What is missing now comes first. Of a run that is over,
 /// a reader wants to know how it went, and of any other one how things are.
-pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
+pub(super) fn harm_sentences(run: &RunSummary, is_over: bool) -> Vec<String> {
+    let harm = &run.harm;
     let lowest = harm.lowest();
     // The readings of `WORKLOADS` say when kup could see the pods. Only then can it say that all is well.
     let sight = harm.outages_of(WORKLOADS);
@@ -328,8 +329,13 @@ pub(super) fn harm_sentences(harm: &Harm, is_over: bool) -> Vec<String> {
             took(longest.lasted),
             without_kind(name)
         ));
-    } else if is_over && sight.measured > 0 && lacking.is_empty() {
+    } else if is_over && sight.measured > 0 && lacking.is_empty() && run.regressions.is_empty() {
         sentences.push("No application stopped.".to_string());
+    }
+    if is_over && !run.regressions.is_empty() {
+        sentences.push(
+            "Check your applications: a pod can be Ready and still fail because of a regression.".to_string(),
+        );
     }
 
     // An outage of the API also hides the applications, and has its own sentence.

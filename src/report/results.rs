@@ -243,7 +243,9 @@ impl Results {
             return None;
         }
         let passed = self.tests.iter().filter(|id| state_of(id) == StepState::Done).count();
-        let text = format!("{}: {DIM}{} passed{RESET}", plan.step(last).action, count(passed, "node"));
+        let except = if self.summary.regressions.is_empty() { "" } else { ", with accepted regressions" };
+        let text =
+            format!("{}: {DIM}{} passed{except}{RESET}", plan.step(last).action, count(passed, "node"));
         Some(self.rows().long(WENT_WELL, &self.parts.all[self.parts.of_step(last)].name, &text))
     }
 

@@ -26,6 +26,9 @@ use crate::terminal::Console;
 /// How many lines or commands of one kind the last screen has.
 const MOST_ALIKE: usize = 3;
 
+/// How many nodes the last screen lists for an accepted regression.
+const MOST_NODES: usize = 20;
+
 /// Returns the plain line with the command that accepts the findings of a run, if that lets it continue.
 pub(crate) fn how_to_accept(saved: &RunRecord) -> Option<String> {
     let command = accepting(saved)?;
@@ -71,7 +74,7 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
     }
 
     // If the run can be resumed, also propose to resume it with its findings accepted.
-    if all.iter().any(Proposal::resumes) {
+    if all.iter().any(Proposal::resumes) || (saved.state().rollback_started && !all.is_empty()) {
         all.extend(accepting(saved));
     }
 
@@ -95,7 +98,8 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
         facts.push(verdict_line(&Verdict::of_run(saved.plan(), saved.summary())));
     }
     facts.extend(without_repeats(node_lines(saved, run.alive)));
-    for line in remaining::lines(&cli.context, saved).iter().chain(notes) {
+    let regressions = ending::regressions(saved, MOST_NODES);
+    for line in regressions.iter().chain(&remaining::lines(&cli.context, saved)).chain(notes) {
         facts.push(format!("{YELLOW}{line}{RESET}"));
     }
     facts.extend(explanation(saved).map(str::to_string));
@@ -151,7 +155,7 @@ pub(crate) fn print_with_nodes(cli: &Cli, saved: &RunRecord) {
     if !failures.is_empty() {
         cli.console.say(&format!("\n{}", failures.join("\n")));
     }
-    for line in node_lines(saved, false) {
+    for line in node_lines(saved, false).into_iter().chain(ending::regressions(saved, usize::MAX)) {
         cli.console.say(&line);
     }
     for line in remaining::lines(&cli.context, saved) {

@@ -153,7 +153,7 @@ impl RunOutput {
         print_with_nodes(cli, saved);
 
         if !is_watched
-            && outcome == Outcome::Paused
+            && (outcome == Outcome::Paused || saved.state().rollback_started)
             && let Some(line) = how_to_accept(saved)
         {
             console.alarm(&line);

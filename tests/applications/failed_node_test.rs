@@ -167,3 +167,34 @@ fn validate_cordons_no_node() {
         ran.stdout
     );
 }
+
+#[test]
+fn a_dead_network_is_accepted_for_one_node_unless_the_user_asks_for_all() {
+    let kup = Kup::new();
+    let paused = kup.run("upgrade v1.37.3 --sim 1+3@v1.36.8 --fault F69@w1 --fault F69@w2 --yes").exits(3);
+    let proposed =
+        |said: &str| said.rsplit("--accept ").next().unwrap().split(' ').next().unwrap().to_string();
+
+    let again = kup.run(&format!("resume --accept {} --why known --yes", proposed(&paused.stderr))).exits(3);
+    let again = again.says("w2 failed its node test").says("accepted on w1: ");
+    assert!(!again.stderr.contains("no failed check has reported"), "{}", again.stderr);
+
+    let for_all = proposed(&again.stderr).replace("w2:", "");
+    let done = kup.run(&format!("resume --accept {for_all} --why known --yes")).exits(0);
+    let done = done.says("accepted on w1, w2: ").says(" accepted regressions.");
+    assert!(!done.stderr.contains("No application stopped"), "{}", done.stderr);
+    for command in ["status", "report"] {
+        kup.run(command).prints("accepted on w1, w2: ");
+    }
+}
+
+#[test]
+fn a_rollback_returns_a_node_whose_regression_is_accepted() {
+    let kup = Kup::new().with("p.kup", &with_command(UNDO, "rollback"));
+    let failed = kup.run("run p.kup --sim 1+3@v1.36.8 --fault F73@w1 --yes").exits(6);
+    failed.says("cordoned by this run: w1").says("--accept node-test@iscsid.service");
+
+    let resumed = kup.run("resume --accept node-test@iscsid.service --why known --yes");
+    resumed.says("Rolled back").says("accepted on w1: ");
+    assert!(status(&kup)["cordoned"].is_null());
+}

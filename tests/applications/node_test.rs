@@ -29,8 +29,12 @@ fn test_pods(world: &World) -> usize {
 #[tokio::test(start_paused = true)]
 async fn a_node_that_has_lost_something_stays_cordoned() {
     let losses = [
-        (FaultKind::Firewall, "pods get no answer from the DNS", "node-test@api,dns,from-other-node"),
-        (FaultKind::BrokenRuntime, "no pod starts", "node-test@pod"),
+        (
+            FaultKind::Firewall,
+            "pods get no answer from the DNS",
+            "node-test@w1:api,w1:dns,w1:from-other-node",
+        ),
+        (FaultKind::BrokenRuntime, "no pod starts", "node-test@w1:pod"),
         (FaultKind::OpenFiles, "the limit of pods for open files is 1024", "node-test@open-files"),
         (FaultKind::LostMount, "/var/lib/containerd is not mounted", "node-test@/var/lib/containerd"),
         (FaultKind::FailedService, "the service iscsid has failed", "node-test@iscsid.service"),

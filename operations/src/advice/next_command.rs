@@ -6,6 +6,7 @@ use engine::law;
 use engine::plan::StepId;
 use engine::problem::{Remedy, Values, culprit};
 use engine::scheduler::{Mode, StepState};
+use stdlib::finding::{NODE_TEST, name_to_accept};
 
 use super::before_run::{new_values, with_values};
 use super::release;
@@ -40,24 +41,33 @@ pub fn verb_for_person(cx: &Context, saved: &RunRecord, verb: &str) -> String {
 
 /// Returns the command that continues a run with the findings of its failed checks accepted, if that lets it go on.
 pub fn accepting(saved: &RunRecord) -> Option<Proposal> {
-    let failures = saved.summary().failures();
-    // A check that could not reach its node has found nothing, and the next step would fail there too.
-    let findings = failures.iter().filter(|(_, failed)| !failed.failure.unreachable);
-    let findings = findings.flat_map(|(_, failed)| &failed.failure.findings);
-
     let plan = saved.plan();
+    let state = saved.state();
     let will_drain = plan.ids().any(|id| plan.step(id).drains() && saved.scheduler().may_still_start(id));
+    let kept = kept_cordoned(saved);
 
     let mut accept = Vec::new();
-    for finding in findings {
-        if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
-            return None;
+    for (step, failed) in saved.summary().failures() {
+        // A check that could not reach its node has found nothing, and the next step would fail there too.
+        if failed.failure.unreachable {
+            continue;
         }
-        if !accept.contains(&finding.name()) {
-            accept.push(finding.name());
+
+        let node = plan.step(step).node.as_deref();
+        let holds_rollback = state.rollback_started && node.is_some_and(|node| kept.contains(&node));
+        for finding in &failed.failure.findings {
+            if !finding.never.is_empty() || (will_drain && stdlib::finding::blocks_drains(finding)) {
+                return None;
+            }
+            // The node test is the only check that a rollback repeats.
+            let helps = state.can_go_forward() || (holds_rollback && NODE_TEST.is(finding));
+            let name = name_to_accept(finding, node)?;
+            if helps && !accept.contains(&name) {
+                accept.push(name);
+            }
         }
     }
-    if accept.is_empty() || !saved.state().can_go_forward() {
+    if accept.is_empty() {
         return None;
     }
 

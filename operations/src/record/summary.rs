@@ -50,6 +50,8 @@ pub struct RunSummary {
     pub differences: IndexMap<String, String>,
     /// What the tests of nodes had to leave out, each with its nodes.
     pub untested: IndexMap<String, IndexSet<String>>,
+    /// The regressions that a user has accepted, each with its nodes.
+    pub regressions: IndexMap<String, IndexSet<String>>,
     /// The time of the last event.
     pub end: u64,
     /// The number of failed attempts.
@@ -341,6 +343,9 @@ impl RunSummary {
             Event::NodeTested(tested) => {
                 for difference in &tested.differences {
                     self.differences.entry(difference.clone()).or_insert_with(|| tested.node.clone());
+                }
+                for regression in &tested.accepted {
+                    self.regressions.entry(regression.clone()).or_default().insert(tested.node.clone());
                 }
                 for gap in &tested.untested {
                     self.untested.entry(gap.clone()).or_default().insert(tested.node.clone());

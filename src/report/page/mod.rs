@@ -75,7 +75,12 @@ fn head(snapshot: &Snapshot<'_>, is_live: bool) -> String {
     let is_interrupted = is_live && !snapshot.alive && !saved.is_stopped();
     let state = if is_interrupted { "interrupted".to_string() } else { state_text(saved) };
     // The style sheet has a class for the color of the state.
-    let class = if saved.is_done_with_exceptions() { "except".to_string() } else { state.replace(' ', "-") };
+    let has_regressions = saved.is_over() && !saved.summary().regressions.is_empty();
+    let class = if saved.is_done_with_exceptions() || has_regressions {
+        "except".to_string()
+    } else {
+        state.replace(' ', "-")
+    };
 
     // The content security policy prevents the page from loading or running anything else, even if a text from
     // the run contains markup.
@@ -109,6 +114,7 @@ fn state(
     let why = snapshot.explain();
     let mut notices = node_lines(snapshot.saved, snapshot.alive);
     notices.extend(warning_lines(snapshot.saved).iter().map(|warning| format!("warning: {warning}")));
+    notices.extend(super::ending::regressions(snapshot.saved, usize::MAX));
     notices.extend(super::ending::untested(snapshot.saved));
     notices.extend_from_slice(remaining);
     let is_all_well = why.causes.is_empty() && next.is_empty() && notices.is_empty();

@@ -9,18 +9,21 @@ use super::facts::{
 };
 use super::step::Verdict;
 use super::{Tester, hints, new_node};
-use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST};
+use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};
 use crate::verb::*;
 
 /// The directories in which container runtimes keep images, which a node can pull again.
 const IMAGE_STORES: [&str; 3] = ["/var/lib/containerd", "/var/lib/containers", "/var/lib/docker"];
 
-/// Returns whether the user has accepted a regression.
-pub(super) fn is_accepted(cx: &Context, _node: &Node, loss: &Loss) -> bool {
+/// Returns whether the user has accepted a regression, for this node or for all.
+pub(super) fn is_accepted(cx: &Context, node: &Node, loss: &Loss) -> bool {
+    let is_accepted = |kind: FindingKind, place: &str| cx.accepted.contains(&kind.at(place, "").name());
     // The download of a runtime has asked about its settings already.
-    let is_accepted = |kind: FindingKind| cx.accepted.contains(&kind.at(&loss.name, "").name());
-    is_accepted(NODE_TEST) || (loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING))
+    let is_known = loss.fact.0 == facts::RUNTIME && is_accepted(IGNORED_SETTING, &loss.name);
+    is_known
+        || is_accepted(NODE_TEST, &loss.name)
+        || is_accepted(NODE_TEST, &on_one_node(&node.name, &loss.name))
 }
 
 /// Returns whether a regression keeps pods off a node even during an outage.
@@ -60,13 +63,17 @@ impl Verdict {
         if let Some(tester) = Tester::of(cx) {
             let clean = |texts: Vec<String>| texts.iter().map(|text| shown(cx, text)).collect();
             let (differences, untested) = (clean(self.differences), clean(self.look.untested));
-            tester.report(Tested { node: node.name.clone(), before: None, differences, untested });
+            let accepted = self.accepted.iter().map(|loss| shown(cx, &loss.text)).collect();
+            tester.report(Tested { node: node.name.clone(), before: None, differences, untested, accepted });
         }
-        let result = if has_pod {
+        let mut result = if has_pod {
             format!("a pod runs; {} passed", count(passed, "test"))
         } else {
             "tested without a pod".to_string()
         };
+        if !self.accepted.is_empty() {
+            result += &format!("; {}", count(self.accepted.len(), "accepted regression"));
+        }
         Progress::Done(Value::Text(result))
     }
 
