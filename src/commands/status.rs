@@ -66,8 +66,9 @@ fn print_details(console: Console, run: &Snapshot<'_>, left: Option<u64>) {
     for line in Pools::of(saved).lines() {
         console.result(&line);
     }
-    let harm = harm_lines(saved.plan(), saved.summary());
+    let mut harm = harm_lines(saved.plan(), saved.summary());
     if !harm.is_empty() {
+        harm.extend(run.last_measured().map(|when| format!("  last measured {when}")));
         console.wrapped(&(harm.join("\n") + "\n"));
     }
     print_joined(console, saved);
@@ -162,7 +163,7 @@ fn print_for_person(
     let mut notes = Vec::from_iter(note_about_copy(run));
     notes.extend(later.into_iter().flat_map(LaterRuns::lines));
     notes.extend(cluster.lines(saved));
-    console.result(&last_screen(cli, run, left, &notes));
+    console.result(&last_screen(cli, run, left, &notes, run.last_measured().as_deref()));
 }
 
 /// Warns that this machine may not know the newest state of a run.

@@ -151,9 +151,10 @@ pub(crate) fn reason_of_pause(saved: &RunRecord) -> Option<String> {
     }
 }
 
-/// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real.
-pub(crate) fn effects(saved: &RunRecord) -> Vec<String> {
-    let mut sentences = harm_sentences(saved.summary(), saved.is_over());
+/// Returns the sentences about the effects of a run on the users of its cluster, and whether they are real. `past` says when
+/// its measurements ended, unless they are current.
+pub(crate) fn effects(saved: &RunRecord, past: Option<&str>) -> Vec<String> {
+    let mut sentences = harm_sentences(saved.summary(), saved.is_over(), past);
     sentences.extend(untested(saved));
     if saved.is_simulated() {
         sentences.push("All times are simulated.".to_string());

@@ -31,6 +31,9 @@ pub(crate) struct HarmLine {
     workloads_not_measured: u64,
     /// How often kup was stopped or killed. It has measured nothing until it continued.
     gaps: u32,
+    /// When the measurements ended, as RFC 3339. `None` while the run measures.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) until: Option<String>,
 }
 
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
@@ -102,6 +105,7 @@ impl HarmLine {
             workloads_measured: sight.measured,
             workloads_not_measured: sight.not_measured,
             gaps: harm.gaps,
+            until: None,
         })
     }
 
@@ -273,8 +277,8 @@ pub(super) fn without_kind(workload: &str) -> String {
 }
 
 /// Sums up the harm in a few sentences, however many workloads there are. What is missing now comes first. Of a run that is over,
-/// a reader wants to know how it went, and of any other one how things are.
-pub(super) fn harm_sentences(run: &RunSummary, is_over: bool) -> Vec<String> {
+/// a reader wants to know how it went, and of any other one how things are. `past` says when the measurements ended.
+pub(super) fn harm_sentences(run: &RunSummary, is_over: bool, past: Option<&str>) -> Vec<String> {
     let harm = &run.harm;
     let lowest = harm.lowest();
     // The readings of `WORKLOADS` say when kup could see the pods. Only then can it say that all is well.
@@ -290,8 +294,12 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool) -> Vec<String> {
         }
     }
     if !lacking.is_empty() {
-        let verb = if lacking.len() == 1 { "lacks" } else { "lack" };
-        let text = format!("{} {verb} pods: {}.", count(lacking.len(), "application"), first_of(&lacking));
+        let state = match past {
+            Some(when) => format!("lacked pods {when}"),
+            None if lacking.len() == 1 => "lacks pods".to_string(),
+            None => "lack pods".to_string(),
+        };
+        let text = format!("{} {state}: {}.", count(lacking.len(), "application"), first_of(&lacking));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     }
 
@@ -304,10 +312,14 @@ pub(super) fn harm_sentences(run: &RunSummary, is_over: bool) -> Vec<String> {
         }
     }
     if !earlier.is_empty() {
-        let text = format!("Pods are missing, but not because of this run: {}.", first_of(&earlier));
+        let state = past.map_or("are missing".to_string(), |when| format!("were missing {when}"));
+        let text = format!("Pods {state}, but not because of this run: {}.", first_of(&earlier));
         sentences.push(format!("{YELLOW}{text}{RESET}"));
     } else if lacking.is_empty() && sees_now && !is_over {
-        sentences.push("No application lacks pods now.".to_string());
+        sentences.push(match past {
+            Some(when) => format!("No application lacked pods {when}."),
+            None => "No application lacks pods now.".to_string(),
+        });
     }
 
     sentences.extend(address_sentences(harm, is_over));

@@ -1,6 +1,6 @@
 //! A run at one moment. The answer to whether a process works on it stays the same for a whole report.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use engine::plan::StepId;
 use engine::scheduler::{Mode, StepState};
@@ -8,6 +8,7 @@ use operations::plan::estimate::{Durations, time_left};
 use operations::record::run_record::RunRecord;
 use operations::record::state::step_state;
 use operations::record::time_spent::TimeSpent;
+use operations::wording::took;
 
 /// A run at one moment.
 pub(crate) struct Snapshot<'a> {
@@ -29,6 +30,23 @@ impl Snapshot<'_> {
     /// Looks at a run that no process executes any more.
     pub(crate) fn stopped(saved: &RunRecord) -> Snapshot<'_> {
         Snapshot { saved, alive: false, now: saved.now(false) }
+    }
+
+    /// Says when the run last measured the applications, unless it still does.
+    pub(crate) fn last_measured(&self) -> Option<String> {
+        let saved = self.saved;
+        if self.alive && !saved.is_stopped() {
+            return None;
+        }
+
+        let mut text = "when the run stopped".to_string();
+        if !saved.is_simulated()
+            && let Some(time) = saved.last_worked()
+            && let Ok(age) = (UNIX_EPOCH + Duration::from_millis(time)).elapsed()
+        {
+            text += &format!(" {} ago", took(age.as_secs() * 1000));
+        }
+        Some(text)
     }
 
     /// Returns the state of a step for people.

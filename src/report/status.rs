@@ -11,6 +11,7 @@ use operations::record::culprits;
 use operations::record::later_runs::LaterRuns;
 use operations::record::node_progress::{self, NodeProgress};
 use operations::record::time_spent::TimeSpent;
+use operations::wording::utc_time;
 use serde::{Deserialize, Serialize};
 
 use super::cluster_state::ClusterState;
@@ -165,6 +166,12 @@ pub(crate) fn status_line(
     let header = &run.saved.recorded.header;
     let (steps, stages) = progress(run);
     let accepted = saved.plan().accepted.iter().chain(&saved.state().accepted);
+    let mut harm = HarmLine::of(saved.plan(), saved.summary(), usize::MAX);
+    if let Some(harm) = &mut harm
+        && run.last_measured().is_some()
+    {
+        harm.until = saved.last_worked().map(|time| utc_time(time, 0));
+    }
 
     let fields = StatusLine {
         run: header.run.clone(),
@@ -192,7 +199,7 @@ pub(crate) fn status_line(
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
         open_runs: cluster.open_runs.iter().map(|open| open.id().to_string()).collect(),
         leftovers: cluster.leftovers,
-        harm: HarmLine::of(saved.plan(), saved.summary(), usize::MAX),
+        harm,
         culprits: culprits::of_run(saved),
         causes: run.explain().causes,
         next,

@@ -87,7 +87,14 @@ pub(crate) fn proposal_rows(cli: &Cli, saved: &RunRecord, alive: bool) -> Option
 
 /// Returns what a person needs for the next decision: the result, the state of the cluster, and the next commands. It is short
 /// enough for one screen. `left` is the estimated time until the end, and `notes` are further lines before the commands.
-pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, notes: &[String]) -> String {
+/// `past` says when the measurements ended, unless they are current.
+pub(crate) fn last_screen(
+    cli: &Cli,
+    run: &Snapshot<'_>,
+    left: Option<u64>,
+    notes: &[String],
+    past: Option<&str>,
+) -> String {
     let saved = run.saved;
     let layout = cli.console.layout();
     let mut lines = vec![layout.wrap("", &ending::headline(run, left))];
@@ -107,7 +114,7 @@ pub(crate) fn last_screen(cli: &Cli, run: &Snapshot<'_>, left: Option<u64>, note
     lines.extend(facts.iter().map(|fact| layout.line(fact)));
 
     // The effects, the time and the command for the report share a paragraph.
-    let mut sentences = ending::effects(saved);
+    let mut sentences = ending::effects(saved, past);
     let spent = run.time_spent();
     if spent.has_waited() && saved.is_over() {
         sentences.push(format!("The whole run had {}.", spent.text()));
@@ -194,7 +201,7 @@ fn print_last_screen(cli: &Cli, saved: &RunRecord) {
     if warnings > 0 && !console.verbose {
         notes.push(format!("The run has {}: see `kup status`.", count(warnings, "warning")));
     }
-    console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes)));
+    console.say(&format!("\n{}", last_screen(cli, &Snapshot::stopped(saved), None, &notes, None)));
 }
 
 /// Returns the warnings about the part of an upgrade that kup leaves to a person or to another tool.

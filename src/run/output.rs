@@ -170,7 +170,7 @@ impl RunOutput {
         let say = |text: &str| console.say(&console.layout().line(text));
         if console.style == Style::Plain {
             let mut sentences = vec![ending::headline(&Snapshot::stopped(saved), None)];
-            sentences.extend(ending::effects(saved));
+            sentences.extend(ending::effects(saved, None));
             say(&format!("\n{}", sentences.join(" ")));
         }
 

@@ -17,6 +17,7 @@ mod random_shapes;
 mod recovery;
 mod rights;
 mod rounds;
+mod status;
 mod surge;
 
 use std::sync::{Arc, Mutex};

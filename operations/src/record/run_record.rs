@@ -399,6 +399,13 @@ impl RunRecord {
         last.saturating_add(self.journal_age())
     }
 
+    /// Returns the clock time at which a process last worked on the run, in milliseconds since the Unix epoch. Later decisions,
+    /// such as an abort, do not advance the time of the run.
+    pub fn last_worked(&self) -> Option<u64> {
+        let last = self.recorded.events.iter().position(|(at, _)| *at == self.summary.end)?;
+        self.recorded.times.get(last).copied()
+    }
+
     /// Returns the time since the last write to the journal, in milliseconds.
     fn journal_age(&self) -> u64 {
         let written = self.folder.journal().metadata().and_then(|meta| meta.modified());

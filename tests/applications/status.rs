@@ -1,0 +1,22 @@
+//! `kup status` says how old its data about applications is.
+
+use super::*;
+use crate::support::terminal::Terminal;
+
+#[test]
+fn the_status_of_a_paused_run_dates_its_outage() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 1+1@v1.36.8 --fault F23@w1 --yes").exits(3).says(" lack pods: ");
+    kup.run("status").prints("last measured when the run stopped");
+
+    let until =
+        || serde_json::from_str::<Value>(&kup.run("status --json").stdout).unwrap()["harm"]["until"].clone();
+    let pause = until();
+    assert!(pause.is_string());
+    kup.run("abort --why later --yes").exits(0);
+    assert_eq!(until(), pause);
+
+    let Some(terminal) = Terminal::open(&kup, (120, 40), "kup status") else { return };
+    let screen = terminal.shows("exit 0");
+    assert!(screen.contains("lacked pods when the run stopped: "), "{screen}");
+}
