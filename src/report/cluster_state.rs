@@ -10,7 +10,8 @@ use operations::{Context, one_line};
 /// The other open runs and the leftovers.
 pub(crate) struct ClusterState {
     pub(super) open_runs: Vec<RunRecord>,
-    pub(super) leftovers: Vec<String>,
+    /// `None` if kup could not ask the cluster.
+    pub(super) leftovers: Option<Vec<String>>,
 }
 
 impl ClusterState {
@@ -29,10 +30,17 @@ impl ClusterState {
                 open.description()
             )));
         }
-        lines.extend(self.leftovers.iter().map(|leftover| format!("left behind: {leftover}")));
+
+        let Some(leftovers) = &self.leftovers else {
+            lines.push(
+                "kup could not ask the cluster, so this status comes only from the journal".to_string(),
+            );
+            return lines;
+        };
+        lines.extend(leftovers.iter().map(|leftover| format!("left behind: {leftover}")));
 
         // An open run returns its own nodes.
-        if !self.leftovers.is_empty() && self.open_runs.is_empty() {
+        if !leftovers.is_empty() && self.open_runs.is_empty() {
             let command = Proposal::new(Remedy::run("std/release", &[]), "").line(saved);
             lines.push(format!("`{command}` returns this to service"));
         }

@@ -198,7 +198,7 @@ pub(crate) fn status_line(
         overtaken_by: later.and_then(|later| Some(later.overtaken_by(later.own_direction())?.run.clone())),
         closed_by: later.and_then(|later| Some(later.finished_by()?.run.clone())),
         open_runs: cluster.open_runs.iter().map(|open| open.id().to_string()).collect(),
-        leftovers: cluster.leftovers,
+        leftovers: cluster.leftovers.unwrap_or_default(),
         harm,
         culprits: culprits::of_run(saved),
         causes: run.explain().causes,

@@ -89,11 +89,14 @@ pub(crate) fn path(store: &Store, key: &str) -> PathBuf {
 
 /// Reads the file of a key.
 pub(crate) fn last(store: &Store, key: &str) -> KeyFile {
-    let Ok(text) = fs::read(path(store, key)) else { return KeyFile::default() };
+    let text = match fs::read(path(store, key)) {
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return KeyFile::default(),
+        read => read.unwrap_or_default(),
+    };
     // After a kill, the rest of a longer value can follow.
     let mut values = serde_json::Deserializer::from_slice(&text).into_iter();
     values.next().and_then(Result::ok).unwrap_or_else(|| {
-        // The file is new or damaged. Each run also knows its key, so the key never begins a second one.
+        // The file is new, damaged or unreadable. Each run also knows its key, so the key never begins a second one.
         let has_key =
             |run: &String| store.get(run).and_then(|folder| key_of(&folder)).is_some_and(|own| own == key);
         let run =

@@ -334,7 +334,9 @@ fn stored_runs(cx: &Context, saved: &RunRecord) -> Vec<RunRecord> {
             None => last_write(&folder).is_none_or(|time| time > start_time(saved)),
         };
         if may_be_later && first_run(&folder) == simulation {
-            let other = RunRecord::load(cx, folder).ok();
+            let other = RunRecord::load(cx, folder)
+                .inspect_err(|error| tracing::warn!(run, ?error, "unreadable run"))
+                .ok();
             found.extend(other.filter(|other| other.stored.inventory.cluster == *cluster));
         }
     }

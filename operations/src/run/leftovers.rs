@@ -17,22 +17,26 @@ use crate::{Context, one_line};
 /// How long a command that only shows a run waits for its cluster.
 const PATIENCE: Duration = Duration::from_secs(3);
 
-/// Describes the leftovers that the API shows, without the nodes that the run itself keeps out of service. Returns none if the
-/// API does not answer in time, or if a process works on the run.
-pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Vec<String> {
+/// Describes the leftovers that the API shows, without the nodes that the run itself keeps out of service. The list is empty while
+/// a process works on the run. Returns `None` if the API of a real cluster does not answer in time.
+pub fn of_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<String>> {
     if saved.is_alive() || saved.stored.inventory.cluster.is_empty() {
-        return Vec::new();
+        return Some(Vec::new());
     }
-    let found = if saved.is_simulated() { of_simulation(cx, saved) } else { of_real_cluster(cx, saved) };
+    let found = if saved.is_simulated() {
+        of_simulation(cx, saved).unwrap_or_default()
+    } else {
+        of_real_cluster(cx, saved)?
+    };
 
     let own = engine::law::OutOfService::of(saved.plan(), &saved.recorded.events);
     let mut lines = Vec::new();
-    for (node, text) in found.unwrap_or_default() {
+    for (node, text) in found {
         if !own.contains(&node) && !saved.summary().cordoned.contains(&node) {
             lines.push(one_line(&if node.is_empty() { text } else { format!("{node}: {text}") }));
         }
     }
-    lines
+    Some(lines)
 }
 
 fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)>> {
@@ -43,7 +47,7 @@ fn of_real_cluster(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, Strin
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().ok()?;
     let asked = async {
         let cluster = real::connect(&connection).await.ok()?;
-        Some(look(real::ports(Some(cluster), SshOptions::default()), saved).await)
+        look(real::ports(Some(cluster), SshOptions::default()), saved).await
     };
     let found = runtime.block_on(async { tokio::time::timeout(PATIENCE, asked).await });
     // A credential plugin can still be running.
@@ -57,10 +61,12 @@ fn of_simulation(cx: &Context, saved: &RunRecord) -> Option<Vec<(String, String)
         return None;
     }
     let environment = Environment::of(saved).ok()?;
-    environment.block_on(async { Ok(look(environment.connect_to_look(cx, saved).await?, saved).await) }).ok()
+    environment
+        .block_on(async { Ok(look(environment.connect_to_look(cx, saved).await?, saved).await) })
+        .ok()?
 }
 
-async fn look(ports: Ports, saved: &RunRecord) -> Vec<(String, String)> {
+async fn look(ports: Ports, saved: &RunRecord) -> Option<Vec<(String, String)>> {
     let playbook_dir = saved.stored.playbook_dir.clone();
     let inventory = Arc::new(saved.stored.inventory.clone());
     let session = Session {

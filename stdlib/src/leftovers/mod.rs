@@ -190,14 +190,19 @@ pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<Stri
     lines
 }
 
-/// Describes the leftovers that the API shows, each after its node. This needs no ssh.
-pub async fn seen_in_api(session: &Session) -> Vec<(String, String)> {
+/// Describes the leftovers that the API shows, each after its node. This needs no ssh. Returns `None` after a transient error.
+pub async fn seen_in_api(session: &Session) -> Option<Vec<(String, String)>> {
+    let answers = in_api::find_all(session).await;
+    if answers.iter().any(|answer| answer.as_ref().is_err_and(|failure| failure.class != Class::Final)) {
+        return None;
+    }
+
     let mut survey = Survey::default();
-    for (node, leftover) in in_api::find_all(session).await.into_iter().flatten().flatten() {
+    for (node, leftover) in answers.into_iter().flatten().flatten() {
         survey.add(&node, leftover);
     }
     survey.found.sort_keys();
-    survey.found.iter().map(|(node, leftovers)| (node.clone(), describe(leftovers))).collect()
+    Some(survey.found.iter().map(|(node, leftovers)| (node.clone(), describe(leftovers))).collect())
 }
 
 /// Describes the nodes that were Ready `before` a run, and are not after its rollback. An undo only looks at its own node, and
