@@ -16,6 +16,11 @@ use crate::plan::{Plan, StepId, Work, service};
 /// missing. The standard library knows their meaning.
 pub type Facts = BTreeMap<String, BTreeMap<String, String>>;
 
+/// The group with the result of each test. A test that could not run is missing.
+pub const TEST: &str = "test";
+/// The result of a test that has passed.
+pub const OK: &str = "ok";
+
 /// The result of a test, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
@@ -44,9 +49,9 @@ pub struct Before {
     /// Whether a person has had the time to edit its settings: the run has stopped between the change and the test.
     pub may_be_edited: bool,
     /// Whether a change of the node has begun since.
-    has_begun: bool,
+    pub has_begun: bool,
     /// Whether the node has failed its test.
-    pub(crate) has_failed: bool,
+    pub has_failed: bool,
 }
 
 /// All notes of a run.
@@ -54,7 +59,9 @@ pub struct Before {
 pub struct Notes {
     /// The nodes from their first test until they pass the second one.
     pub before: BTreeMap<String, Before>,
-    /// The nodes that have passed it.
+    /// For each test, the first node on which it passed before a change.
+    pub first_passes: BTreeMap<String, String>,
+    /// The nodes that have passed their second test.
     pub passed: BTreeSet<String>,
     /// The differences that the run has shown.
     pub shown: BTreeSet<String>,
@@ -90,6 +97,10 @@ impl Notes {
             Event::NodeTested(tested) => {
                 self.shown.extend(tested.differences.iter().cloned());
                 if let Some(facts) = &tested.before {
+                    for (test, _) in facts.get(TEST).into_iter().flatten().filter(|(_, result)| *result == OK)
+                    {
+                        self.first_passes.entry(test.clone()).or_insert_with(|| tested.node.clone());
+                    }
                     self.before
                         .insert(tested.node.clone(), Before { facts: facts.clone(), ..Before::default() });
                 }

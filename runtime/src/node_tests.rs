@@ -8,6 +8,7 @@ use async_trait::async_trait;
 use engine::event::Event;
 use engine::node_test::{Notes, Tested};
 use engine::plan::{Plan, StepId};
+use engine::problem::Failure;
 
 use crate::action::Context;
 use crate::session::Session;
@@ -21,9 +22,8 @@ pub trait NodeTests: Any + Send + Sync {
     /// Returns the node that needs a test before a step starts its work.
     fn untested_node(&self, step: StepId) -> Option<&str>;
 
-    /// Tests a node before its first change. This never fails, because the change can be the repair of the node. It has its
-    /// own time limit.
-    async fn test_before(&self, cx: &Context, node: &str);
+    /// Tests a node before its first change. After a failure, the change must not begin. It has its own time limit.
+    async fn test_before(&self, cx: &Context, node: &str) -> Result<(), Failure>;
 
     /// Returns whether this process or an earlier one may have left a test pod.
     fn may_have_pods(&self) -> bool;

@@ -11,6 +11,7 @@ mod jobs;
 mod last_pod;
 mod last_wait;
 mod marks;
+mod node_evidence;
 mod node_test;
 mod overlap;
 mod random_shapes;

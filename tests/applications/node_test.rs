@@ -7,11 +7,11 @@ use super::rights::refuse;
 use super::*;
 use crate::leftovers::commands::same_cluster;
 
-const WEB: &str = r#"name = "web", replicas = 3"#;
+pub(super) const WEB: &str = r#"name = "web", replicas = 3"#;
 const UPGRADE: &str = "upgrade v1.34.2 --sim 1+3@v1.33.4";
 
 /// Plans [`REBOOT`] for three workers. Some of them get a fault, which begins with their reboot.
-async fn with_fault(kind: FaultKind, nodes: &[&str]) -> Trial {
+pub(super) async fn with_fault(kind: FaultKind, nodes: &[&str]) -> Trial {
     let trial = Trial::new(&shape(3, &[WEB])).await;
     trial.world(|world| {
         for node in nodes {
@@ -35,7 +35,7 @@ async fn a_node_that_has_lost_something_stays_cordoned() {
             "node-test@w1:api,w1:dns,w1:from-other-node",
         ),
         (FaultKind::BrokenRuntime, "no pod starts", "node-test@w1:pod"),
-        (FaultKind::OpenFiles, "the limit of pods for open files is 1024", "node-test@open-files"),
+        (FaultKind::OpenFiles, "the open-files limit in pods is 1024", "node-test@open-files"),
         (FaultKind::LostMount, "/var/lib/containerd is not mounted", "node-test@/var/lib/containerd"),
         (FaultKind::FailedService, "the service iscsid has failed", "node-test@iscsid.service"),
     ];
@@ -61,7 +61,7 @@ async fn one_accept_counts_for_all_nodes_and_only_for_this_loss() {
     trial.status_has(&["w3 failed its node test: /var/lib/containerd is not mounted"]);
 
     assert_eq!(trial.accept("node-test@/var/lib/containerd").await, Outcome::Done);
-    assert_eq!(trial.journal().matches("accepted: the limit of pods for open files").count(), 1);
+    assert_eq!(trial.journal().matches("accepted: the open-files limit in pods").count(), 1);
     trial.world(|world| assert!(node(world, "w1")["metadata"]["annotations"]["kup.dev/lost"].is_null()));
 }
 
@@ -86,8 +86,11 @@ async fn a_rollback_does_not_return_a_node_that_has_failed_its_test() {
 
 #[tokio::test(start_paused = true)]
 async fn a_test_that_failed_before_the_change_is_only_named() {
-    let trial = with_fault(FaultKind::Firewall, &["w2"]).await;
-    trial.world(|world| world.nodes["w2"].faults[0].since = Some(Duration::ZERO));
+    // The drain of another worker would move CoreDNS to w2, which is a real regression.
+    let playbook = REBOOT.replace("in workers", "in workers where name == \"w2\"");
+    let fault = ActiveFault { kind: FaultKind::Firewall, occurrences: 0, since: Some(Duration::ZERO) };
+    let trial =
+        Trial::of(&playbook, &shape(3, &[WEB]), &[], |world| world.nodes["w2"].faults.push(fault)).await;
 
     assert_eq!(trial.begin().await, Outcome::Done);
     trial.status_has(&["On w2, kup has not tested the DNS, because this failed before the change too"]);
@@ -143,7 +146,7 @@ fn a_new_run_does_not_take_the_broken_state_for_the_usual_one() {
     kup.run("abort --why later --yes").exits(0);
 
     let again = format!("upgrade v1.34.2 {} --yes", same_cluster(&kup));
-    kup.run(&again).exits(3).says("the limit of pods for open files is 1024");
+    kup.run(&again).exits(3).says("the open-files limit in pods is 1024");
 }
 
 #[test]
@@ -153,9 +156,36 @@ fn release_returns_a_node_only_after_its_repair() {
     kup.run("abort --why later --yes").exits(0);
 
     let release = format!("run std/release {} --yes", same_cluster(&kup));
-    kup.run(&release).exits(3).says("the limit of pods for open files is 1024");
+    kup.run(&release).exits(3).says("the open-files limit in pods is 1024");
     kup.run("runs repair w1").exits(0);
     kup.run("resume --yes").exits(0);
+}
+
+#[test]
+fn the_baseline_survives_an_abort_before_the_test() {
+    let stops = REBOOT.replace("wait healthy", "wait healthy\n    read command \"false\"");
+    for next in ["run std/release", "run std/node-reboot --set always=true --set which=w1"] {
+        let kup = Kup::new().with("p.kup", &stops);
+        kup.run("run p.kup --sim 1+3@v1.33.4 --fault F72@w1 --yes --accept unjudged-steps --why test")
+            .exits(3);
+        kup.run("abort --why later --yes").exits(0);
+
+        kup.run(&format!("{next} {} --yes", same_cluster(&kup)))
+            .exits(3)
+            .says("/var/lib/containerd is not mounted");
+    }
+}
+
+#[test]
+fn validate_blames_the_broken_nodes_and_no_healthy_one() {
+    for (broken, text) in [("w1", "w1 failed its node test"), ("w1 w2 w3", "the test also fails on w2, w3")] {
+        let kup = Kup::new();
+        let faults = Vec::from_iter(broken.split(' ').map(|node| format!("--fault F69@{node}"))).join(" ");
+        kup.run(&format!("{UPGRADE} {faults} --set turn_off=node_test --yes")).exits(0);
+
+        let ran = kup.run(&format!("run std/validate {} --yes", same_cluster(&kup))).says(text);
+        assert!(!ran.stderr.contains("cp1 failed"), "{}", ran.stderr);
+    }
 }
 
 #[test]

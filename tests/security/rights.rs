@@ -77,8 +77,11 @@ version = "v1.32.4"
 
 /// Programs and API calls that are not used on this cluster. They are only needed for pods with volumes, pods
 /// and kubelets that do not start, an interrupted installation, the hosts of an external etcd, a directory
-/// of patches, a virtual address, a repository with a login or an expired key, and a control plane node without curl.
-const RARE: [&str; 14] = [
+/// of patches, a virtual address, a repository with a login or an expired key, a control plane node without curl, and a node
+/// that loses a mount or its network.
+const RARE: [&str; 16] = [
+    "list cronjobs.batch",
+    "list networkpolicies.networking.k8s.io in kube-system",
     "rmdir",
     "/usr/lib/apt/apt-helper",
     "rpm",

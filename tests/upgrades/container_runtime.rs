@@ -260,7 +260,7 @@ fn the_plan_names_the_release_and_the_limit_and_a_setting_takes_the_new_default(
         .prints("containerd 1.7.27 to 2.3.9, with the old limit of open files");
 
     let ran = kup.run(&format!("run {PLAN} --set turn_off=old_limits --yes")).exits(0);
-    ran.prints("containers can open only 1,024 files").prints("the limit of pods for open files is 1024");
+    ran.prints("containers can open only 1,024 files").prints("the open-files limit in pods is 1024");
 }
 
 #[test]

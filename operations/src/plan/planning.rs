@@ -77,6 +77,8 @@ pub struct Planned {
     pub times: Option<Timetable>,
     /// The program whose virtual address the run moves; empty until a command prepares the rehearsal.
     pub address_holder: Option<String>,
+    /// The NodePorts that the node tests connect to.
+    pub node_ports: Option<String>,
     /// Whether kup has rehearsed it.
     pub is_rehearsed: bool,
     /// The notes and warnings of its rehearsal; empty until a command asks for it.
@@ -99,8 +101,12 @@ impl Planned {
     /// Describes what the run does on this cluster beyond the Kubernetes documentation. This needs the forecast.
     pub fn own_steps(&self) -> Vec<String> {
         let PlanForecast { has_balancers, has_autoscaler, .. } = self.drains;
-        let around =
-            Surroundings { address_holder: self.address_holder.clone(), has_balancers, has_autoscaler };
+        let around = Surroundings {
+            address_holder: self.address_holder.clone(),
+            node_ports: self.node_ports.clone(),
+            has_balancers,
+            has_autoscaler,
+        };
         own_steps::describe(&self.plan, &self.session.inventory, &around)
     }
 
@@ -238,6 +244,7 @@ pub async fn plan(ports: &Ports, request: PlanRequest<'_>) -> Result<Planned, Re
         durations: Durations::default(),
         times: None,
         address_holder: None,
+        node_ports: None,
         is_rehearsed: false,
         rehearsed: Rehearsed::default(),
         session: Session { ports: ports.clone(), ..session },

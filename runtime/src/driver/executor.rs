@@ -324,7 +324,7 @@ impl Executor {
         let untested = self.node_tests.as_ref().and_then(|tests| tests.untested_node(step));
         let test_context = untested.map(|_| Box::new(job.cx.clone()));
         let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
-        let check = match drained {
+        let mut check = match drained {
             Some(node) => {
                 let waiting = |reason| self.send(Input::Waiting(step, attempt, reason));
                 Box::pin(async { self.await_turn(&job, job.check().await?, (step, node), &waiting).await })
@@ -333,7 +333,7 @@ impl Executor {
             None => self.check_with_pods(job, claimed).await,
         };
         if let (Ok(Check::Needs { .. }), Some(cx)) = (&check, test_context) {
-            Box::pin(self.test_before_change(step, attempt, &cx)).await;
+            check = Box::pin(self.test_before_change(step, attempt, &cx)).await.and(check);
         }
 
         let check = check.map(|check| self.with_warnings(step, check));

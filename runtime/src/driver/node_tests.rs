@@ -2,7 +2,7 @@
 
 use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Reason};
+use engine::problem::{Awaited, Failure, Reason};
 use engine::scheduler::{Input, State};
 
 use super::executor::Executor;
@@ -32,16 +32,22 @@ impl Executor {
 
     /// Tests the node of a step that has work, if this is its first change. The result reaches the scheduler before the answer
     /// of the probe, so it is on disk before the change begins.
-    pub(super) async fn test_before_change(&self, step: StepId, attempt: u32, cx: &Context) {
-        let Some(tests) = &self.node_tests else { return };
-        let Some(node) = tests.untested_node(step) else { return };
+    pub(super) async fn test_before_change(
+        &self,
+        step: StepId,
+        attempt: u32,
+        cx: &Context,
+    ) -> Result<(), Failure> {
+        let Some(tests) = &self.node_tests else { return Ok(()) };
+        let Some(node) = tests.untested_node(step) else { return Ok(()) };
 
         let is_group = cx.node.is_none() && !cx.inventory.nodes.contains_key(node);
         let tested = if is_group { format!("a node of {node}") } else { node.to_string() };
         let reason = Reason::from(format!("kup tests {tested} before its first change"));
         self.send(Input::Waiting(step, attempt, reason.awaiting(Awaited::NodeTest)));
-        tests.test_before(cx, node).await;
+        let result = tests.test_before(cx, node).await;
         self.send(Input::Waiting(step, attempt, Reason::default()));
+        result
     }
 
     /// Deletes the test pods that a killed process or a cancelled step has left.

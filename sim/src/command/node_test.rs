@@ -27,11 +27,12 @@ pub(super) async fn host(process: &Process) -> ToolResult {
     process.sleep(millis(200)).await?;
     Ok(success(process.world(|world| {
         let node = &world.nodes[&process.node];
-        let mut said = "mount / ext4\nmtu eth0 1500\nport\nservice kubelet running\n".to_string();
+        let mut said =
+            "mount / ext4\nmtu eth0 1500\nport\nroute default static\nservice kubelet running\n".to_string();
         if !silent_losses::has(node, FaultKind::LostMount) {
             said.push_str("mount /var/lib/containerd xfs\n");
         }
-        let state = if silent_losses::has(node, FaultKind::FailedService) { "failed" } else { "running" };
+        let state = if silent_losses::has(node, FaultKind::FailedService) { "failed" } else { "active" };
         let _ = writeln!(said, "service iscsid {state}");
         let _ = writeln!(said, "system swap {}", if swap::is_on(node) { "on" } else { "off" });
         for (port, program) in network::listening(world, node) {
@@ -61,25 +62,27 @@ pub(super) async fn process(process: &Process) -> ToolResult {
 }
 
 /// Tries all targets at once.
-pub(super) async fn reach(process: &Process, pid: &str, targets: &[&str]) -> ToolResult {
-    let connections: Vec<Connection> = process.world(|world| {
-        let connect = |target: &&str| {
+pub(super) async fn reach(process: &Process, pid: &str, times: &str, targets: &[&str]) -> ToolResult {
+    let times: usize = times.parse().map_err(|_| failure(2, "sh: [: Illegal number"))?;
+    let mut connections = Vec::new();
+    process.world(|world| {
+        for target in targets {
             let fields: Vec<&str> = target.split(',').collect();
             let port = if fields[0] == "dns" { 53 } else { fields[2].parse().unwrap_or(0) };
-            network::connect(world, &world.nodes[&process.node], pid == PID, fields[1], port)
-        };
-        targets.iter().map(connect).collect()
+            let endpoints = network::connect(world, &world.nodes[&process.node], pid == PID, fields[1], port);
+            connections.extend(endpoints.into_iter().cycle().take(times));
+        }
     });
     process.sleep(millis(if connections.contains(&Connection::Silent) { TIMEOUT } else { 30 })).await?;
 
     let mut said = String::new();
-    for (number, connection) in connections.into_iter().enumerate() {
+    for (index, connection) in connections.into_iter().enumerate() {
         let answer = match connection {
             Connection::Open => "open",
             Connection::Refused => "refused",
             Connection::Silent => "silent",
         };
-        let _ = writeln!(said, "{number} {answer}");
+        let _ = writeln!(said, "{} {answer}", index / times);
     }
     Ok(success(said))
 }

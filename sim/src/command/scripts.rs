@@ -40,7 +40,9 @@ pub(super) async fn run(
         ("kup-snapshot-hash", [path]) => Ok(process.on(|n| etcd::hashes(n, path))),
         ("kup-test-host", []) => node_test::host(process).await,
         ("kup-test-process", [_]) => node_test::process(process).await,
-        ("kup-test-reach", [pid, targets @ ..]) => node_test::reach(process, pid, targets).await,
+        ("kup-test-reach", [pid, times, targets @ ..]) => {
+            node_test::reach(process, pid, times, targets).await
+        }
         ("kup-test-registries", repositories) => node_test::registries(process, repositories).await,
         ("kup-test-tools", []) => node_test::tools(process).await,
         _ => Ok(sh::run(Machine::Node(process), code, args, command).await?),

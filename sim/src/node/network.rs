@@ -106,39 +106,48 @@ pub(crate) fn api_address(world: &World) -> Option<&str> {
     world.store.get("services", "default", "kubernetes")?["spec"]["clusterIP"].as_str()
 }
 
-/// Connects from a node, or from one of its pods, to a port.
-pub(crate) fn connect(world: &World, from: &Node, is_pod: bool, address: &str, port: u16) -> Connection {
+/// Returns whether a Service has this NodePort.
+fn is_node_port(world: &World, port: u16) -> bool {
+    world.store.list("services").any(|service| {
+        let mut ports = service["spec"]["ports"].as_array().into_iter().flatten();
+        service["spec"]["healthCheckNodePort"] == port || ports.any(|own| own["nodePort"] == port)
+    })
+}
+
+/// Connects from a node, or from one of its pods, to a port. Cluster DNS has one result for each of its endpoints.
+pub(crate) fn connect(world: &World, from: &Node, is_pod: bool, address: &str, port: u16) -> Vec<Connection> {
     let answer = |is_open: bool| if is_open { Connection::Open } else { Connection::Refused };
+    let through =
+        |node: &Node, is_open: bool| if forwards(node) { answer(is_open) } else { Connection::Silent };
     if is_pod && !forwards(from) {
-        return Connection::Silent;
+        return vec![Connection::Silent];
     }
 
     let is_api = api_address(world) == Some(address);
     if is_api || dns_address(world) == Some(address) {
         if !has_service_rules(world, from) {
-            return Connection::Silent;
+            return vec![Connection::Silent];
         }
         if is_api {
-            return answer(world.api_up());
+            return vec![answer(world.api_up())];
         }
-        let ready: Vec<_> = world
-            .store
-            .read_pods_with("kube-system", "k8s-app=kube-dns")
-            .filter(|pod| pod::ready(pod))
+        let ready =
+            world.store.read_pods_with("kube-system", "k8s-app=kube-dns").filter(|pod| pod::ready(pod));
+        let endpoints: Vec<Connection> = ready
+            .map(|pod| {
+                world.nodes.get(pod::node(&pod)).map_or(Connection::Silent, |node| through(node, true))
+            })
             .collect();
-        let is_reached = ready.iter().any(|pod| world.nodes.get(pod::node(pod)).is_some_and(forwards));
-        return if is_reached || ready.is_empty() { answer(is_reached) } else { Connection::Silent };
+        return if endpoints.is_empty() { vec![Connection::Refused] } else { endpoints };
     }
 
     if let Some(node) = address.parse().ok().and_then(|address| node_of_pod(world, address)) {
-        return if forwards(node) {
-            answer(port == 53 && address.ends_with('2'))
-        } else {
-            Connection::Silent
-        };
+        return vec![through(node, port == 53 && address.ends_with('2'))];
     }
-    match world.nodes.values().find(|node| node.address == address && node.up) {
-        Some(node) => answer(listening(world, node).iter().any(|(own, _)| *own == port)),
+    vec![match world.nodes.values().find(|node| node.address == address && node.up) {
+        Some(node) if listening(world, node).iter().any(|(own, _)| *own == port) => Connection::Open,
+        Some(node) if is_node_port(world, port) => through(node, has_service_rules(world, node)),
+        Some(_) => Connection::Refused,
         None => Connection::Silent,
-    }
+    }]
 }

@@ -41,6 +41,8 @@ pub struct LiveNode {
     pub(crate) cordoned_by: Option<String>,
     /// Why it must stay cordoned, although it looks healthy.
     pub(crate) broken: Option<String>,
+    /// Whether it has the annotation with the baseline of its node test.
+    pub(crate) has_baseline: bool,
     /// The socket of the container runtime that kubeadm uses.
     pub(crate) cri_socket: Option<String>,
     /// The marks for load balancers and autoscalers that it has.
@@ -116,6 +118,8 @@ struct Annotations {
     cordoned_by: Option<String>,
     #[serde(rename = "kup.dev/broken")]
     broken: Option<String>,
+    #[serde(rename = "kup.dev/baseline")]
+    baseline: Option<IgnoredAny>,
     #[serde(rename = "kubeadm.alpha.kubernetes.io/cri-socket")]
     cri_socket: Option<String>,
     #[serde(rename = "kup.dev/marks")]
@@ -225,8 +229,15 @@ impl From<Object> for LiveNode {
         let status = status.unwrap_or_default();
         let info = status.node_info.unwrap_or_default();
         let Conditions { ready, problems } = status.conditions.unwrap_or_default();
-        let Annotations { cordoned_by, broken, cri_socket, own_marks, no_scale_down, no_disruption } =
-            metadata.annotations.unwrap_or_default();
+        let Annotations {
+            cordoned_by,
+            broken,
+            baseline,
+            cri_socket,
+            own_marks,
+            no_scale_down,
+            no_disruption,
+        } = metadata.annotations.unwrap_or_default();
         let Labels { no_traffic, karpenter_pool } = metadata.labels.unwrap_or_default();
         let marks =
             [(NO_TRAFFIC, no_traffic), (NO_SCALE_DOWN, no_scale_down), (NO_DISRUPTION, no_disruption)];
@@ -235,6 +246,7 @@ impl From<Object> for LiveNode {
             resource_version: metadata.resource_version,
             cordoned_by,
             broken,
+            has_baseline: baseline.is_some(),
             cri_socket,
             has_marks: marks.into_iter().filter_map(|(mark, value)| value.map(|_| mark)).collect(),
             own_marks,

@@ -2,7 +2,8 @@
 //! kup only ever uncordons nodes that it has cordoned itself, also after a crash and from another host.
 
 use crate::args::node_of;
-use crate::scheduling::cordon::{CordonOwner, LEFT, cordon, cordon_owner, uncordon_step};
+use crate::node_test::baseline;
+use crate::scheduling::cordon::{CordonOwner, LEFT, cordon_owner, cordon_with, uncordon_step};
 use crate::verb::*;
 
 pub(crate) struct Cordon;
@@ -19,7 +20,8 @@ impl Action for Cordon {
     }
 
     async fn start(&self, cx: &Context, _: &Value) -> Result<Progress> {
-        cordon(&api::client(&cx.ports)?, node_of(cx)?, &cx.run_id).await?;
+        let node = node_of(cx)?;
+        cordon_with(&api::client(&cx.ports)?, node, &cx.run_id, baseline::for_cordon(cx, node)).await?;
         Ok(Progress::Done(Value::None))
     }
 

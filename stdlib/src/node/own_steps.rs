@@ -6,6 +6,7 @@ use engine::plan::{Plan, Step};
 use runtime::session::Session;
 
 use super::service;
+pub use crate::node_test::of_plan::node_ports;
 use crate::verb::*;
 
 /// The facts about a cluster on which such steps depend, and that its inventory does not have.
@@ -13,6 +14,8 @@ use crate::verb::*;
 pub struct Surroundings {
     /// See [`address_holder`].
     pub address_holder: Option<String>,
+    /// See [`node_ports`].
+    pub node_ports: Option<String>,
     /// Whether a Service has the type LoadBalancer.
     pub has_balancers: bool,
     /// Whether Cluster Autoscaler or Karpenter runs.
@@ -71,5 +74,6 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
     ];
     let mut all = Vec::from_iter(around.address_holder.iter().map(|holder| format!("stops {holder}")));
     all.extend(steps.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_string()));
+    all.extend(around.node_ports.iter().map(|ports| format!("connects to {ports}")));
     all
 }

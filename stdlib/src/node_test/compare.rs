@@ -1,13 +1,16 @@
 //! Compares two looks at a node. A loss fails the node. Any other difference is only shown.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use engine::node_test::Facts;
 
 use super::facts::{
-    self, ADDRESS, CONFINEMENT, CSI, DEVICE, FAILED, HANDLER, KUBELET, LIMIT, MOUNT, MTU, OK, OWN,
-    OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, RUNTIME, SERVICE, SYSTEM, TEST,
+    self, ADDRESS, AT_BOOT, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, FAILED, FLAKY, HANDLER, KUBELET, LIMIT,
+    MOUNT, MTU, NODE_PORT, OK, OWN, OWN_KUBELET, PORT, REACHED_PORT, REGISTRY, RESOURCE, ROUTE, RUNTIME,
+    SERVICE, SYSTEM, TEST,
 };
+use super::host_paths::{HostPaths, is_within};
 use super::look::Look;
 use super::registries::{self, LOGIN};
 use super::turn::Asked;
@@ -26,6 +29,10 @@ const NOISE: f64 = 0.02;
 
 /// No program needs more open files than this. systemd has lowered its "infinity" to about this number.
 const MANY_FILES: f64 = 1_048_576.0;
+
+/// The services that attach, mount or serve volumes. No object in the API says that its CSI driver needs one of them.
+pub(super) const STORAGE_SERVICES: [&str; 7] =
+    ["autofs", "glusterd", "iscsid", "multipathd", "nfs-server", "rpcbind", "tgt"];
 
 /// Something that a node had before, and has no more.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -69,13 +76,23 @@ fn changes<'f>(before: &'f Facts, now: &'f Facts, group: &'static str) -> Vec<Ch
     all.filter(|change| change.before != change.now).collect()
 }
 
-/// Returns whether a mount is gone or read-only, so that the comparison needs the folders of local volumes.
+/// Returns whether a mount is gone or read-only, so that the comparison needs to know who uses it.
 pub(super) fn has_other_mounts(before: &Facts, now: &Facts) -> bool {
     changes(before, now, MOUNT).iter().any(|change| change.before.is_some())
 }
 
+/// Returns the regression of a test that now has this result.
+pub(super) fn failed_test(test: &str, result: &str) -> Loss {
+    let text = format!("{}{}", facts::failure_of(test), how_often(result));
+    Loss { name: test.to_string(), text, fact: (TEST, test.to_string()), patience: PATIENCE }
+}
+
+fn how_often(result: &str) -> &'static str {
+    if result == FLAKY { " intermittently" } else { "" }
+}
+
 /// Compares a node with its earlier facts.
-pub(super) fn compare(before: &Facts, look: &Look, asked: &Asked) -> Comparison {
+pub(super) fn compare(before: &Facts, look: &Look, paths: &HostPaths, asked: &Asked) -> Comparison {
     let of = |group| changes(before, &look.facts, group);
     let mut result = Comparison::default();
 
@@ -89,15 +106,31 @@ pub(super) fn compare(before: &Facts, look: &Look, asked: &Asked) -> Comparison 
     for group in [ADDRESS, CONFINEMENT, HANDLER, CSI] {
         of(group).iter().for_each(|change| result.feature(change, asked));
     }
-    of(MOUNT).iter().for_each(|change| result.mount(change, &look.folders, asked));
+    of(CSI_SOCKET).iter().for_each(|change| result.csi_socket(change));
+    for change in of(MOUNT).iter().filter(|change| !is_mount_of_pod(change.name, before, look, paths)) {
+        result.mount(change, &look.folders, paths, asked);
+    }
+    of(ROUTE).iter().for_each(|change| result.route(change, asked));
+    of(NODE_PORT).iter().for_each(|change| result.node_port(change));
     for group in [PORT, REACHED_PORT] {
         of(group).iter().for_each(|change| result.port(change, before, asked));
     }
-    of(SERVICE).iter().for_each(|change| result.service(change));
+    of(SERVICE).iter().for_each(|change| result.service(change, asked));
     of(RUNTIME).iter().for_each(|change| result.runtime_setting(change, asked));
     result.kubelet_settings(before, &look.facts, asked);
     of(SYSTEM).iter().for_each(|change| result.system(change));
     result
+}
+
+/// Returns whether a mount comes and goes with a pod.
+fn is_mount_of_pod(mount: &str, before: &Facts, look: &Look, paths: &HostPaths) -> bool {
+    if facts::get(before, AT_BOOT, mount).is_some() {
+        return false;
+    }
+    // A disk for images or snapshots can be directly below such a directory, and containers are deeper.
+    let outer = Path::new(mount).ancestors().nth(2).and_then(Path::to_str).unwrap_or_default();
+    let is_of_container = look.container_folders.iter().any(|folder| is_within(outer, folder));
+    (is_of_container && paths.stored_on(mount).is_none()) || paths.may_be_of_pod(mount)
 }
 
 impl Comparison {
@@ -126,7 +159,9 @@ impl Comparison {
     fn test(&mut self, change: &Change) {
         let text = facts::failure_of(change.name);
         match (change.before, change.now) {
-            (Some(OK), Some(FAILED)) => self.lose(change, change.name, text.to_string(), PATIENCE),
+            (Some(before), Some(now)) if facts::is_worse(now, before) => {
+                self.losses.push(failed_test(change.name, now))
+            }
             (Some(FAILED), Some(OK)) => self.differences.push(format!("repaired: {text}")),
             _ => {}
         }
@@ -159,12 +194,8 @@ impl Comparison {
             Some((soft, hard)) if soft != hard => format!("{soft} (hard: {hard})"),
             _ => text.split(' ').next().unwrap_or(text).to_string(),
         };
-        let text = format!(
-            "the limit of pods for {} is {} instead of {}",
-            change.name.replace('-', " "),
-            words(now),
-            words(before)
-        );
+        let text =
+            format!("the {} limit in pods is {} instead of {}", change.name, words(now), words(before));
         // No application needs a core file to run.
         let is_harmless = asked.limits
             || change.name == "core-file-size"
@@ -230,10 +261,50 @@ impl Comparison {
         self.lose_unless(is_asked, change, &name.to_lowercase(), lacks, patience);
     }
 
-    fn mount(&mut self, change: &Change, folders: &[String], asked: &Asked) {
-        let path = change.name;
+    fn csi_socket(&mut self, change: &Change) {
+        let name = change.name.to_lowercase();
+        if change.now.is_none() && !self.losses.iter().any(|loss| loss.name == name) {
+            self.lose(
+                change,
+                &name,
+                format!("the CSI driver {} is not running", change.name),
+                DRIVER_PATIENCE,
+            );
+        }
+    }
+
+    fn route(&mut self, change: &Change, asked: &Asked) {
+        if change.now.is_some() {
+            return;
+        }
+        let destination = change.name;
+        let text = match destination {
+            "default" => "the default route is missing".to_string(),
+            _ => format!("the route to {destination} is missing"),
+        };
+        // The words of a command end at the colons of IPv6.
+        let is_asked = destination.split(':').all(|word| asked.words.contains(word));
+        self.lose_unless(
+            is_asked || change.before != Some("static"),
+            change,
+            &format!("route-{destination}"),
+            text,
+            PATIENCE,
+        );
+    }
+
+    fn node_port(&mut self, change: &Change) {
+        let (Some(before), Some(now)) = (change.before, change.now) else { return };
+        if facts::is_worse(now, before) {
+            let text = format!("other nodes cannot reach its NodePort {}{}", change.name, how_often(now));
+            self.lose(change, &format!("node-port-{}", change.name), text, PATIENCE);
+        }
+    }
+
+    fn mount(&mut self, change: &Change, folders: &[String], paths: &HostPaths, asked: &Asked) {
+        let path = &change.name.replace("\\040", " ");
         let is_read_only = |value: &str| value.ends_with("read-only");
-        let (text, is_worse) = match (change.before, change.now) {
+        let (mut text, is_worse) = match (change.before, change.now) {
             (Some(_), None) => (format!("{path} is not mounted"), true),
             (Some(before), Some(now)) if is_read_only(now) && !is_read_only(before) => {
                 (format!("{path} is read-only"), true)
@@ -242,10 +313,15 @@ impl Comparison {
             (None, _) => (format!("{path} is mounted"), false),
         };
 
-        let is_below = |inner: &str, outer: &str| std::path::Path::new(inner).starts_with(outer);
-        let has_data =
-            folders.iter().any(|folder| is_below(folder, path) || (folder != "/" && is_below(path, folder)));
-        self.lose_unless(!is_worse || !has_data || asked.words.contains(path), change, path, text, PATIENCE);
+        let has_data = folders
+            .iter()
+            .any(|folder| is_within(folder, path) || (folder != "/" && is_within(path, folder)));
+        let user = paths.user_of(path);
+        if let Some(user) = user.filter(|_| is_worse && !has_data) {
+            text += &format!(", and {user} uses it");
+        }
+        let matters = is_worse && (has_data || user.is_some());
+        self.lose_unless(!matters || asked.words.contains(path), change, path, text, PATIENCE);
     }
 
     fn port(&mut self, change: &Change, before: &Facts, asked: &Asked) {
@@ -260,8 +336,8 @@ impl Comparison {
             (PORT, None, Some(_)) => {
                 return self.differences.push(format!("{program} offers port {port} to the network"));
             }
-            (REACHED_PORT, Some(OK), Some(FAILED)) => {
-                format!("other nodes cannot reach port {port} of {program}")
+            (REACHED_PORT, Some(before), Some(now)) if facts::is_worse(now, before) => {
+                format!("other nodes cannot reach port {port} of {program}{}", how_often(now))
             }
             _ => return,
         };
@@ -277,18 +353,21 @@ impl Comparison {
         self.lose_unless(is_asked, change, &format!("port-{port}"), text, PATIENCE);
     }
 
-    fn service(&mut self, change: &Change) {
+    fn service(&mut self, change: &Change, asked: &Asked) {
         let name = change.name;
+        let unit = format!("{name}.service");
+        let is_for_volumes = STORAGE_SERVICES.contains(&name);
         match (change.before, change.now) {
-            (Some("running"), Some(FAILED)) => {
-                self.lose(
-                    change,
-                    &format!("{name}.service"),
-                    format!("the service {name} has failed"),
-                    PATIENCE,
-                );
+            (Some(before), Some(FAILED)) if matches!(before, "running" | "active") || is_for_volumes => {
+                self.lose(change, &unit, format!("the service {name} has failed"), PATIENCE);
             }
-            (None, Some(FAILED)) => {
+            (Some("running" | "active"), None | Some("starting")) if is_for_volumes => {
+                let is_asked =
+                    asked.fewer_programs || asked.words.contains(name) || asked.words.contains(&unit);
+                let text = format!("the service {name}, which volumes need, is not running");
+                self.lose_unless(is_asked, change, &unit, text, PATIENCE);
+            }
+            (_, Some(FAILED)) => {
                 self.differences.push(format!("the service {name}, which did not run before, has failed"))
             }
             (Some("running"), None) => {

@@ -1,10 +1,10 @@
 //! The groups of a node's facts, and the names of its tests. They are in journals, so they never change.
 
 use engine::node_test::Facts;
+pub(super) use engine::node_test::{OK, TEST};
 
-/// The result of each test: [`OK`] or [`FAILED`]. A test that could not run is missing.
-pub(super) const TEST: &str = "test";
-pub(super) const OK: &str = "ok";
+/// The result of a test in which only some connections have failed.
+pub(super) const FLAKY: &str = "flaky";
 pub(super) const FAILED: &str = "failed";
 
 /// The families in which the test pod has an address.
@@ -23,14 +23,25 @@ pub(super) const DEVICE: &str = "device";
 pub(super) const HANDLER: &str = "handler";
 /// The CSI drivers.
 pub(super) const CSI: &str = "csi";
+/// Those of them that listen on a socket.
+pub(super) const CSI_SOCKET: &str = "csi-socket";
 /// The file system of each mount.
 pub(super) const MOUNT: &str = "mount";
+/// The mount points in fstab and in mount units.
+pub(super) const AT_BOOT: &str = "at-boot";
+/// The destination of each route: `static` or `dynamic`.
+pub(super) const ROUTE: &str = "route";
 /// The program that listens on each port.
 pub(super) const PORT: &str = "port";
-/// Whether another node reaches each of these ports: [`OK`] or [`FAILED`].
+/// Whether another node reaches each of these ports, with the results of a test.
 pub(super) const REACHED_PORT: &str = "reached-port";
-/// The state of each service of systemd: `running`, `starting` or [`FAILED`].
+/// The same for NodePorts.
+pub(super) const NODE_PORT: &str = "node-port";
+/// The state of each systemd service: `running`, `starting`, [`FAILED`], `active` if it can stop by itself, or `idle` if a socket
+/// will start it.
 pub(super) const SERVICE: &str = "service";
+/// The services that run, and that no boot starts.
+pub(super) const NOT_ENABLED: &str = "not-enabled";
 /// The settings of the kubelet.
 pub(super) const KUBELET: &str = "kubelet";
 /// The file of each of these settings, if the user has written it.
@@ -42,8 +53,9 @@ pub(super) const OWN: &str = "own";
 pub(super) const REGISTRY: &str = "registry";
 /// Versions and settings whose change is no loss.
 pub(super) const SYSTEM: &str = "system";
-/// The image of the test pod, under the name `image`.
+/// The image of the test pod, under the name `image`. The name [`FULL`] says that the node had no room for it.
 pub(super) const TEST_POD: &str = "test-pod";
+pub(super) const FULL: &str = "full";
 
 // The tests.
 pub(super) const POD: &str = "pod";
@@ -57,9 +69,13 @@ pub(super) const SECOND_ADDRESS: &str = "second-address";
 pub(super) const NAME_SERVER: &str = "name-server";
 pub(super) const LOGS: &str = "logs";
 pub(super) const CLOCK: &str = "clock";
+pub(super) const SERVICE_UPDATES: &str = "service-updates";
+
+/// The tests that must pass even without a baseline.
+pub(super) const ESSENTIAL: [&str; 3] = [POD, API, DNS];
 
 /// Each test with its subject, and with what it means that it fails.
-const WORDS: [(&str, &str, &str); 10] = [
+const WORDS: [(&str, &str, &str); 11] = [
     (POD, "pods and their network", "no pod starts"),
     (API, "the way to the API", "pods cannot reach the Service of the API"),
     (DNS, "the DNS", "pods get no answer from the DNS"),
@@ -70,11 +86,35 @@ const WORDS: [(&str, &str, &str); 10] = [
     (NAME_SERVER, "the way out of the cluster", "pods cannot reach the name servers of the node"),
     (LOGS, "logs and exec", "the API server cannot reach the kubelet, so `kubectl logs` fails"),
     (CLOCK, "the clock", "its clock differs from that of this machine"),
+    (SERVICE_UPDATES, "Service updates", "kube-proxy does not apply changes of Services"),
 ];
 
-/// Says what a test tries.
-pub(super) fn subject_of(test: &str) -> &str {
-    WORDS.iter().find(|(name, ..)| *name == test).map_or(test, |(_, subject, _)| subject)
+/// Stands for all facts that need a shell, if they are unknown.
+pub(super) const HOST: &str = "host";
+
+/// The groups that a look can miss as a whole, each with its subject.
+pub(super) const GROUPS: [(&str, &str); 9] = [
+    (LIMIT, "the limits and the network of pods"),
+    (MOUNT, "mounts"),
+    (SERVICE, "systemd services"),
+    (ROUTE, "routes"),
+    (PORT, "the open ports"),
+    (REACHED_PORT, "the ports from other nodes"),
+    (KUBELET, "the settings"),
+    (RUNTIME, "the containerd settings"),
+    (REGISTRY, "the registries"),
+];
+
+/// Returns whether a test result is worse than another one.
+pub(super) fn is_worse(result: &str, other: &str) -> bool {
+    matches!((result, other), (FLAKY | FAILED, OK) | (FAILED, FLAKY))
+}
+
+/// Says what a test tries, or what a group contains.
+pub(super) fn subject_of(fact: &str) -> &str {
+    let mut all =
+        WORDS.iter().map(|(name, subject, _)| (*name, *subject)).chain(GROUPS).chain([(HOST, "the host")]);
+    all.find(|(name, _)| *name == fact).map_or(fact, |(_, subject)| subject)
 }
 
 /// Says what it means that a test fails.
@@ -87,9 +127,21 @@ pub(super) fn get<'f>(facts: &'f Facts, group: &str, name: &str) -> Option<&'f s
     facts.get(group)?.get(name).map(String::as_str)
 }
 
+/// Returns whether the facts have a group, or a result for a test.
+pub(super) fn has(facts: &Facts, fact: &str) -> bool {
+    facts.contains_key(if fact == HOST { MOUNT } else { fact }) || get(facts, TEST, fact).is_some()
+}
+
 /// Sets one fact.
 pub(super) fn set(facts: &mut Facts, group: &str, name: &str, value: impl Into<String>) {
     facts.entry(group.to_string()).or_default().insert(name.to_string(), value.into());
+}
+
+/// Removes one fact.
+pub(super) fn remove(facts: &mut Facts, group: &str, name: &str) {
+    if let Some(values) = facts.get_mut(group) {
+        values.remove(name);
+    }
 }
 
 /// Adds other facts, which replace those of the same name.

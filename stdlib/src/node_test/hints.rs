@@ -2,9 +2,9 @@
 
 use super::compare::Loss;
 use super::facts::{
-    ADDRESS, API, CLOCK, CONFINEMENT, CSI, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, KUBELET, LARGE_PACKETS,
-    LIMIT, LOGS, MOUNT, MTU, NAME_SERVER, POD, PORT, REACHED_PORT, REGISTRY, RESOURCE, RUNTIME,
-    SECOND_ADDRESS, SERVICE, TEST, TO_OTHER_NODE,
+    ADDRESS, API, CLOCK, CONFINEMENT, CSI, CSI_SOCKET, DEVICE, DNS, FROM_OTHER_NODE, HANDLER, HOST, KUBELET,
+    LARGE_PACKETS, LIMIT, LOGS, MOUNT, MTU, NAME_SERVER, NODE_PORT, POD, PORT, REACHED_PORT, REGISTRY,
+    RESOURCE, ROUTE, RUNTIME, SECOND_ADDRESS, SERVICE, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
 use crate::verb::*;
 
@@ -22,7 +22,7 @@ pub(super) fn of_node(node: &Node, losses: &[Loss]) -> String {
         // Without a pod network, no Service works either.
         let is_symptom = is_cut_off
             && *group == TEST
-            && matches!(&**name, API | DNS | NAME_SERVER | LARGE_PACKETS | "service-updates");
+            && matches!(&**name, API | DNS | NAME_SERVER | LARGE_PACKETS | SERVICE_UPDATES);
         let place = place(node, group, name);
         if !is_symptom && !places.contains(&place) && places.len() < MOST_HINTS {
             places.push(place);
@@ -45,7 +45,7 @@ fn place(node: &Node, group: &str, name: &str) -> String {
     let runtime = runtime_unit(node);
     match (group, name) {
         (TEST, POD) => format!("`journalctl -u {runtime} -u kubelet` and the CNI pod's log"),
-        (TEST, API | "service-updates") => "the log of kube-proxy, or of the CNI pod that replaces it".into(),
+        (TEST, API | SERVICE_UPDATES) => "the log of kube-proxy, or of the CNI pod that replaces it".into(),
         (TEST, DNS) => "the kubelet's `clusterDNS`, the kube-proxy log and firewall rules for port 53".into(),
         (TEST, TO_OTHER_NODE | FROM_OTHER_NODE | SECOND_ADDRESS) => {
             "the CNI pod's log, `ip route`, IP forwarding and the firewall (`nft list ruleset`)".into()
@@ -68,20 +68,21 @@ fn place(node: &Node, group: &str, name: &str) -> String {
         }
         (RESOURCE | DEVICE, _) => format!("`dmesg` and the log of the pod that provides {name}"),
         (HANDLER, _) => format!("the runtime handler {name} in `crictl info`"),
-        (CSI | "csi-socket", _) => format!("the log of the CSI node pod for {name}"),
+        (CSI | CSI_SOCKET, _) => format!("the log of the CSI node pod for {name}"),
         (MOUNT, _) => format!("`findmnt {name}`, /etc/fstab and `dmesg`"),
         (PORT, _) => format!("the bind address for port {name} (`ss -ltnp`)"),
         (REACHED_PORT, _) => format!("firewall rules for port {name} (`nft list ruleset`)"),
-        ("node-port", _) => {
+        (NODE_PORT, _) => {
             "firewall rules for NodePorts (`nft list ruleset`) and kube-proxy's `nodePortAddresses`".into()
         }
-        ("route", _) => format!("whether the network configuration restores the route to {name} at boot"),
+        (ROUTE, _) => format!("whether the network configuration restores the route to {name} at boot"),
         (SERVICE, _) => format!("`systemctl status {name}`, and whether the unit is enabled"),
         (KUBELET, _) => "the flags and drop-ins in `systemctl cat kubelet`".into(),
         (RUNTIME, _) => "`containerd config dump` against /etc/containerd/config.toml".into(),
         (REGISTRY, _) => {
             format!("the registry mirrors, credentials and proxy of {runtime} (`journalctl -u {runtime}`)")
         }
+        (HOST, _) => "sudo, free disk space and `journalctl -b -p warning`".into(),
         _ => "`journalctl -b -p warning`".into(),
     }
 }

@@ -1,8 +1,8 @@
 //! Reads the facts of a node that the API has.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use kube::api::ListParams;
+use k8s_openapi::api::core::v1 as core;
 
 use super::facts::{self, CSI, DEVICE, HANDLER, RESOURCE, SYSTEM};
 use super::look::Look;
@@ -70,15 +70,9 @@ fn names(list: &Json) -> BTreeMap<String, String> {
     names.filter(|name| !name.is_empty()).map(|name| (name.to_string(), String::new())).collect()
 }
 
-/// Returns the folders of all local volumes.
-pub(super) async fn local_volumes(kube: &kube::Client) -> Result<Vec<String>> {
-    let volumes =
-        api::objects("list the volumes", kube, "/api/v1/persistentvolumes", ListParams::default()).await?;
-    let mut folders = Vec::new();
-    for volume in volumes.unwrap_or_default() {
-        let spec = &volume["spec"];
-        folders
-            .extend(spec["local"]["path"].as_str().or(spec["hostPath"]["path"].as_str()).map(str::to_string));
-    }
-    Ok(folders)
+/// Returns the pod CIDRs of all nodes.
+pub(super) async fn pod_networks(kube: &kube::Client) -> Result<BTreeSet<String>> {
+    let nodes = api::parts::<core::Node, api::Spec<Json>>("list the nodes", kube).await?;
+    let networks = nodes.iter().filter_map(|node| node.spec.as_ref()?["podCIDRs"].as_array()).flatten();
+    Ok(networks.filter_map(Json::as_str).map(str::to_string).collect())
 }

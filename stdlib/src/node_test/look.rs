@@ -3,8 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
+use futures::future::BoxFuture;
 
-use super::facts::{self, FAILED, OK, TEST};
+use super::facts::{self, CSI, CSI_SOCKET, FAILED, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
+use super::ports::{self, NodePort};
+use super::reach::Reached;
 use super::{in_api, network, on_host, pod, registries, settings};
 use crate::verb::*;
 
@@ -16,10 +19,22 @@ pub(super) struct Look {
     pub(super) details: BTreeMap<String, String>,
     /// The tests that fail on other nodes too.
     pub(super) fails_elsewhere: BTreeSet<String>,
-    /// What kup could not test, each with the reason.
+    /// What kup cannot test on this node, each with the reason.
     pub(super) untested: Vec<String>,
+    /// The tests and groups without a result because a command has failed, each with the error.
+    pub(super) unknown: BTreeMap<String, String>,
     /// The folders in which the kubelet, the runtime and etcd have their data.
     pub(super) folders: Vec<String>,
+    /// Those of them in which pods and containers have their mounts.
+    pub(super) container_folders: Vec<String>,
+}
+
+/// What a look tries besides the node itself.
+#[derive(Default)]
+pub(super) struct Extras {
+    /// A repository of each registry.
+    pub(super) repositories: Vec<String>,
+    pub(super) node_ports: Vec<NodePort>,
 }
 
 impl Look {
@@ -31,18 +46,31 @@ impl Look {
         }
     }
 
+    /// Notes the result of a test with several connections.
+    pub(super) fn reached(&mut self, test: &str, reached: Reached) {
+        facts::set(&mut self.facts, TEST, test, reached.result);
+        if reached.result != OK {
+            self.details.insert(test.to_string(), reached.detail);
+        }
+    }
+
+    /// Notes that a test or a group should have a result, and has none.
+    pub(super) fn cannot_read(&mut self, fact: &str, why: &str) {
+        self.unknown.insert(fact.to_string(), why.to_string());
+    }
+
     /// Notes that kup cannot test something.
     pub(super) fn cannot_test(&mut self, what: &str, why: &str) {
         self.untested.push(untested(what, why));
     }
 
-    /// Returns the result of a part, or notes why the part cannot run. An outage ends the look, so that the step tries again.
-    pub(super) fn unless_refused<T>(&mut self, what: &str, result: Result<T>) -> Result<Option<T>> {
+    /// Returns the result of a part, or notes that its test or group is unknown. An outage ends the look.
+    pub(super) fn unless_unknown<T>(&mut self, fact: &str, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(failure) if failure.is_outage() => Err(failure),
             Err(failure) => {
-                self.cannot_test(what, &failure.message);
+                self.cannot_read(fact, &failure.message);
                 Ok(None)
             }
         }
@@ -50,7 +78,38 @@ impl Look {
 
     pub(super) fn failed_tests(&self) -> impl Iterator<Item = &str> {
         let results = self.facts.get(TEST).into_iter().flatten();
-        results.filter(|(_, result)| *result == FAILED).map(|(test, _)| test.as_str())
+        results.filter(|(_, result)| *result != OK).map(|(test, _)| test.as_str())
+    }
+
+    /// Returns whether a second look could have better results.
+    pub(super) fn has_doubts(&self) -> bool {
+        let mut results = [TEST, NODE_PORT].into_iter().filter_map(|group| self.facts.get(group)).flatten();
+        !self.unknown.is_empty() || results.any(|(_, result)| result != OK)
+    }
+
+    /// Adds the facts of a second look, and keeps the better result of each test.
+    pub(super) fn improve(&mut self, mut second: Look) {
+        for group in [TEST, REACHED_PORT, NODE_PORT, REGISTRY] {
+            let Some(results) = second.facts.get_mut(group) else { continue };
+            results.retain(|name, new| {
+                facts::get(&self.facts, group, name).is_none_or(|old| !facts::is_worse(new, old))
+            });
+        }
+        facts::add(&mut self.facts, second.facts);
+        self.unknown.extend(second.unknown);
+        self.unknown.retain(|fact, _| !facts::has(&self.facts, fact));
+    }
+
+    /// Keeps the sockets of the CSI drivers, and names the drivers that have never had one.
+    fn match_csi_sockets(&mut self, before: &Facts) {
+        let drivers = self.facts.get(CSI).cloned().unwrap_or_default();
+        let Some(sockets) = self.facts.get_mut(CSI_SOCKET) else { return };
+        let had_socket = |driver: &str| facts::get(before, CSI_SOCKET, driver).is_some();
+
+        sockets.retain(|name, _| drivers.contains_key(name) || had_socket(name));
+        for driver in drivers.keys().filter(|driver| !sockets.contains_key(*driver) && !had_socket(driver)) {
+            self.untested.push(untested(&format!("the CSI driver {driver}"), "kup finds no socket for it"));
+        }
     }
 
     fn add(&mut self, other: Look) {
@@ -58,7 +117,9 @@ impl Look {
         self.details.extend(other.details);
         self.fails_elsewhere.extend(other.fails_elsewhere);
         self.untested.extend(other.untested);
+        self.unknown.extend(other.unknown);
         self.folders.extend(other.folders);
+        self.container_folders.extend(other.container_folders);
     }
 }
 
@@ -67,9 +128,26 @@ pub(super) fn untested(what: &str, why: &str) -> String {
     format!("{what}, because {why}")
 }
 
-/// Looks at a node. `before` has its earlier facts. `repositories` are those whose registries it asks. A test pod that is still
-/// starting stays for the next look, so the caller must remove it in the end.
-pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, repositories: &[String]) -> Result<Look> {
+/// Looks at another node than that of the step, and leaves no pod there.
+pub(super) async fn once(cx: &Context, node: &Node) -> Result<Look> {
+    let look = at(cx, node, &Facts::new(), &Extras::default()).await;
+    pod::remove(cx, &node.name).await;
+    look
+}
+
+/// Looks at a node. `before` has its earlier facts. A test pod that is still starting stays for the next look, so the caller must
+/// remove it in the end.
+pub(super) fn at<'a>(
+    cx: &'a Context,
+    node: &'a Node,
+    before: &'a Facts,
+    extras: &'a Extras,
+) -> BoxFuture<'a, Result<Look>> {
+    // The future is large, and has many callers.
+    Box::pin(run_parts(cx, node, before, extras))
+}
+
+async fn run_parts(cx: &Context, node: &Node, before: &Facts, extras: &Extras) -> Result<Look> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let (object, tools) = futures::try_join!(in_api::node(&kube, &node.name), on_host::Tools::of(&host))?;
@@ -78,10 +156,11 @@ pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, repositories: 
     let (name_servers_out, name_servers) = futures::channel::oneshot::channel();
     let of_host = async {
         let mut look = Look::default();
-        let servers = on_host::read(&host, &tools, &mut look).await?;
+        let servers = on_host::read(cx, &host, &tools, &mut look).await?;
         let usable =
             async { name_servers_out.send(network::usable_name_servers(&host, servers, before).await) };
-        drop(futures::join!(usable, network::try_ports(cx, node, &mut look)));
+        let (_, tried) = futures::join!(usable, ports::try_all(cx, node, &extras.node_ports, &mut look));
+        tried?;
         Ok(look)
     };
     let of_pod = async {
@@ -101,12 +180,16 @@ pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, repositories: 
         of_host,
         of_pod,
         settings::read(cx, node, &tools),
-        registries::ask(cx, node, &tools, repositories),
+        registries::ask(cx, node, &tools, &extras.repositories),
     )?;
 
     for part in [of_host, of_pod, settings, registries] {
         look.add(part);
     }
-    look.untested.extend(tools.untested());
+    look.match_csi_sockets(before);
+    match &tools.error {
+        Some(error) => look.cannot_read(facts::HOST, error),
+        None => look.untested.extend(tools.untested()),
+    }
     Ok(look)
 }

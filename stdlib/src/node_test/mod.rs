@@ -2,8 +2,10 @@
 //! before it gets pods, and compares. What failed before is not the fault of the run, so no cluster needs a list of exceptions.
 //!
 //! ```text
-//! look       one try of a node: `pod` with `network`, `on_host`, `settings`, `registries` and `in_api`
-//! compare    the losses and the other differences between two looks
+//! look       one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
+//! baseline   the look before the first change
+//! compare    the losses and the other differences between two looks; `host_paths` says which mounts matter
+//! survey     a look at all nodes, before one is blamed
 //! step       the verb `try node`, which is declared in `node.kup`
 //! outcome    how that verb ends
 //! hints      where to look after each regression
@@ -12,9 +14,11 @@
 //! of_plan    the tests that a run will not be able to do
 //! ```
 
+pub(crate) mod baseline;
 mod compare;
 mod facts;
 mod hints;
+mod host_paths;
 mod in_api;
 mod look;
 mod network;
@@ -23,9 +27,13 @@ pub(crate) mod of_plan;
 mod on_host;
 mod outcome;
 pub(crate) mod pod;
+mod ports;
+mod reach;
+mod recent;
 mod registries;
 mod settings;
 pub(crate) mod step;
+mod survey;
 mod turn;
 
 use std::any::Any;
@@ -35,17 +43,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dsl::program::Kind;
 use engine::event::Event;
-use engine::node_test::{Facts, Notes, Tested};
+use engine::node_test::{Notes, Tested};
 use engine::plan::{Plan, Step, StepId};
 use runtime::node_tests::{NodeTests, TestedRun};
 use runtime::session::Session;
 
-use self::facts::{FAILED, TEST};
+use self::recent::Recent;
 use self::turn::Turn;
 use crate::verb::*;
-
-/// How long the test before a change may take. The change may be the repair of the node, so it must not wait for long.
-const FIRST_TEST_LIMIT: Duration = Duration::from_secs(45);
 
 /// Creates the tests of a run.
 pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
@@ -57,6 +62,7 @@ pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
         plan: run.plan,
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
+        recent: Recent::default(),
         send: run.send,
     })
 }
@@ -68,6 +74,7 @@ struct Tester {
     turns: HashMap<String, Turn>,
     notes: Mutex<Notes>,
     may_have_pods: AtomicBool,
+    recent: Recent,
     send: Box<dyn Fn(Tested) + Send + Sync>,
 }
 
@@ -98,32 +105,39 @@ impl NodeTests for Tester {
         self.notes().add(&self.plan, event);
     }
 
-    fn untested_node(&self, step: StepId) -> Option<&str> {
-        let node = self.plan.step(step).changed_node().or(self.plan.step(step).upgraded_group())?;
-        let is_tested_later = self.turns.get(node)?.last_test > Some(step);
-        if is_tested_later && !self.notes().before.contains_key(node) { Some(node) } else { None }
+    fn untested_node(&self, id: StepId) -> Option<&str> {
+        let step = self.plan.step(id);
+        let node = step.changed_node().or(step.upgraded_group())?;
+        let is_tested_later = self.turns.get(node)?.last_test > Some(id);
+        let is_due = self
+            .notes()
+            .before
+            .get(node)
+            .is_none_or(|before| baseline::lacks_pod(&before.facts) && !step.prepares);
+        if is_tested_later && is_due { Some(node) } else { None }
     }
 
-    async fn test_before(&self, cx: &Context, name: &str) {
-        let Some(turn) = self.turns.get(name) else { return };
+    async fn test_before(&self, cx: &Context, name: &str) -> Result<()> {
+        let Some(turn) = self.turns.get(name) else { return Ok(()) };
         let _only_one = turn.first_test.lock().await;
-        if self.notes().before.contains_key(name) {
-            return;
+        let known = self.notes().before.get(name).map(|before| before.facts.clone());
+        if known.as_ref().is_some_and(|facts| !baseline::lacks_pod(facts)) {
+            return Ok(());
         }
 
         let node = match cx.inventory.nodes.get(name) {
             Some(node) => Some(node.clone()),
-            None => new_node::old_node(cx, name).await,
+            None => new_node::old_node(cx, name).await?,
         };
-        let mut facts = Facts::new();
-        if let Some(node) = &node {
-            if let Ok(Ok(found)) = tokio::time::timeout(FIRST_TEST_LIMIT, facts_before(cx, node, turn)).await
-            {
-                facts = found;
-            }
-            pod::remove(cx, &node.name).await;
+        let tested = match &node {
+            Some(node) => baseline::take(cx, node, turn, known.as_ref()).await?,
+            None => Some(baseline::none("the group had no Ready node")),
+        };
+        if let Some(tested) = tested {
+            let untested = tested.untested.iter().map(|gap| outcome::shown(cx, gap)).collect();
+            self.report(Tested { node: name.to_string(), untested, ..tested });
         }
-        self.report(Tested { node: name.to_string(), before: Some(facts), ..Tested::default() });
+        Ok(())
     }
 
     fn may_have_pods(&self) -> bool {
@@ -133,29 +147,6 @@ impl NodeTests for Tester {
     async fn remove_pods(&self, session: &Session) {
         pod::remove_all(session).await;
     }
-}
-
-/// Returns the facts of a node before its first change. A node that is not Ready has none.
-async fn facts_before(cx: &Context, node: &Node, turn: &Turn) -> Result<Facts> {
-    let live = api::live_node(&api::client(&cx.ports)?, &node.name).await?;
-    if !live.is_ready() {
-        return Ok(Facts::new());
-    }
-
-    let repositories =
-        if turn.may_restart_runtime { registries::of_pods(cx, node).await? } else { Vec::new() };
-    let mut look = look::at(cx, node, &Facts::new(), &repositories).await?;
-    // A test that has failed by chance would be missing from the comparison.
-    if look.failed_tests().next().is_some() {
-        look = look::at(cx, node, &Facts::new(), &repositories).await?;
-    }
-
-    // An earlier run may have broken the node, so another node shows later whether these tests should pass.
-    let is_of_earlier_run = live.is_unschedulable && live.cordoned_by.is_some_and(|run| run != cx.run_id);
-    if is_of_earlier_run && let Some(tests) = look.facts.get_mut(TEST) {
-        tests.retain(|_, result| result != FAILED);
-    }
-    Ok(look.facts)
 }
 
 /// Returns up to `most` other nodes for a test of this node. Nodes with its role come first, because a firewall can separate the roles.

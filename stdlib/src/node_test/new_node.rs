@@ -59,10 +59,10 @@ pub(super) fn group_of(cx: &Context) -> Option<&str> {
 }
 
 /// Returns the Ready node of a group that has the oldest version.
-pub(super) async fn old_node(cx: &Context, group: &str) -> Option<Node> {
-    let now = inventory::cluster(cx.ports.kube.as_ref()?).await.ok()?;
+pub(super) async fn old_node(cx: &Context, group: &str) -> Result<Option<Node>> {
+    let now = inventory::cluster(&api::client(&cx.ports)?).await?;
     let ready = now.nodes.into_values().filter(|node| node.group() == group && node.ready);
-    ready.min_by_key(|node| node.kubelet.clone())
+    Ok(ready.min_by_key(|node| node.kubelet.clone()))
 }
 
 /// Removes the image of the test pod from the facts of an old node, because a new one need not have it.
@@ -91,7 +91,11 @@ mod tests {
         let mut old = facts::read(old);
         let look = Look { facts: facts::read(new), ..Look::default() };
         resize(&mut old, &look.facts);
-        compare(&old, &look, &Default::default()).losses.into_iter().map(|loss| loss.text).collect()
+        compare(&old, &look, &Default::default(), &Default::default())
+            .losses
+            .into_iter()
+            .map(|loss| loss.text)
+            .collect()
     }
 
     #[test]

@@ -1,15 +1,30 @@
-//! Finds out which tests a run will not be able to do, so that the plan says it. None of this blocks the run.
+//! What the plan says about the node tests: what they connect to, cannot test, or will probably find. None of this blocks the run.
 
 use engine::node_test::Facts;
-use engine::plan::{Plan, StepId};
+use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
+use runtime::session::Session;
 
-use super::facts::{POD, subject_of};
+use super::compare::STORAGE_SERVICES;
+use super::facts::{self, AT_BOOT, MOUNT, NOT_ENABLED, POD, subject_of};
+use super::host_paths::{HostPaths, is_within};
 use super::look::untested;
-use super::on_host::Tools;
-use super::{in_api, pod};
+use super::on_host::{self, Tools};
+use super::{in_api, pod, ports, turn};
+use crate::finding::LOST_AT_BOOT;
 use crate::host::together;
 use crate::verb::*;
+
+/// The checks before a reboot judge the disks of these directories, and what is mounted below them belongs to pods.
+const OF_KUBERNETES: [&str; 7] = [
+    "/etc/kubernetes",
+    "/var/lib/containerd",
+    "/var/lib/containers",
+    "/var/lib/docker",
+    "/var/lib/etcd",
+    "/var/lib/kubelet",
+    "/var/lib/rancher",
+];
 
 /// Returns the warnings of a plan, each with the first step that it concerns.
 pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)> {
@@ -31,9 +46,11 @@ pub(crate) async fn warnings(cx: &Context, plan: &Plan) -> Vec<(StepId, Finding)
     let mut of_cluster = None;
     for ((step, node), tools) in tested.into_values().zip(all_tools) {
         // The run names what the plan cannot find out.
-        let Ok(tools) = tools else { continue };
+        let Some(tools) = tools.or_log() else { continue };
         if of_cluster.is_none() && !node.windows {
-            of_cluster = Some(refused(cx, node, &tools).await.unwrap_or_default());
+            let unknown =
+                |failure: Failure| vec![untested("whether the API admits its test pod", &failure.message)];
+            of_cluster = Some(retried(&cx.ports, || refused(cx, node, &tools)).await.unwrap_or_else(unknown));
         }
         for gap in tools.untested().into_iter().chain(of_cluster.iter().flatten().cloned()) {
             gaps.entry(gap).or_insert((step, Vec::new())).1.push(node.name.clone());
@@ -64,4 +81,104 @@ async fn refused(cx: &Context, node: &Node, tools: &Tools) -> Result<Vec<String>
         gaps.insert(0, untested(subject_of(POD), &why));
     }
     Ok(gaps)
+}
+
+/// Names the NodePorts that a run of the plan connects to.
+pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
+    let connects =
+        |step: &&Step| step.work.is_wanted() && !step.is_turned_off() && turn::tries_node_ports(step);
+    plan.steps.iter().find(connects)?;
+    let has_peers = session
+        .inventory
+        .nodes
+        .values()
+        .filter(|node| Host::on(&session.ports, node).has_systemd())
+        .nth(1)
+        .is_some();
+    if !has_peers || plan.steps.iter().all(|step| step.changed_node().is_none()) {
+        return None;
+    }
+
+    let exposed = match ports::exposed(session.ports.kube.as_ref()?).await {
+        Ok(exposed) => exposed.filter(|exposed| !exposed.is_empty())?,
+        Err(failure) => return Some(format!("HTTP NodePorts ({})", failure.message)),
+    };
+    let names = exposed.iter().take(ports::MOST).map(|port| format!("{} ({})", port.number, port.service));
+    Some(format!("NodePort {}", Vec::from_iter(names).join(" and ")))
+}
+
+/// Warns of the mounts and services that workloads need, and that these reboots will not bring back.
+pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> Vec<(StepId, Finding)> {
+    let Some(kube) = &cx.ports.kube else { return Vec::new() };
+    let hosts: Vec<Host> = reboots.iter().map(|(_, node)| Host::named(cx, node)).collect();
+    let all_facts = together(hosts.iter().map(on_host::ask).collect()).await;
+
+    let mut warnings = Vec::new();
+    let mut mounts = Vec::new();
+    let unknown = |failure: Failure| {
+        nameless(format!("kup cannot check which mounts and services survive a reboot: {}", failure.message))
+    };
+    for ((step, node), facts) in reboots.iter().zip(all_facts) {
+        let facts = match facts {
+            Ok(facts) => facts,
+            Err(failure) => {
+                warnings.push((*step, unknown(failure)));
+                continue;
+            }
+        };
+        for service in STORAGE_SERVICES.iter().filter(|name| facts::get(&facts, NOT_ENABLED, name).is_some())
+        {
+            let text = format!(
+                "the service {service}, which volumes need, is not enabled, so it does not start after a reboot"
+            );
+            let hint = format!("run `systemctl enable {service}` there");
+            warnings.push((*step, LOST_AT_BOOT.on(&node.name, text).with_hint(hint)));
+        }
+        mounts.extend(manual_mounts(&facts).into_iter().map(|mount| (*step, &node.name, mount)));
+    }
+
+    let Some((first, ..)) = mounts.first() else { return warnings };
+    let paths = HostPaths::read(kube).await.unwrap_or_else(|failure| {
+        warnings.push((*first, unknown(failure)));
+        HostPaths::default()
+    });
+    for (step, node, mount) in mounts {
+        if let Some(user) = paths.user_of(&mount).filter(|_| !paths.may_be_of_pod(&mount)) {
+            let text =
+                format!("{user} uses {mount}, which neither /etc/fstab nor a unit mounts after a reboot");
+            warnings.push((
+                step,
+                LOST_AT_BOOT.on(node, failure::printable(&text)).with_hint("add it to /etc/fstab"),
+            ));
+        }
+    }
+    warnings
+}
+
+/// Returns the mounts of a host that nothing restores at a boot. ZFS and automounters have their own tables.
+fn manual_mounts(facts: &Facts) -> Vec<String> {
+    let mut manual = Vec::new();
+    for (mount, kind) in facts.get(MOUNT).into_iter().flatten() {
+        let returns = facts::get(facts, AT_BOOT, mount).is_some()
+            || kind.starts_with("zfs")
+            || kind.starts_with("autofs");
+        let is_of_kubernetes =
+            OF_KUBERNETES.iter().any(|folder| is_within(mount, folder) || is_within(folder, mount));
+        if !returns && !is_of_kubernetes {
+            manual.push(mount.replace("\\040", " "));
+        }
+    }
+    manual
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_mount_by_hand_is_lost_at_a_boot() {
+        let host = "mount / ext4\nmount /mnt/media nfs4\nmount /data xfs\nat-boot /data\nmount /tank zfs\n\
+                    mount /var/lib/docker/containers/1/mounts/shm tmpfs";
+        assert_eq!(manual_mounts(&facts::read(host)), ["/mnt/media"]);
+    }
 }

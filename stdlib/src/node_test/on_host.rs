@@ -1,11 +1,13 @@
 //! Reads the facts of a node that only its host has, and what the host offers to the test.
 
+use std::collections::BTreeMap;
 use std::net::IpAddr;
 
 use engine::node_test::Facts;
 
-use super::facts::{self, PORT, TEST_POD};
+use super::facts::{self, HOST, MOUNT, PORT, ROUTE, SERVICE, SERVICE_UPDATES, TEST_POD};
 use super::look::{Look, untested};
+use super::recent;
 use crate::scripts;
 use crate::verb::*;
 
@@ -13,11 +15,16 @@ use crate::verb::*;
 const OF_EACH_NODE: [&str; 4] = ["kubelet", "kube-proxy", "containerd", "crio"];
 const OF_CONTROL_PLANE: [&str; 4] = ["etcd", "kube-apiserver", "kube-controller", "kube-scheduler"];
 
+/// The seconds that a change may wait for kube-proxy. It usually syncs within one.
+const SYNC_LIMIT: f64 = 10.0;
+
 /// What a host offers to the test.
 #[derive(Default)]
 pub(super) struct Tools {
     /// Why kup cannot run its scripts there.
     no_shell: Option<String>,
+    /// The same, if the reason is a failed command.
+    pub(super) error: Option<String>,
     /// The programs that it lacks.
     missing: Vec<String>,
     /// Its pause images.
@@ -39,7 +46,10 @@ impl Tools {
         let said = match host.ask(Command::read(scripts::TEST_TOOLS.argv(&[])).as_root()).await {
             Ok(said) => said,
             Err(failure) if failure.is_outage() => return Err(failure),
-            Err(failure) => return without_shell(&failure.message),
+            Err(failure) => {
+                let error = Some(failure.message);
+                return Ok(Tools { no_shell: error.clone(), error, ..Tools::default() });
+            }
         };
 
         let mut tools = Tools::default();
@@ -78,7 +88,8 @@ impl Tools {
         let network =
             self.lacks(&["bash", "nsenter", "timeout"]).map(|why| untested("the network of pods", &why));
         let ports = self.lacks(&["ss"]).map(|why| untested("the open ports", &why));
-        network.into_iter().chain(ports).collect()
+        let routes = self.lacks(&["ip"]).map(|why| untested("routes", &why));
+        network.into_iter().chain(ports).chain(routes).collect()
     }
 
     /// Returns an image for the test pod that needs no registry. If the node has lost its pause image, the pod must show that.
@@ -104,14 +115,22 @@ fn release_of(image: &str) -> Vec<u32> {
     api::tag(image).unwrap_or_default().split('.').filter_map(|number| number.parse().ok()).collect()
 }
 
+/// Returns all that the script for hosts prints.
+pub(super) async fn ask(host: &Host) -> Result<Facts> {
+    Ok(facts::read(&host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await?))
+}
+
 /// Adds the facts of a host to a look. Returns the name servers that its pods can use.
-pub(super) async fn read(host: &Host, tools: &Tools, look: &mut Look) -> Result<Vec<IpAddr>> {
+pub(super) async fn read(cx: &Context, host: &Host, tools: &Tools, look: &mut Look) -> Result<Vec<IpAddr>> {
     if !tools.reads_host() {
         return Ok(Vec::new());
     }
-    let said = host.ask(Command::read(scripts::TEST_HOST.argv(&[])).as_root()).await;
-    let Some(said) = look.unless_refused("the host", said)? else { return Ok(Vec::new()) };
-    let mut read = facts::read(&said);
+    let Some(mut read) = look.unless_unknown(HOST, ask(host).await)? else { return Ok(Vec::new()) };
+    for (group, program) in [(MOUNT, "awk"), (PORT, "ss"), (SERVICE, "systemctl"), (ROUTE, "ip")] {
+        if !read.contains_key(group) && tools.lacks(&[program]).is_none() {
+            look.cannot_read(group, &format!("`{program}` has failed"));
+        }
+    }
 
     let has_servers = host.node.as_ref().is_some_and(|node| node.control_plane || node.etcd);
     let counts = |program: &str| {
@@ -121,9 +140,46 @@ pub(super) async fn read(host: &Host, tools: &Tools, look: &mut Look) -> Result<
         ports.retain(|_, program| counts(program));
     }
 
+    // The route to the pods of another node leaves with that node. The network tests cover these routes.
+    if let Some(routes) = read.get_mut(ROUTE)
+        && routes.keys().any(|destination| destination != "default")
+    {
+        let networks = recent::pod_networks(cx).await?;
+        routes.retain(|destination, _| !networks.contains(destination));
+    }
+
+    let has_proxy = read.get(PORT).is_some_and(|ports| ports.values().any(|program| program == "kube-proxy"));
+    match read.remove("proxy") {
+        Some(times) => look.tested(SERVICE_UPDATES, is_synced(&times)),
+        None if has_proxy => {
+            look.cannot_read(SERVICE_UPDATES, "curl gets no kube-proxy metrics from port 10249")
+        }
+        None => {}
+    }
+
     let servers = read.remove("name-server").unwrap_or_default();
     facts::add(&mut look.facts, read);
     Ok(servers.keys().filter_map(|server| server.parse().ok()).filter(is_remote).collect())
+}
+
+/// Judges the times in the metrics of kube-proxy. Since v1.33, it has them for each IP family.
+/// kubernetes/kubernetes: pkg/proxy/metrics/metrics.go
+fn is_synced(times: &BTreeMap<String, String>) -> Result<(), String> {
+    let time = |name: &str| times.get(name).and_then(|time| time.parse::<f64>().ok()).unwrap_or(0.0);
+    let families = ["all", "IPv4", "IPv6"]
+        .map(|family| (time(&format!("synced-{family}")), time(&format!("queued-{family}"))));
+    if families.iter().all(|(synced, _)| *synced == 0.0) {
+        return Err("it has not synced its rules since it started".to_string());
+    }
+
+    // A family that has never synced is not in use.
+    for (synced, queued) in families {
+        let age = time("now") - synced;
+        if synced > 0.0 && queued > synced && age > SYNC_LIMIT {
+            return Err(format!("changes are pending, and its last sync was {age:.0}s ago"));
+        }
+    }
+    Ok(())
 }
 
 /// Returns whether an address is not that of the node itself, or of its link. The metadata service of a cloud is on the link.
@@ -159,6 +215,16 @@ mod tests {
     fn a_node_that_has_lost_its_image_gets_a_pod_with_it() {
         let before = facts::read("test-pod image mirror.example/pause:3.10");
         assert_eq!(Tools::default().image(&json!({}), &before).as_deref(), Some("mirror.example/pause:3.10"));
+    }
+
+    #[test]
+    fn kube_proxy_must_have_synced_the_last_change() {
+        let passes =
+            |times: &str| is_synced(&facts::read(&format!("proxy now 1000\n{times}"))["proxy"]).is_ok();
+        assert!(passes("proxy synced-IPv4 5.1e+02\nproxy queued-IPv4 5e+02\nproxy queued-IPv6 900"));
+        assert!(passes("proxy synced-all 998\nproxy queued-all 999"));
+        assert!(!passes("proxy synced-all 500\nproxy queued-all 900"));
+        assert!(!passes("proxy synced-all 0"));
     }
 
     #[test]

@@ -4,8 +4,8 @@ use engine::node_test::{Facts, Tested};
 
 use super::compare::Loss;
 use super::facts::{
-    self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
-    REACHED_PORT, TEST, TO_OTHER_NODE,
+    self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, HOST, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
+    REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
 use super::step::Verdict;
 use super::{Tester, hints, new_node};
@@ -31,11 +31,12 @@ fn endangers_pods(loss: &Loss) -> bool {
     let (group, name) = &loss.fact;
     match *group {
         TEST => {
-            matches!(name.as_str(), POD | API | DNS | TO_OTHER_NODE | FROM_OTHER_NODE | "service-updates")
+            matches!(name.as_str(), POD | API | DNS | TO_OTHER_NODE | FROM_OTHER_NODE | SERVICE_UPDATES)
         }
         // A database would start with an empty directory.
         MOUNT => !IMAGE_STORES.contains(&name.as_str()),
-        ADDRESS | CONFINEMENT => true,
+        // Facts that kup could not read may hide any of these.
+        ADDRESS | CONFINEMENT | HOST => true,
         _ => false,
     }
 }

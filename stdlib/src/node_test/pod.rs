@@ -9,11 +9,12 @@ use kube::core::Request;
 use runtime::session::Session;
 
 use super::Tester;
-use super::facts::{self, ADDRESS, POD, TEST_POD, subject_of};
+use super::facts::{self, ADDRESS, FULL, POD, TEST_POD, subject_of};
 use super::look::Look;
 use crate::api::TEST_POD as MARK;
 use crate::health::pod as health;
 use crate::host::hash;
+use crate::scheduling;
 use crate::verb::*;
 
 /// The beginning of the name of each test pod.
@@ -46,6 +47,30 @@ fn name(cx: &Context, node: &str) -> String {
 
 fn mark(run: &str) -> String {
     hash::of(run)[..16].to_string()
+}
+
+/// Says why a NetworkPolicy may keep the test pod from connecting.
+pub(super) async fn egress_restriction(cx: &Context) -> Result<Option<String>> {
+    const PATH: &str = "/apis/networking.k8s.io/v1/namespaces/kube-system/networkpolicies";
+    let kube = api::client(&cx.ports)?;
+    let Some(policies) = api::objects("list the NetworkPolicies", &kube, PATH, ListParams::default()).await?
+    else {
+        return Ok(Some("kup may not list the NetworkPolicies that could forbid it".to_string()));
+    };
+
+    let labels = [(MARK.to_string(), mark(&cx.run_id))].into();
+    for policy in policies {
+        let spec = &policy["spec"];
+        let selector = serde_json::from_value(spec["podSelector"].clone()).unwrap_or_default();
+        let has_egress = spec["policyTypes"].as_array().is_some_and(|types| types.contains(&json!("Egress")));
+        if has_egress && scheduling::selects(&selector, Some(&labels)) {
+            let name = policy["metadata"]["name"].as_str().unwrap_or_default();
+            return Ok(Some(format!(
+                "the NetworkPolicy kube-system/{name} selects the test pod, which has the label {MARK}"
+            )));
+        }
+    }
+    Ok(None)
 }
 
 /// Returns a pod that the Pod Security level `restricted` and usual quotas admit, and that fits on a full node.
@@ -95,7 +120,7 @@ pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Opt
     let pod = manifest(cx, node, image);
     let name = pod["metadata"]["name"].as_str().unwrap_or_default();
 
-    if let Some(why) = missing_right(&kube).await {
+    if let Some(why) = missing_right(&kube).await? {
         return Ok(Some(why));
     }
     if let Some(tester) = Tester::of(cx) {
@@ -123,9 +148,9 @@ pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Opt
     }
 }
 
-/// Says which right kup lacks. It asks first, because a pod that it cannot delete would stay behind. Without an answer, the
+/// Says which right kup lacks. It asks first, because a pod that it cannot delete would stay behind. If it may not ask, the
 /// requests themselves show it.
-async fn missing_right(kube: &kube::Client) -> Option<String> {
+async fn missing_right(kube: &kube::Client) -> Result<Option<String>> {
     for verb in ["create", "get", "delete"] {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
@@ -133,13 +158,14 @@ async fn missing_right(kube: &kube::Client) -> Option<String> {
             "spec": { "resourceAttributes": { "namespace": api::SYSTEM, "verb": verb, "resource": "pods" } },
         });
         let request = Request::new("/apis/authorization.k8s.io/v1/selfsubjectaccessreviews");
-        let request = request.create(&PostParams::default(), review.to_string().into_bytes()).ok()?;
-        let answer = api::raw(kube.request::<Json>(request)).await?.ok()?;
-        if answer["status"]["allowed"] == false {
-            return Some(format!("kup may not {verb} pods in kube-system"));
+        let request = request.create(&PostParams::default(), review.to_string().into_bytes());
+        let asked = async { kube.request::<Json>(request.map_err(kube::Error::BuildRequest)?).await };
+        let answer = api::unless(&[403, 404, 405], "check the permissions for the test pod", asked).await?;
+        if answer.is_some_and(|answer| answer["status"]["allowed"] == false) {
+            return Ok(Some(format!("kup may not {verb} pods in kube-system")));
         }
     }
-    None
+    Ok(None)
 }
 
 /// Starts the pod of a step on a node. Returns `None` if it does not run; the look then says why.
@@ -154,7 +180,7 @@ pub(super) async fn launch(
         return Ok(None);
     }
     let Some(image) = image else {
-        look.cannot_test(subject_of(POD), NO_IMAGE);
+        look.cannot_read(POD, NO_IMAGE);
         return Ok(None);
     };
     let kube = api::client(&cx.ports)?;
@@ -181,6 +207,7 @@ pub(super) async fn launch(
     let reason = pod.status.as_ref().and_then(|status| status.reason.as_deref()).unwrap_or_default();
     if reason.starts_with("OutOf") {
         look.cannot_test(subject_of(POD), "the node has no room for a pod");
+        facts::set(&mut look.facts, TEST_POD, FULL, "");
     } else {
         look.tested(POD, Err(why_not_running(&kube, &pod).await));
     }
@@ -247,7 +274,7 @@ async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
 /// Deletes the pod of a step on a node. If that fails, the end of the run tries again.
 pub(super) async fn remove(cx: &Context, node: &str) {
     if let Some(kube) = &cx.ports.kube {
-        drop(delete(kube, &name(cx, node)).await);
+        delete(kube, &name(cx, node)).await.or_log();
     }
 }
 
@@ -261,8 +288,8 @@ pub(crate) async fn delete(kube: &kube::Client, name: &str) -> Result<()> {
 /// Deletes all test pods. The run holds the lock of the cluster, so those of other runs are leftovers.
 pub(super) async fn remove_all(session: &Session) {
     let Some(kube) = &session.ports.kube else { return };
-    for (_, name) in list(kube, MARK).await.unwrap_or_default() {
-        drop(delete(kube, &name).await);
+    for (_, name) in retried(&session.ports, || list(kube, MARK)).await.or_log().unwrap_or_default() {
+        delete(kube, &name).await.or_log();
     }
 }
 

@@ -14,6 +14,7 @@ done)
 echo "given pid ${process##*/}"
 tr '\0' '\n' < "$process/environ" | sed -n 's/^KUBERNETES_SERVICE_HOST=/given api /p; s/^KUBERNETES_SERVICE_PORT=/given api-port /p'
 awk '$1 == "nameserver" { print "given dns", $2; exit }' "$process/root/etc/resolv.conf"
+awk '$1 == "search" { for (i = 2; i <= NF; i++) if ($i ~ /^svc\./) { print "given domain", $i; exit } }' "$process/root/etc/resolv.conf"
 
 awk -F '  +' '/^Max / { name = substr($1, 5); gsub(/ /, "-", name); print "limit", name, $2, $3 }' "$process/limits"
 awk '$1 == "Seccomp:" && $2 != 0 { print "confinement seccomp" }' "$process/status"

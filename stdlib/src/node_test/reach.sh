@@ -1,31 +1,44 @@
 # shellcheck shell=sh
-# sh -c THIS kup-test-reach PID TARGET...: tries all targets at once from the network of a process, or of the node if PID is 0.
-# A target is tcp,ADDRESS,PORT or dns,ADDRESS,QUERY. Prints "NUMBER open|refused|unreachable|silent" for each one that it could try.
+# sh -c THIS kup-test-reach PID TIMES TARGET...: connects TIMES times to each target, all at once, from the network of a process,
+# or of the node if PID is 0. A target is tcp,ADDRESS,PORT or dns,ADDRESS,QUERY.
+# Prints "NUMBER open|refused|unreachable|silent" for each connection that it could try, or "NUMBER rcode-N" for a DNS error.
 # shellcheck disable=SC2016 # bash expands these lines
 tcp='exec 3<>"/dev/tcp/$0/$1"'
-dns='exec 3<>"/dev/udp/$0/53" && printf "$1" >&3 && read -r -n 1 <&3'
+# The query goes through a file, because bash begins a new datagram at a line break, and after 4,096 bytes.
+dns='exec 3<>"/dev/udp/$0/53" || exit
+file=$(mktemp) && exec 4>"$file" 5<"$file" && rm "$file" && printf "$1" >&4 || exit 125
+cat <&5 >&3 && header=($(dd bs=4 count=1 <&3 | od -An -tu1)) && [ ${#header[@]} = 4 ] || exit 1
+exit $((header[3] % 16 ? 64 + header[3] % 16 : 0))'
 
 export LC_ALL=C
-pid=$1
-shift
+pid=$1 times=$2
+shift 2
 inside() {
   if [ "$pid" = 0 ]; then "$@"; else nsenter -t "$pid" -n "$@"; fi
 }
 
+connect() {
+  if [ "${target%%,*}" = tcp ]; then code=$tcp; else code=$dns; fi
+  rest=${target#*,}
+  said=$(inside timeout 2 bash -c "$code" "${rest%%,*}" "${rest#*,}" 2>&1)
+  status=$?
+  case $status:$said in
+    0:*) echo "$number open" ;;
+    [67]?:*) echo "$number rcode-$((status - 64))" ;;
+    124:*) echo "$number silent" ;;
+    12[567]:* | *nsenter* | *'not found'*) echo "$said" >&2 ;;
+    *refused*) echo "$number refused" ;;
+    *) echo "$number unreachable" ;;
+  esac
+}
+
 number=0
 for target in "$@"; do
-  (
-    if [ "${target%%,*}" = tcp ]; then code=$tcp; else code=$dns; fi
-    rest=${target#*,}
-    said=$(inside timeout 2 bash -c "$code" "${rest%%,*}" "${rest#*,}" 2>&1)
-    case $?:$said in
-      0:*) echo "$number open" ;;
-      124:*) echo "$number silent" ;;
-      12[567]:* | *nsenter*) echo "$said" >&2 ;;
-      *refused*) echo "$number refused" ;;
-      *) echo "$number unreachable" ;;
-    esac
-  ) &
+  begun=0
+  while [ "$begun" -lt "$times" ]; do
+    connect &
+    begun=$((begun + 1))
+  done
   number=$((number + 1))
 done
 wait

@@ -19,10 +19,7 @@ const MOST: usize = 8;
 
 /// Returns one repository for each registry of a node's pods.
 pub(super) async fn of_pods(cx: &Context, node: &Node) -> Result<Vec<String>> {
-    let pods = match api::pods_of(&api::client(&cx.ports)?, &node.name, Source::Cache).await {
-        Err(failure) if !failure.is_outage() => return Ok(Vec::new()),
-        pods => pods?,
-    };
+    let pods = api::pods_of(&api::client(&cx.ports)?, &node.name, Source::Cache).await?;
     let containers = pods.iter().flat_map(|pod| &pod.spec).flat_map(|spec| &spec.containers);
     let mut repositories = BTreeMap::new();
     for repository in containers.filter_map(|container| container.image.as_deref()).map(api::without_tag) {
@@ -45,7 +42,7 @@ pub(super) async fn ask(cx: &Context, node: &Node, tools: &Tools, repositories: 
     if repositories.is_empty() || !tools.reads_host() {
         return Ok(look);
     }
-    let Some(errors) = look.unless_refused("the registries", errors(cx, node, repositories).await)? else {
+    let Some(errors) = look.unless_unknown(REGISTRY, errors(cx, node, repositories).await)? else {
         return Ok(look);
     };
 
@@ -59,11 +56,20 @@ pub(super) async fn ask(cx: &Context, node: &Node, tools: &Tools, repositories: 
     Ok(look)
 }
 
-/// Returns whether another node gets no better answer for a repository than this one. The registry itself is at fault then.
-pub(super) async fn fails_elsewhere(cx: &Context, node: &Node, repository: &str, answer: &str) -> bool {
-    let Some(other) = other_nodes(cx, node, 1).pop() else { return false };
-    let errors = errors(cx, other, &[repository.to_string()]).await.unwrap_or_default();
-    errors.iter().any(|(_, error)| rank(answer_in(error)) <= rank(answer))
+/// Says why a worse answer for a repository need not be the fault of this node.
+pub(super) async fn excuse(cx: &Context, node: &Node, repository: &str, look: &Look) -> Option<&'static str> {
+    let answer = facts::get(&look.facts, REGISTRY, repository)?;
+    let Some(other) = other_nodes(cx, node, 1).pop() else {
+        // A registry that wants a password, or shows a certificate, is running.
+        let error = look.details.get(repository)?;
+        let is_running = answer == LOGIN || error.contains("certificate") || error.contains("HTTPS client");
+        return if is_running { None } else { Some("it does not answer, and the drain may have evicted it") };
+    };
+
+    // Without an answer of the other node, the regression stands.
+    let errors = errors(cx, other, &[repository.to_string()]).await.or_log()?;
+    let fails_there = errors.iter().any(|(_, error)| rank(answer_in(error)) <= rank(answer));
+    if fails_there { Some("it fails on other nodes too") } else { None }
 }
 
 /// Returns what the runtime of a node says for each repository.
@@ -73,6 +79,9 @@ async fn errors(cx: &Context, node: &Node, repositories: &[String]) -> Result<Ve
         Host::named(cx, node).run(Command::read(scripts::TEST_REGISTRIES.argv(&args)).as_root()).await?;
     if failure::is_missing(&output) {
         return Err(Failure::last("the node has no `crictl`"));
+    }
+    if !output.ok() {
+        return Err(Failure::last(format!("`crictl pull` exited with {}", output.code)));
     }
     let lines = output.stdout.lines().filter_map(|line| line.split_once(' '));
     Ok(lines.map(|(repository, error)| (repository.to_string(), error.to_string())).collect())

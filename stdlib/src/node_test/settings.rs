@@ -45,7 +45,7 @@ pub(super) async fn read(cx: &Context, node: &Node, tools: &Tools) -> Result<Loo
         let message = failure.message.trim_start_matches(&format!("{}: ", node.name)).to_string();
         Failure { message, ..failure }
     });
-    let Some(kubelet) = look.unless_refused("the settings", read)? else {
+    let Some(kubelet) = look.unless_unknown(KUBELET, read)? else {
         return Ok(look);
     };
     let said = &kubelet.facts;
@@ -63,6 +63,7 @@ pub(super) async fn read(cx: &Context, node: &Node, tools: &Tools) -> Result<Loo
 
     look.folders.push(kubelet.flag("root-dir").unwrap_or("/var/lib/kubelet").to_string());
     look.folders.extend(runtime.map(|runtime| runtime.images(said)));
+    look.container_folders = look.folders.clone();
     look.folders.extend(rancher::distribution(node).map(|_| "/var/lib/rancher".to_string()));
     if node.etcd {
         look.folders.push(etcd_data(said.of(etcd)).on_node);

@@ -1,14 +1,16 @@
 //! `try node`: compares a node with its facts from before its first change. Each poll is a new look, because much needs a moment
 //! after a restart.
 
+use std::sync::Arc;
+
 use engine::node_test::{Before, Facts};
 use serde::Serialize;
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
-use super::facts::{self, API, DNS, FAILED, LIMIT, OK, REGISTRY, TEST};
-use super::look::{self, Look};
+use super::facts::{self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, REGISTRY, TEST};
+use super::look::{self, Extras, Look};
 use super::turn::Asked;
-use super::{Tester, in_api, new_node, other_nodes, outcome, pod, registries};
+use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, recent, registries};
 use crate::api::Source;
 use crate::finding::LOST_FLAG;
 use crate::health;
@@ -20,6 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a loss may last while the agents of the node still start. They may have to pull their images.
 const AGENT_PATIENCE: Duration = Duration::from_secs(10 * 60);
 
+/// How many rounds in a row must pass after a failed one. A single one can be luck.
+const CLEAN_ROUNDS: u32 = 3;
+
 pub(crate) struct TryNode;
 
 /// The results of the earlier polls. They are the handle of the step.
@@ -29,10 +34,12 @@ pub(super) struct History {
     /// How long the step has waited. A clock would also count the time in which no kup has run.
     #[serde(with = "handle::millis")]
     waited: Duration,
+    /// How many more rounds must pass.
+    rounds_due: u32,
     /// The node that shows whether a test should pass, if this node has no earlier result.
-    pub(super) reference: Option<String>,
+    reference: Option<String>,
     /// The tests that pass on that node.
-    pub(super) passes_there: Vec<String>,
+    passes_there: Vec<String>,
 }
 
 #[async_trait]
@@ -65,13 +72,20 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     let mut history: History = handle::read(handle)?;
     let began = cx.ports.clock.now();
     let verdict = Verdict::of(cx, node, &mut history).await?;
+    history.waited += cx.ports.clock.now().saturating_sub(began);
     if verdict.losses.is_empty() {
+        if history.rounds_due > 1 {
+            history.rounds_due -= 1;
+            history.waited += POLL_INTERVAL;
+            let reason = format!("repeating the node test of {}, which failed earlier", node.name);
+            return Ok(pending(&handle::write(&history), reason, POLL_INTERVAL));
+        }
         pod::remove(cx, &node.name).await;
         return Ok(verdict.passed(cx, node));
     }
 
-    history.waited += cx.ports.clock.now().saturating_sub(began);
-    if is_worth_waiting(cx, node, &verdict.losses, history.waited).await {
+    history.rounds_due = CLEAN_ROUNDS;
+    if is_worth_waiting(cx, node, &verdict.losses, history.waited).await? {
         let again = next_poll(cx, POLL_INTERVAL.max(history.waited / 20));
         history.waited += again;
         let reason = Reason::from(format!("waiting for {} to pass its test", node.name))
@@ -80,7 +94,39 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     }
 
     pod::remove(cx, &node.name).await;
+    if verdict.is_unchanged && verdict.losses.iter().any(|loss| loss.fact.0 == TEST) {
+        return Err(Box::pin(failure_of_cause(cx, node, verdict, &history)).await?);
+    }
     Err(verdict.failure(cx, node).await)
+}
+
+/// Tests all nodes, and returns the failure of the one that is really broken.
+async fn failure_of_cause(cx: &Context, node: &Node, verdict: Verdict, history: &History) -> Result<Failure> {
+    let mut broken = recent::survey(cx).await?.broken();
+    let (mut node, mut verdict) = (node, verdict);
+    if !broken.contains(&node.name)
+        && let Some(worst) = broken.first().and_then(|name| cx.inventory.nodes.get(name))
+    {
+        let there = Verdict::of(cx, worst, &mut History::default()).await;
+        pod::remove(cx, &worst.name).await;
+        let there = there?;
+        if !there.losses.is_empty() {
+            (node, verdict) = (worst, there);
+        }
+    }
+
+    let is_everywhere = broken.is_empty()
+        && history.reference.is_some()
+        && !verdict.losses.iter().any(|loss| history.passes_there.contains(&loss.fact.1));
+    let mut failure = verdict.failure(cx, node).await;
+    broken.retain(|name| *name != node.name);
+    if is_everywhere {
+        failure.add_remark("other nodes fail in the same way");
+        failure.culprit = Some(Box::new(Culprit::cluster().lasting()));
+    } else if !broken.is_empty() {
+        failure.add_remark(&format!("the test also fails on {}", first_of(&broken, 8)));
+    }
+    Ok(failure)
 }
 
 fn node_of(cx: &Context) -> Result<&Node> {
@@ -108,36 +154,67 @@ pub(super) struct Verdict {
     pub(super) losses: Vec<Loss>,
     pub(super) accepted: Vec<Loss>,
     pub(super) differences: Vec<String>,
+    /// Whether the test follows no change, as in `std/validate`.
+    is_unchanged: bool,
 }
 
 impl Verdict {
     async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
         let kube = api::client(&cx.ports)?;
-        let (before, asked) = noted(cx, node);
-        let mut expected = before.facts;
-        let lost = lost_earlier(&in_api::node(&kube, &node.name).await?);
-        facts::add(&mut expected, lost.clone());
+        let object = in_api::node(&kube, &node.name).await?;
+        let (before, mut asked) = noted(cx, node);
+        let lost = lost_earlier(&object);
+        if history.rounds_due == 0 && (before.has_failed || !lost.is_empty()) {
+            history.rounds_due = CLEAN_ROUNDS;
+        }
 
-        let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
-        let repositories: Vec<String> = answered.map(|(repository, _)| repository.clone()).collect();
-        let mut look = look::at(cx, node, &expected, &repositories).await?;
+        let cordoned_by = object["metadata"]["annotations"][CORDONED].as_str();
+        // This run does not know which settings an earlier one, or a person after it, wanted.
+        if lost.is_empty()
+            && cordoned_by.is_some_and(|run| *run != *cx.run_id)
+            && baseline::saved(&object).is_some()
+        {
+            asked.kubelet = true;
+            asked.runtime = true;
+        }
+        let baseline =
+            if before.facts.is_empty() { baseline::saved(&object).unwrap_or_default() } else { before.facts };
+        let mut expected = baseline.clone();
+        facts::add(&mut expected, lost.clone());
+        let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
+
+        let extras = extras(cx, &expected).await?;
+        let mut look = look::at(cx, node, &expected, &extras).await?;
+        if !look.unknown.is_empty() && expected.is_empty() {
+            // No baseline makes the step insist on these facts, so a single error would leave them out.
+            look = look::at(cx, node, &expected, &extras).await?;
+        }
         if new_node::group_of(cx).is_some() {
             new_node::resize(&mut expected, &look.facts);
         }
+        if baseline.is_empty() && !is_unchanged && !before.has_begun {
+            look.untested.push(baseline::missing("none was recorded before the change"));
+        }
         expect_like_another_node(cx, node, &look, &mut expected, history).await?;
-        if compare::has_other_mounts(&expected, &look.facts) {
-            look.folders.extend(in_api::local_volumes(&kube).await?);
-        }
+        let restriction = expect_essentials(cx, &look, &mut expected).await?;
 
-        let Comparison { mut losses, differences } = compare::compare(&expected, &look, &asked);
-        if losses.is_empty() {
-            losses = unproven(&lost, &look);
+        let mut paths = Arc::default();
+        if compare::has_other_mounts(&expected, &look.facts) {
+            paths = recent::host_paths(cx).await?;
+            for kind in &paths.forbidden {
+                look.cannot_test(&format!("the mounts that {kind}s use"), "kup may not list them");
+            }
         }
-        let mut verdict = Verdict { expected, look, losses: Vec::new(), accepted: Vec::new(), differences };
+        let Comparison { mut losses, differences } = compare::compare(&expected, &look, &paths, &asked);
+        losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
+        name_uncompared(&baseline, &mut look);
+
+        let mut verdict =
+            Verdict { expected, look, losses: Vec::new(), accepted: Vec::new(), differences, is_unchanged };
         for loss in losses {
             verdict.weigh(cx, node, loss).await;
         }
-        verdict.name_old_failures(history);
+        verdict.name_old_failures(history, restriction.as_deref());
         Ok(verdict)
     }
 
@@ -149,38 +226,40 @@ impl Verdict {
         }
 
         let (group, name) = &loss.fact;
-        let is_foreign = match *group {
-            // No further node should be drained while the API or the DNS answers nobody.
-            TEST => self.look.fails_elsewhere.contains(name) && !matches!(name.as_str(), API | DNS),
+        let elsewhere =
+            if self.look.fails_elsewhere.contains(name) { Some("it fails on other nodes too") } else { None };
+        let (subject, excuse) = match *group {
+            // No further node should be drained while the API or cluster DNS answers nobody.
+            TEST if !matches!(name.as_str(), API | DNS) => (facts::subject_of(name).to_string(), elsewhere),
+            NODE_PORT => (format!("NodePort {name}"), elsewhere),
             REGISTRY => {
-                let answer = facts::get(&self.look.facts, REGISTRY, name).unwrap_or_default();
-                registries::fails_elsewhere(cx, node, name, answer).await
+                (format!("the registry {}", loss.name), registries::excuse(cx, node, name, &self.look).await)
             }
-            _ => false,
+            _ => (String::new(), None),
         };
-        if is_foreign {
-            let subject = if *group == TEST {
-                facts::subject_of(name).to_string()
-            } else {
-                format!("the registry {}", loss.name)
-            };
-            self.look.cannot_test(&subject, "it fails on other nodes too");
-        } else {
-            self.losses.push(loss);
+        match excuse {
+            Some(why) => self.look.cannot_test(&subject, why),
+            None => self.losses.push(loss),
         }
     }
 
     /// Names the tests that fail without being a loss, because they prove nothing.
-    fn name_old_failures(&mut self, history: &History) {
+    fn name_old_failures(&mut self, history: &History, restriction: Option<&str>) {
         let mut old = Vec::new();
         for test in self.look.failed_tests() {
             let why = match (facts::get(&self.expected, TEST, test), &history.reference) {
                 (Some(OK), _) => continue,
                 (Some(_), _) => "this failed before the change too",
+                (None, _) if let Some(restriction) = restriction => restriction,
                 (None, Some(_)) => "this fails on other nodes too",
                 (None, None) => "this fails, and kup has nothing to compare it with",
             };
             old.push(look::untested(facts::subject_of(test), &format!("{why}: {}", facts::failure_of(test))));
+        }
+        for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
+            if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
+                old.push(look::untested(&format!("NodePort {port}"), "this failed before the change too"));
+            }
         }
         self.look.untested.extend(old);
     }
@@ -223,23 +302,88 @@ pub(crate) async fn has_failed_test(cx: &Context, node: &str) -> Result<bool> {
     Ok(!lost_earlier(&in_api::node(&api::client(&cx.ports)?, node).await?).is_empty())
 }
 
-/// Returns the earlier losses whose return a look cannot show. Without evidence, they are still losses.
-fn unproven(lost: &Facts, look: &Look) -> Vec<Loss> {
+/// Returns the registries and the NodePorts that the baseline has results for.
+async fn extras(cx: &Context, expected: &Facts) -> Result<Extras> {
+    let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
+    let repositories = answered.map(|(repository, _)| repository.clone()).collect();
+
+    let mut node_ports = Vec::new();
+    if let Some(tried) = expected.get(NODE_PORT).filter(|_| args::is_on(cx, "tries_node_ports")) {
+        // The port of a deleted Service can belong to a database by now.
+        node_ports.extend(recent::node_ports(cx).await?.iter().flatten().cloned());
+        node_ports.retain(|port| tried.contains_key(&port.number));
+    }
+    Ok(Extras { repositories, node_ports })
+}
+
+/// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.
+fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Vec<Loss> {
+    let loss = |group, name: &String, text| Loss {
+        name: name.clone(),
+        text,
+        fact: (group, name.clone()),
+        patience: PATIENCE,
+    };
     let mut losses = Vec::new();
+    for (fact, error) in look.unknown.iter().filter(|(fact, _)| facts::has(expected, fact)) {
+        losses.push(loss(
+            facts::HOST,
+            fact,
+            format!("kup cannot test {} again: {error}", facts::subject_of(fact)),
+        ));
+    }
+    if has_losses || !losses.is_empty() {
+        return losses;
+    }
+
     for group in [TEST, LIMIT] {
         for name in lost.get(group).into_iter().flat_map(|values| values.keys()) {
             if facts::get(&look.facts, group, name).is_none() {
-                let text = format!("kup cannot test {} again", facts::subject_of(name));
-                losses.push(Loss {
-                    name: name.clone(),
-                    text,
-                    fact: (group, name.clone()),
-                    patience: PATIENCE,
-                });
+                losses.push(loss(group, name, format!("kup cannot test {} again", facts::subject_of(name))));
             }
         }
     }
     losses
+}
+
+/// Names the facts that are unknown, or that only one side of the comparison has.
+fn name_uncompared(baseline: &Facts, look: &mut Look) {
+    for (fact, error) in look.unknown.clone() {
+        look.cannot_test(facts::subject_of(&fact), &error);
+    }
+    if baseline.is_empty() {
+        return;
+    }
+
+    // A look without a pod or a peer has said why, and asks only the registries that answered before.
+    let is_explained = |group| [LIMIT, facts::REACHED_PORT, REGISTRY].contains(&group);
+    for (group, subject) in GROUPS {
+        match (baseline.contains_key(group), look.facts.contains_key(group)) {
+            (false, true) => {
+                look.cannot_test(&format!("{subject} for regressions"), "the baseline lacks them")
+            }
+            (true, false) if !is_explained(group) => {
+                look.cannot_test(subject, "kup cannot read them any more")
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Expects the essential tests to pass even if nothing shows that they ever did. Returns why a policy may forbid them.
+async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> Result<Option<String>> {
+    let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
+    let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
+    if open.iter().any(|test| *test != POD)
+        && let Some(restriction) = pod::egress_restriction(cx).await?
+    {
+        return Ok(Some(restriction));
+    }
+
+    for test in open {
+        facts::set(expected, TEST, test, OK);
+    }
+    Ok(None)
 }
 
 /// Returns the facts that a node has lost in an earlier test. A person who has uncordoned it has accepted them.
@@ -267,9 +411,10 @@ async fn expect_like_another_node(
     if history.reference.is_none() {
         // If the first one is broken in the same way, the second one shows it.
         for other in other_nodes(cx, node, 2) {
-            let there = look::at(cx, other, &Facts::new(), &[]).await;
-            pod::remove(cx, &other.name).await;
-            let Ok(there) = there else { continue };
+            let there = match look::once(cx, other).await {
+                Err(failure) if failure.is_absence() => continue,
+                there => there?,
+            };
 
             let results = there.facts.get(TEST).into_iter().flatten();
             history.passes_there =
@@ -288,14 +433,14 @@ async fn expect_like_another_node(
 }
 
 /// Returns whether the losses can still end by themselves.
-async fn is_worth_waiting(cx: &Context, node: &Node, losses: &[Loss], waited: Duration) -> bool {
+async fn is_worth_waiting(cx: &Context, node: &Node, losses: &[Loss], waited: Duration) -> Result<bool> {
     let is_over = |loss: &Loss| waited >= loss.patience;
     // The message should not name what is only late.
     if !losses.iter().any(is_over) || (waited < PATIENCE && !losses.iter().all(is_over)) {
-        return true;
+        return Ok(true);
     }
     let can_return = losses.iter().all(|loss| !loss.patience.is_zero());
-    can_return && waited < AGENT_PATIENCE && has_starting_agents(cx, node).await.unwrap_or(false)
+    Ok(can_return && waited < AGENT_PATIENCE && has_starting_agents(cx, node).await?)
 }
 
 /// Returns whether a pod of a DaemonSet with the network of the node, such as the network plugin, is still being created.

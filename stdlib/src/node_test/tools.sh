@@ -1,7 +1,7 @@
 # shellcheck shell=sh
 # sh -c THIS kup-test-tools: prints "lacks PROGRAM" for each missing program that the test of a node needs, and "image NAME" for
 # each stored image with `pause` in its name. Without such an image, it prints "sandbox NAME" from the settings of the runtime.
-for program in awk bash nsenter ss timeout; do
+for program in awk bash ip nsenter ss timeout; do
   command -v "$program" > /dev/null || echo "lacks $program"
 done
 

@@ -16,6 +16,7 @@ pub(super) struct Turn {
     /// Whether the playbook itself asks for a test, and not only the planner after a change.
     pub(super) is_always_tested: bool,
     pub(super) may_restart_runtime: bool,
+    pub(super) tries_node_ports: bool,
     pub(super) asked: Asked,
     /// Steps that run at the same time wait for the same first test.
     pub(super) first_test: tokio::sync::Mutex<()>,
@@ -46,6 +47,11 @@ fn tested_group(step: &Step) -> Option<&str> {
     None
 }
 
+/// Returns whether a test may connect to NodePorts. The plan of an older version has not announced this.
+pub(super) fn tries_node_ports(step: &Step) -> bool {
+    step.args.get("tries_node_ports") == Some(&Value::Bool(true))
+}
+
 /// Returns the turn of each node and of each node group that a plan tests.
 pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
     let mut turns: HashMap<String, Turn> = HashMap::new();
@@ -53,6 +59,7 @@ pub(super) fn of_plan(plan: &Plan) -> HashMap<String, Turn> {
         if let Some(node) = step.tested_node().filter(|_| !step.is_turned_off()).or(tested_group(step)) {
             let turn = turns.entry(node.to_string()).or_default();
             turn.last_test = Some(id);
+            turn.tries_node_ports |= tries_node_ports(step);
             turn.is_always_tested |= step.follows.is_empty();
         }
     }

@@ -19,6 +19,9 @@ pub(crate) const BROKEN: &str = "kup.dev/broken";
 /// The annotation with the facts that a node has lost in its test, as JSON. It comes and goes with [`BROKEN`].
 pub(crate) const LOST: &str = "kup.dev/lost";
 
+/// The annotation with the facts of a node from before its first change, as JSON. It comes and goes with [`CORDONED`].
+pub(crate) const BASELINE: &str = "kup.dev/baseline";
+
 /// The taint of a cordoned node.
 pub(crate) const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 
@@ -57,11 +60,24 @@ pub(crate) fn cordon_owner(node: &LiveNode) -> CordonOwner {
 
 /// Cordons a node, unless it is already cordoned. Returns whether this call cordoned it.
 pub(crate) async fn cordon(kube: &kube::Client, name: &str, run: &str) -> Result<bool> {
+    cordon_with(kube, name, run, None).await
+}
+
+/// The same with the annotation [`BASELINE`].
+pub(crate) async fn cordon_with(
+    kube: &kube::Client,
+    name: &str,
+    run: &str,
+    baseline: Option<String>,
+) -> Result<bool> {
     change(kube, name, |node| {
         let mut patch = json!({
             "metadata": { "annotations": { CORDONED: run } },
             "spec": { "unschedulable": true },
         });
+        if let Some(baseline) = &baseline {
+            patch["metadata"]["annotations"][BASELINE] = json!(baseline);
+        }
         // A cordoned node takes no pods, so it needs no mark.
         if let Some(taints) = other_taints(node) {
             patch["spec"]["taints"] = json!(taints);
@@ -87,6 +103,9 @@ pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
         let mut patch = json!({});
         if node.cordoned_by.is_some() {
             patch = json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+        }
+        if node.has_baseline {
+            patch["metadata"]["annotations"][BASELINE] = Json::Null;
         }
         remove_broken(node, &mut patch);
         marks::remove(node, &mut patch);

@@ -227,7 +227,7 @@ fn a_script_that_could_change_the_minor_version_of_the_runtime_needs_a_hold() {
     let line =
         format!("run std/os-patch --sim s.toml --set script=patch.sh {accept} --why tested --yes --json");
     // The new package also lowers a limit, which the test of the node finds.
-    kup.run(&line).exits(3).says("the limit of pods for open files is 1024");
+    kup.run(&line).exits(3).says("the open-files limit in pods is 1024");
     let resumed = kup.run("resume --accept node-test@open-files --why tested --yes --json").exits(0);
     assert_eq!(nodes_of(&changes(&resumed), "os upgrade").len(), 2);
 }

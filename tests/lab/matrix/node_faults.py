@@ -31,6 +31,8 @@ AT_BOOT = f"[Unit]\nBefore=containerd.service\n[Service]\nType=oneshot\nExecStar
 def plant(trial, name: str, playbook: str) -> None:
     cluster, fault = trial.cluster, FAULTS[name]
     is_new = f"kubelet --version | grep -qF {trial.new}"
+    if fault.manifest:
+        cluster.kubectl("apply", "-f", "-", text=fault.manifest)
     for node in fault.nodes:
         # The script removes itself. So it runs once, and shows that it has worked.
         cluster.on(node, f"cat > {SCRIPT}", text=f"{fault.plant}\nrm {SCRIPT}\n")
@@ -49,6 +51,8 @@ def cure(cluster: Cluster, name: str) -> None:
     for node in FAULTS[name].nodes:
         cluster.on(node, f"rm -f {SCRIPT} {DROP_IN} {UNIT} /etc/systemd/system/*.wants/site.service && systemctl daemon-reload")
         cluster.on(node, FAULTS[name].cure)
+    if FAULTS[name].manifest:
+        cluster.kubectl("delete", "--ignore-not-found", "-f", "-", text=FAULTS[name].manifest)
     cluster.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=2m")
 
 

@@ -18,16 +18,36 @@ class Planted:
     at_once: bool = False
     # In a reboot, one `--accept` must then let all nodes pass.
     accept: bool = False
+    # A workload that exists during the fault.
+    manifest: str = ""
 
 
 LIMITS = "/etc/systemd/system/containerd.service.d/limits.conf"
 KUBELET = "/var/lib/kubelet/config.yaml"
+ISCSID = "/etc/systemd/system/iscsid.service"
+FORWARD = "nft add table inet site; nft add chain inet site forward '{ type filter hook forward priority -10; }'"
+NO_FIREWALL = "nft delete table inet site 2> /dev/null || true"
+MEDIA = """
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: media}
+spec:
+  schedule: "@yearly"
+  suspend: true
+  jobTemplate:
+    spec:
+      template:
+        spec:
+          restartPolicy: Never
+          containers: [{name: media, image: "localhost/web:1"}]
+          volumes: [{name: media, hostPath: {path: /mnt/media}}]
+"""
 
 FAULTS = {
     # The kubelet still reaches the pods of its node, so they are Ready.
     "firewall": Planted(
         plant="nft add table inet site; nft add chain inet site forward '{ type filter hook forward priority -10; policy drop; }'",
-        cure="nft delete table inet site 2> /dev/null || true",
+        cure=NO_FIREWALL,
         playbooks=(REBOOT, UPGRADE),
     ),
     # The runtime only checks the configuration of the plugin, and not its program.
@@ -51,9 +71,33 @@ FAULTS = {
     ),
     # A tunnel with too little room drops large packets. Handshakes and short answers still pass.
     "large-packets": Planted(
-        plant="nft add table inet site; nft add chain inet site forward '{ type filter hook forward priority -10; }';"
-        " nft add rule inet site forward meta length gt 1300 drop",
-        cure="nft delete table inet site 2> /dev/null || true",
+        plant=f"{FORWARD}; nft add rule inet site forward meta length gt 1300 drop",
+        cure=NO_FIREWALL,
+    ),
+    # One link of a bond is dead, so half of all new connections fail.
+    "lossy-link": Planted(
+        plant=f"{FORWARD}; nft add rule inet site forward meta l4proto '{{ tcp, udp }}' ct state new jhash ip saddr . th sport mod 2 == 0 drop",
+        cure=NO_FIREWALL,
+    ),
+    # Pods reach each other, but no load balancer reaches them.
+    "node-ports": Planted(
+        plant="nft add table inet site; nft add chain inet site early '{ type filter hook prerouting priority -150; }';"
+        " nft add rule inet site early iifname eth0 tcp dport 30000-32767 drop",
+        cure=NO_FIREWALL,
+    ),
+    # A share was mounted by hand.
+    "host-path-mount": Planted(
+        plant="mkdir -p /mnt/media; mount -t tmpfs media /mnt/media",
+        cure="mountpoint -q /mnt/media || mount -t tmpfs media /mnt/media",
+        at_once=True,
+        manifest=MEDIA,
+    ),
+    # A stand-in for iscsid was started by hand.
+    "service-not-enabled": Planted(
+        plant=rf"printf '[Service]\nExecStart=/bin/sleep infinity\n[Install]\nWantedBy=multi-user.target\n' > {ISCSID};"
+        " systemctl daemon-reload; systemctl start iscsid",
+        cure="systemctl enable --now iscsid",
+        at_once=True,
     ),
     # A service of the node does not understand its settings any more.
     "dead-service": Planted(

@@ -1,6 +1,7 @@
 //! The scripts of `stdlib/src/node_test`. The lab runs them on nodes with real pods.
 
-use std::net::TcpListener;
+use std::net::{TcpListener, UdpSocket};
+use std::os::unix::net::UnixListener;
 
 use super::{Shell, script, shells};
 
@@ -18,17 +19,17 @@ fn reach_tells_an_open_port_from_a_closed_one() {
     let targets =
         [open.local_addr().unwrap(), closed].map(|address| format!("tcp,127.0.0.1,{}", address.port()));
 
-    let said = shell.ask(&script(REACH), &["0", &targets[0], &targets[1]]);
+    let said = shell.ask(&script(REACH), &["0", "2", &targets[0], &targets[1]]);
     let mut lines: Vec<&str> = said.lines().collect();
     lines.sort_unstable();
-    assert_eq!(lines, ["0 open", "1 refused"]);
+    assert_eq!(lines, ["0 open", "0 open", "1 refused", "1 refused"]);
 }
 
 #[test]
 fn reach_has_no_answer_if_it_cannot_enter_the_pod() {
     let Some(shell) = Shell::new("bash") else { return };
     // No process has this ID.
-    assert_eq!(shell.ask(&script(REACH), &["99999999", "tcp,127.0.0.1,9"]), "");
+    assert_eq!(shell.ask(&script(REACH), &["99999999", "1", "tcp,127.0.0.1,9"]), "");
 }
 
 #[test]
@@ -39,8 +40,10 @@ LISTEN 0 4096 *:10250 *:* users:(("kubelet",pid=8,fd=20))
 LISTEN 0 4096 [::]:31000 [::]:* users:(("kube-proxy",pid=7,fd=9))'; }
         unit() { printf 'Id=%s.service\nSubState=%s\nUnitFileState=%s\nTriggeredBy=%s\nJob=\n\n' "$@"; }
         systemctl() {
-          unit cron running enabled ''; unit iscsid auto-restart enabled ''; unit polkit running static ''
+          unit cron running enabled ''; unit iscsid auto-restart enabled iscsid.socket; unit polkit running static ''
           unit getty@tty1 running enabled ''; unit uuidd running enabled uuidd.socket; unit kup-a failed transient ''
+          unit rpcbind dead enabled rpcbind.socket; unit multipathd dead disabled multipathd.socket; unit tgt running disabled ''
+          printf 'Id=multipathd.socket\nSubState=dead\n'
         }
     "#;
     for shell in shells() {
@@ -49,9 +52,69 @@ LISTEN 0 4096 [::]:31000 [::]:* users:(("kube-proxy",pid=7,fd=9))'; }
             said.lines().filter(|line| line.starts_with("port") || line.starts_with("service")).collect();
         assert_eq!(
             lines,
-            ["port 10250 kubelet", "port", "service cron running", "service iscsid failed", "service"]
+            [
+                "port 10250 kubelet",
+                "port",
+                "service cron running",
+                "service iscsid failed",
+                "service polkit active",
+                "service uuidd active",
+                "service tgt running",
+                "service rpcbind idle",
+                "service"
+            ]
         );
-        assert!(said.contains("mount / ") && !said.contains("mount /proc"), "{said}");
+        assert!(
+            said.contains("not-enabled tgt\n") && said.contains("mount / ") && !said.contains("mount /proc"),
+            "{said}"
+        );
+    }
+}
+
+#[test]
+fn reach_sends_one_datagram_of_any_size_and_reads_the_code_of_the_answer() {
+    let Some(shell) = Shell::new("bash") else { return };
+    let server = UdpSocket::bind("127.0.0.1:0").unwrap();
+    let code = script(REACH).replace("/53", &format!("/{}", server.local_addr().unwrap().port()));
+    std::thread::spawn(move || {
+        let mut query = [0; 10_000];
+        while let Ok((size, client)) = server.recv_from(&mut query) {
+            server.send_to(&[0, 0, 0x81, if size == 8972 { 0x80 } else { 0x82 }, 0, 1], client).unwrap();
+        }
+    });
+
+    assert_eq!(shell.ask(&code, &["0", "1", r"dns,127.0.0.1,\x00\x0a%8970s"]), "0 open\n");
+    assert_eq!(shell.ask(&code, &["0", "1", r"dns,127.0.0.1,\x00"]), "0 rcode-2\n");
+}
+
+#[test]
+fn host_lists_the_routes_of_the_machine_and_not_those_of_pods() {
+    let ip = r#"
+        ip() { [ "$2" = -6 ] || echo 'default via 10.0.0.1 dev eth0 proto dhcp metric 100
+10.0.0.0/24 dev eth0 proto kernel scope link
+10.244.1.0/24 via 10.244.1.0 dev flannel.1 onlink
+10.244.2.7 dev cali12 scope link
+blackhole 10.244.2.0/26 proto 80
+10.244.3.0/26 via 10.0.0.3 dev eth0 proto bird
+192.0.2.0/24 via 10.0.0.9 dev eth0'; }
+    "#;
+    for shell in shells() {
+        let said = shell.ask(&format!("{ip}\n{}", script(HOST)), &[]);
+        let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("route")).collect();
+        assert_eq!(lines, ["route default dynamic", "route 192.0.2.0/24 static", "route"]);
+    }
+}
+
+#[test]
+fn host_lists_a_csi_driver_only_while_it_listens() {
+    for shell in shells() {
+        let _running = UnixListener::bind(shell.path("up.example.com-reg.sock")).unwrap();
+        drop(UnixListener::bind(shell.path("stale.example.com-reg.sock")).unwrap());
+        let said = shell.ask(&script(HOST), &[]);
+        assert!(
+            said.contains("csi-socket up.example.com\n") && !said.contains("stale.example.com"),
+            "{said}"
+        );
     }
 }
 

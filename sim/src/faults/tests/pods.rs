@@ -264,7 +264,7 @@ fn f69_pods_start_and_reach_nothing_after_the_next_start_of_the_kubelet() {
     use crate::node::network::{Connection, connect};
 
     on_cluster(&["F69@w1"], |s| async move {
-        let to_api = |is_pod| s.world(|w| connect(w, &w.nodes["w1"], is_pod, "10.96.0.1", 443));
+        let to_api = |is_pod| s.world(|w| connect(w, &w.nodes["w1"], is_pod, "10.96.0.1", 443)[0]);
         assert_eq!(to_api(true), Connection::Open);
 
         s.world(|w| crate::node::kubelet::start(w, "w1"));

@@ -17,6 +17,7 @@ use runtime::pod;
 
 use crate::api::Source;
 use crate::applications::Watch;
+use crate::node_test::baseline;
 use crate::scheduling::cordon::{self, CordonOwner};
 use crate::scheduling::may_take;
 use crate::verb::*;
@@ -142,7 +143,7 @@ async fn begin_drain(
     let since = work.awaits_jobs.unwrap_or(permissions.now);
     permissions.waited = permissions.now.saturating_sub(since);
 
-    let ours = cordon::cordon(kube, node, &cx.run_id).await?;
+    let ours = cordon::cordon_with(kube, node, &cx.run_id, baseline::for_cordon(cx, node)).await?;
     let sorted = sort_pods(kube, node, Source::Etcd).await?;
     let losses =
         kubevirt::refuse_denied(&sorted.evict).and_then(|()| sorted.allowed_losses(node, &permissions));

@@ -4,7 +4,7 @@ use super::*;
 fn compared(before: &str, now: &str, asked: &Asked) -> (Vec<String>, Vec<String>) {
     let look =
         Look { facts: facts::read(now), folders: vec!["/data/kubelet".to_string()], ..Look::default() };
-    let result = compare(&facts::read(before), &look, asked);
+    let result = compare(&facts::read(before), &look, &HostPaths::default(), asked);
     (result.losses.iter().map(|loss| format!("{}: {}", loss.name, loss.text)).collect(), result.differences)
 }
 
@@ -17,12 +17,12 @@ fn names_each_kind_of_loss() {
         (
             "limit open-files 1048576 1048576",
             "limit open-files 1024 524288",
-            "open-files: the limit of pods for open files is 1024 (hard: 524288) instead of 1048576",
+            "open-files: the open-files limit in pods is 1024 (hard: 524288) instead of 1048576",
         ),
         (
             "limit locked-memory unlimited unlimited",
             "limit locked-memory 65536 65536",
-            "locked-memory: the limit of pods for locked memory is 65536 instead of unlimited",
+            "locked-memory: the locked-memory limit in pods is 65536 instead of unlimited",
         ),
         ("mtu eth0 9000", "mtu eth0 1500", "mtu: the MTU of eth0 is 1500 instead of 9000"),
         (
@@ -47,6 +47,18 @@ fn names_each_kind_of_loss() {
             "port-10250: other nodes cannot reach port 10250 of kubelet",
         ),
         ("service iscsid running", "service iscsid failed", "iscsid.service: the service iscsid has failed"),
+        ("service docker active", "service docker failed", "docker.service: the service docker has failed"),
+        (
+            "service iscsid active",
+            "service",
+            "iscsid.service: the service iscsid, which volumes need, is not running",
+        ),
+        (
+            "csi a.com\ncsi-socket a.com",
+            "csi a.com\ncsi-socket",
+            "a.com: the CSI driver a.com is not running",
+        ),
+        ("test dns flaky", "test dns failed", "dns: pods get no answer from the DNS"),
         ("registry a.io/b ok", "registry a.io/b login", "a.io: the registry a.io refuses the runtime"),
         (
             "runtime config_path own",
@@ -78,6 +90,9 @@ fn is_silent_about_what_changes_by_itself_or_is_unknown() {
         ("registry a.io/b login", "registry a.io/b login"),
         ("reached-port 2379 failed", "reached-port 2379 ok"),
         ("runtime snapshotter", "runtime"),
+        ("service iscsid active", "service iscsid idle"),
+        ("service polkit active", "service"),
+        ("route default static", "route default dynamic"),
     ];
     for (before, now) in cases {
         assert_eq!(compared(before, now, &Asked::default()), (Vec::new(), Vec::new()), "{before}");
@@ -114,4 +129,21 @@ fn a_change_that_the_playbook_asks_for_is_no_loss() {
     // No playbook asks for a broken network, or for fewer GPUs.
     let (losses, _) = compared("test dns ok\nresource a.com/gpu 1", "test dns failed\nresource", &asked);
     assert_eq!(losses.len(), 2);
+}
+
+#[test]
+fn the_mounts_of_containers_never_count_but_the_disks_around_them_do() {
+    let agent = json!({"volumes": [{"hostPath": {"path": "/"}}, {"hostPath": {"path": "/var/lib/docker/containers"}}]});
+    let mut paths = HostPaths::default();
+    paths.add("DaemonSet", &json!({}), &agent);
+    let folders = vec!["/var/lib/docker".to_string()];
+    let look =
+        Look { facts: facts::read("mount"), container_folders: folders.clone(), folders, ..Look::default() };
+
+    let before = "mount /var/lib/docker/containers/1/mounts/shm tmpfs\nmount /var/lib/docker/zfs zfs\nmount /iso iso9660\n\
+                  mount /var/lib/docker/volumes/a xfs\nat-boot /var/lib/docker/volumes/a";
+    let result = compare(&facts::read(before), &look, &paths, &Asked::default());
+    let lost = Vec::from_iter(result.losses.iter().map(|loss| loss.name.as_str()));
+    assert_eq!(lost, ["/var/lib/docker/volumes/a", "/var/lib/docker/zfs"]);
+    assert_eq!(result.differences, ["/iso is not mounted"]);
 }

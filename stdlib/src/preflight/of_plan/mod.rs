@@ -91,16 +91,23 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     let uploaded = uploaded_settings(&cx, plan).await;
 
     let mut asks = Vec::new();
+    let mut reboots = Vec::new();
     for (name, mut turn) in turns(plan, &cx.inventory, own) {
         let Some(node) = cx.inventory.nodes.get(name) else { continue };
         if Host::named(&cx, node).has_systemd() {
             turn.earlier += &uploaded;
+            if turn.boots && node.ready {
+                reboots.extend(turn.restart.map(|step| (step, node)));
+            }
             asks.push(check_node(&cx, plan, node, turn, knows_kubelets));
         }
     }
     let mut all = Vec::new();
     for found in together(asks).await.into_iter().flatten() {
         merge(&mut all, found);
+    }
+    for (step, finding) in node_test::of_plan::lost_at_boot(&cx, &reboots).await {
+        merge(&mut all, Found { step, refuses: false, finding });
     }
 
     all.extend(other_tool(plan, &cx.inventory));

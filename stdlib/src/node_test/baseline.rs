@@ -1,0 +1,234 @@
+//! Takes the baseline of a node: its facts before its first change. The journal has it for a resumed run, and an annotation has
+//! it for the run after an abort.
+
+use engine::node_test::{Facts, Tested};
+use serde::Serialize;
+
+use super::compare::{self, Loss, PATIENCE};
+use super::facts::{self, API, DNS, FAILED, FULL, OK, POD, SERVICE_UPDATES, TEST, TEST_POD};
+use super::look::{self, Extras, Look, untested};
+use super::turn::Turn;
+use super::{Tester, in_api, outcome, pod, ports, recent, registries};
+use crate::finding::NODE_TEST;
+use crate::scheduling::cordon::{self, BASELINE, CORDONED, CordonOwner};
+use crate::verb::*;
+
+/// How long one attempt may take. A healthy node needs a few seconds.
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// A user's command has no retries of its own.
+const ATTEMPTS: u32 = 3;
+const BACKOFF: Duration = Duration::from_secs(2);
+
+/// The tests that a change on another node can break everywhere.
+const CLUSTER_WIDE: [&str; 4] = [POD, API, DNS, SERVICE_UPDATES];
+
+/// The annotation [`BASELINE`].
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    /// The run in [`CORDONED`]. The baseline is out of date after any other cordon.
+    run: String,
+    facts: Facts,
+}
+
+/// Returns the annotation that a step adds when it cordons a node.
+pub(crate) fn for_cordon(cx: &Context, node: &str) -> Option<String> {
+    let facts = Tester::of(cx)?.notes().before.get(node)?.facts.clone();
+    if facts.is_empty() { None } else { Some(annotation(cx, &cx.run_id, facts)) }
+}
+
+fn annotation(cx: &Context, run: &str, facts: Facts) -> String {
+    cx.secrets.mask(json!(Saved { run: run.to_string(), facts }).to_string())
+}
+
+/// Returns the baseline in a Node object, if the node has stayed cordoned since.
+pub(super) fn saved(node: &Json) -> Option<Facts> {
+    let annotations = &node["metadata"]["annotations"];
+    let saved: Saved = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
+    let is_current = node["spec"]["unschedulable"] == true && annotations[CORDONED] == saved.run;
+    if is_current { Some(saved.facts) } else { None }
+}
+
+/// Returns whether a baseline has no pod yet, because the node had no room for one before its drain.
+pub(super) fn lacks_pod(facts: &Facts) -> bool {
+    facts::get(facts, TEST_POD, FULL).is_some()
+}
+
+/// Says that a node has no baseline.
+pub(super) fn missing(why: &str) -> String {
+    untested("for regressions", &format!("there is no baseline: {why}"))
+}
+
+/// Returns the record of a node without a baseline.
+pub(super) fn none(why: &str) -> Tested {
+    Tested { before: Some(Facts::new()), untested: vec![missing(why)], ..Tested::default() }
+}
+
+/// Takes the baseline of a node, or adds the pod to its `partial` one. Returns `None` if it is too early for that.
+pub(super) async fn take(
+    cx: &Context,
+    node: &Node,
+    turn: &Turn,
+    partial: Option<&Facts>,
+) -> Result<Option<Tested>> {
+    let began = cx.ports.clock.now();
+    let mut failures = 0;
+    loop {
+        let attempt = runtime::throttling::timeout(LIMIT, Box::pin(attempt(cx, node, turn, partial))).await;
+        let timeout = || Failure::transient(format!("the test took more than {}s", LIMIT.as_secs()));
+        let failure = match attempt.unwrap_or_else(|| Err(timeout())) {
+            Ok(tested) => return Ok(tested),
+            Err(failure) => failure,
+        };
+        pod::remove(cx, &node.name).await;
+
+        // A rollout of CoreDNS or kube-proxy needs a moment.
+        if !failure.findings.is_empty() {
+            if cx.ports.clock.now() >= began + PATIENCE {
+                return Err(failure);
+            }
+        } else {
+            failures += 1;
+            if failures == ATTEMPTS || failure.is_absence() {
+                return give_up(node, partial, failure).map(Some);
+            }
+        }
+        cx.ports.clock.sleep(BACKOFF).await;
+    }
+}
+
+/// Stops the change, unless it may be what the node needs: the plan has found it down, or the run is in the middle of its work there.
+fn give_up(node: &Node, partial: Option<&Facts>, failure: Failure) -> Result<Tested> {
+    if partial.is_some() || !node.ready {
+        return Ok(without_more(partial, &failure.message));
+    }
+    if failure.is_absence() {
+        return Err(failure);
+    }
+
+    let message = format!("cannot test {} before its first change: {}", node.name, failure.message);
+    let way_out =
+        Advice::from("to change nodes without testing them, add `node_test` to the setting `turn_off`");
+    Err(Failure { message, hint: Advice::join([&failure.hint, &way_out]), ..failure })
+}
+
+/// Returns the record of a node on which kup can test nothing more.
+fn without_more(partial: Option<&Facts>, why: &str) -> Tested {
+    let Some(mut facts) = partial.cloned() else { return none(why) };
+    facts::remove(&mut facts, TEST_POD, FULL);
+    Tested { before: Some(facts), ..Tested::default() }
+}
+
+async fn attempt(cx: &Context, node: &Node, turn: &Turn, partial: Option<&Facts>) -> Result<Option<Tested>> {
+    let kube = api::client(&cx.ports)?;
+    let Some(live) = api::find_live_node(&kube, &node.name).await? else {
+        return Ok(Some(without_more(partial, "the node was not in the cluster")));
+    };
+    let is_cordoned_by_kup = cordon::cordon_owner(&live) == CordonOwner::Kup;
+    if partial.is_none()
+        && live.has_baseline
+        && let Some(facts) = saved(&in_api::node(&kube, &node.name).await?)
+    {
+        return Ok(Some(Tested { before: Some(facts), ..Tested::default() }));
+    }
+    if !live.is_ready() {
+        return Ok(Some(without_more(partial, "the node was NotReady before its change")));
+    }
+    if partial.is_some() && !live.is_unschedulable {
+        return Ok(None);
+    }
+
+    let (look, mut untested) = first_look(cx, node, turn).await?;
+    let mut facts = look.facts;
+    let is_of_earlier_run =
+        is_cordoned_by_kup && live.cordoned_by.as_ref().is_some_and(|run| **run != *cx.run_id);
+    if is_of_earlier_run || partial.is_some() {
+        // A change may have broken the node already, so another node shows later whether these tests should pass.
+        facts.entry(TEST.to_string()).or_default().retain(|_, result| result == OK);
+    } else {
+        refuse_cluster_regression(cx, node, &facts).await?;
+    }
+    if let Some(partial) = partial {
+        facts.extend(
+            partial.clone().into_iter().filter(|(group, _)| ![TEST, facts::MTU].contains(&group.as_str())),
+        );
+        facts::add(&mut facts, partial.clone());
+        facts::remove(&mut facts, TEST_POD, FULL);
+    } else if is_of_earlier_run {
+        untested.push(look::untested("the changes of an earlier run", "that run left no baseline"));
+    }
+
+    if let Some(run) = live.cordoned_by.filter(|_| is_cordoned_by_kup) {
+        let patch =
+            json!({ "metadata": { "annotations": { BASELINE: annotation(cx, &run, facts.clone()) } } });
+        api::call("save the baseline", api::patch_node(&kube, &node.name, &patch)).await?;
+    }
+    Ok(Some(Tested { before: Some(facts), untested, ..Tested::default() }))
+}
+
+/// Looks at a node with all extras. Also returns the gaps that the later test cannot know.
+async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec<String>)> {
+    let mut gaps = Vec::new();
+    let mut extras = Extras::default();
+    if turn.may_restart_runtime {
+        match registries::of_pods(cx, node).await {
+            Ok(repositories) => extras.repositories = repositories,
+            Err(failure) if failure.class == Class::Final => {
+                gaps.push(untested("the registries", &failure.message))
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    if turn.tries_node_ports {
+        match &*recent::node_ports(cx).await? {
+            Some(exposed) => extras.node_ports = exposed.iter().take(ports::MOST).cloned().collect(),
+            None => gaps.push(untested("NodePorts", "kup may not list Services")),
+        }
+    }
+
+    let mut look = look::at(cx, node, &Facts::new(), &extras).await?;
+    // What has failed by chance would be missing from the comparison.
+    if look.has_doubts() {
+        look.improve(look::at(cx, node, &Facts::new(), &extras).await?);
+    }
+    pod::remove(cx, &node.name).await;
+
+    gaps.extend(look.unknown.iter().map(|(fact, why)| untested(facts::subject_of(fact), why)));
+    Ok((look, gaps))
+}
+
+/// Fails if a test now also fails on the node that passed it earlier in the run. Otherwise the run's own damage would become the
+/// baseline of each further node.
+async fn refuse_cluster_regression(cx: &Context, node: &Node, facts: &Facts) -> Result<()> {
+    let Some(tester) = Tester::of(cx) else { return Ok(()) };
+    let mut suspects: Vec<Loss> = Vec::new();
+    let mut witness = None;
+    for test in CLUSTER_WIDE.into_iter().filter(|test| facts::get(facts, TEST, test) == Some(FAILED)) {
+        let notes = tester.notes();
+        let passed_on = notes.first_passes.get(test).filter(|other| !notes.is_changing(other));
+        let Some(other) = passed_on.and_then(|other| cx.inventory.nodes.get(other)) else { continue };
+
+        let loss = compare::failed_test(test, FAILED);
+        let is_accepted = outcome::is_accepted(cx, node, &loss) || outcome::is_accepted(cx, other, &loss);
+        if !is_accepted && witness.get_or_insert(other).name == other.name {
+            suspects.push(loss);
+        }
+    }
+    let Some(witness) = witness else { return Ok(()) };
+
+    let there = look::once(cx, witness).await?;
+    suspects.retain(|loss| facts::get(&there.facts, TEST, &loss.name) == Some(FAILED));
+    if suspects.is_empty() {
+        return Ok(());
+    }
+
+    let problems = Vec::from_iter(suspects.iter().map(|loss| loss.text.as_str())).join("; ");
+    let text = format!(
+        "the cluster has regressed during this run: {problems}, on the unchanged {} and on {}, where this worked earlier",
+        node.name, witness.name
+    );
+    let hint = "check kube-proxy, CoreDNS and the network plugin: `kubectl get pods -n kube-system -o wide`";
+    let places = suspects.into_iter().map(|loss| loss.name).collect();
+    let finding = Finding { places, ..NODE_TEST.here(text).with_hint(hint) };
+    Err(Failure::of(vec![finding]).blaming(Culprit::cluster().lasting()))
+}

@@ -1,0 +1,131 @@
+//! Tries the ports of a node from other nodes: those of Kubernetes, and a few NodePorts. These must be for HTTP, which gets TCP
+//! health checks all day. A database can block a host that opens empty connections.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use kube::api::ListParams;
+
+use super::facts::{self, NODE_PORT, OK, PORT, REACHED_PORT};
+use super::look::Look;
+use super::reach::{self, Target, Try};
+use crate::scheduling::balancers;
+use crate::verb::*;
+
+/// The maximum number of NodePorts for one node.
+pub(super) const MOST: usize = 4;
+
+const HTTP_PORTS: [u64; 4] = [80, 443, 8080, 8443];
+const HTTP_WORDS: [&str; 8] = ["http", "https", "http2", "h2c", "web", "websecure", "ws", "wss"];
+
+/// A NodePort that a drained node must serve too.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct NodePort {
+    pub(super) number: String,
+    pub(super) service: String,
+}
+
+/// Lists these ports. Returns `None` if kup may not list Services.
+pub(super) async fn exposed(kube: &kube::Client) -> Result<Option<Vec<NodePort>>> {
+    let services = api::objects("list the Services", kube, "/api/v1/services", ListParams::default()).await?;
+    let Some(mut services) = services else { return Ok(None) };
+
+    // Those behind a load balancer certainly have clients.
+    services.sort_by_key(|service| !balancers::has_address(service));
+    Ok(Some(services.iter().flat_map(of_service).collect()))
+}
+
+fn of_service(service: &Json) -> Vec<NodePort> {
+    let spec = &service["spec"];
+    // A node without a pod drops the traffic of a `Local` Service, but kube-proxy still answers its health check.
+    let numbers = if balancers::is_local(service) {
+        vec![&spec["healthCheckNodePort"]]
+    } else {
+        let ports = spec["ports"].as_array().into_iter().flatten();
+        ports.filter(|port| is_http(port)).map(|port| &port["nodePort"]).collect()
+    };
+    let numbers = numbers.into_iter().filter_map(Json::as_u64);
+    numbers.map(|number| NodePort { number: number.to_string(), service: balancers::name(service) }).collect()
+}
+
+fn is_http(port: &Json) -> bool {
+    let names_http =
+        |text: &str| text.to_lowercase().split(['-', '/']).any(|word| HTTP_WORDS.contains(&word));
+    if port["protocol"].as_str().is_some_and(|protocol| protocol != "TCP") {
+        return false;
+    }
+    if let Some(protocol) = port["appProtocol"].as_str() {
+        return names_http(protocol);
+    }
+    port["name"].as_str().is_some_and(names_http) || HTTP_PORTS.iter().any(|number| port["port"] == *number)
+}
+
+/// Lets other nodes try these NodePorts, and the ports that a look has found.
+pub(super) async fn try_all(
+    cx: &Context,
+    node: &Node,
+    node_ports: &[NodePort],
+    look: &mut Look,
+) -> Result<()> {
+    let own = look.facts.get(PORT).into_iter().flat_map(BTreeMap::keys);
+    let numbers: Vec<String> = own.chain(node_ports.iter().map(|port| &port.number)).cloned().collect();
+    let results = reach::from_others(cx, node, &|_| tries(node, &numbers)).await;
+    let Some(results) = look.unless_unknown(REACHED_PORT, results)? else { return Ok(()) };
+
+    let mut failed = Vec::new();
+    for (number, reached) in results {
+        let Some(port) = node_ports.iter().find(|port| port.number == number) else {
+            facts::set(&mut look.facts, REACHED_PORT, &number, reached.result);
+            continue;
+        };
+        facts::set(&mut look.facts, NODE_PORT, &number, reached.result);
+        if reached.result != OK {
+            look.details.insert(number.clone(), format!("Service {}: {}", port.service, reached.detail));
+            failed.push(number);
+        }
+    }
+
+    // The drain may have evicted the only pod of a Service. Then the other nodes do not serve it any better.
+    let elsewhere = reach::from_others(cx, node, &|other| tries(other, &failed)).await;
+    for (number, there) in look.unless_unknown(REACHED_PORT, elsewhere)?.unwrap_or_default() {
+        if facts::get(&look.facts, NODE_PORT, &number)
+            .is_some_and(|here| !facts::is_worse(here, there.result))
+        {
+            look.fails_elsewhere.insert(number);
+        }
+    }
+    Ok(())
+}
+
+fn tries(node: &Node, numbers: &[String]) -> Vec<Try> {
+    let Some(Ok(address)) = node.internal_ip.as_ref().map(|address| address.parse()) else {
+        return Vec::new();
+    };
+    let ports = numbers.iter().filter_map(|number| number.parse::<u16>().ok());
+    ports.map(|port| (port.to_string(), Target::Tcp(SocketAddr::new(address, port)))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn numbers(spec: Json) -> Vec<String> {
+        of_service(&json!({ "spec": spec })).into_iter().map(|port| port.number).collect()
+    }
+
+    #[test]
+    fn only_http_ports_get_connections() {
+        let ports = json!([
+            {"port": 80, "nodePort": 30001},
+            {"port": 9000, "name": "http-admin", "nodePort": 30002},
+            {"port": 3306, "name": "mysql", "nodePort": 30003},
+            {"port": 443, "appProtocol": "mysql", "nodePort": 30004},
+            {"port": 443, "protocol": "UDP", "nodePort": 30005},
+            {"port": 8080},
+        ]);
+        assert_eq!(numbers(json!({ "ports": ports })), ["30001", "30002"]);
+
+        let local = json!({"ports": ports, "externalTrafficPolicy": "Local", "healthCheckNodePort": 31000});
+        assert_eq!(numbers(local), ["31000"]);
+    }
+}

@@ -1,0 +1,244 @@
+//! Connects to targets from a pod or from a node. Each target gets several connections, because a broken link of a bond, or one
+//! dead endpoint of a Service, fails only some of them.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write};
+use std::net::{IpAddr, SocketAddr};
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+
+use super::facts::{self, FAILED, FLAKY, OK};
+use super::other_nodes;
+use crate::scripts;
+use crate::verb::*;
+
+/// The connections to each target from a pod. With four targets, a loss of one in five goes unnoticed in one of 200 rounds.
+const FROM_POD: usize = 6;
+/// The same from a node. etcd and the kubelet log each connection without a TLS handshake.
+const FROM_NODE: usize = 3;
+
+/// How many other nodes take part. If one of them is broken, the second one answers.
+const OTHER_NODES: usize = 2;
+
+/// How long kup waits for another node.
+const ANSWER_LIMIT: Duration = Duration::from_secs(6);
+
+/// A port on which the test pod does not listen. Its refusal is an answer.
+pub(super) const CLOSED_PORT: u16 = 9;
+
+/// Something that a test connects to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Target {
+    Tcp(SocketAddr),
+    /// A name server that must resolve this name.
+    Lookup(IpAddr, String),
+    /// A name server from which any answer is enough. The query for this name is padded to a size in bytes.
+    Datagram(IpAddr, String, usize),
+}
+
+impl Target {
+    /// Returns the argument for the script.
+    fn argument(&self) -> String {
+        let (server, name, size) = match self {
+            Target::Tcp(address) => return format!("tcp,{},{}", address.ip(), address.port()),
+            Target::Lookup(server, name) => (server, name, 0),
+            Target::Datagram(server, name, size) => (server, name, *size),
+        };
+
+        let query = query(name);
+        let mut argument = format!("dns,{server},");
+        for byte in &query {
+            // Writing to a string cannot fail.
+            let _ = write!(argument, "\\x{byte:02x}");
+        }
+        // `printf` makes spaces of this, and a server ignores what follows the query.
+        if size > query.len() {
+            argument += &format!("%{}s", size - query.len());
+        }
+        argument
+    }
+
+    /// Says what is wrong with an answer of the script.
+    fn problem(&self, answer: &str) -> Option<String> {
+        if let Some(code) = answer.strip_prefix("rcode-") {
+            let Target::Lookup(_, name) = self else { return None };
+            let error = match code {
+                "2" => "SERVFAIL",
+                "3" => "NXDOMAIN",
+                "5" => "REFUSED",
+                _ => "an error",
+            };
+            return Some(format!("{self} answers {error} for {name}"));
+        }
+        match (answer, self) {
+            ("open", _) => None,
+            ("refused", Target::Tcp(address)) if address.port() == CLOSED_PORT => None,
+            ("refused", _) => Some(format!("{self} refuses the connection")),
+            ("silent", _) => Some(format!("{self} does not answer")),
+            _ => Some(format!("{self} is unreachable")),
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Target::Tcp(address) if address.port() == CLOSED_PORT => address.ip().fmt(f),
+            Target::Tcp(address) => address.fmt(f),
+            Target::Lookup(server, _) | Target::Datagram(server, ..) => server.fmt(f),
+        }
+    }
+}
+
+/// Returns the query for a name's PTR record if it is in `arpa`, and otherwise for its A record (RFC 1035, 4.1).
+fn query(name: &str) -> Vec<u8> {
+    let mut query = vec![b'k', b'u', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    for label in name.split_terminator('.') {
+        query.push(label.len() as u8);
+        query.extend(label.bytes());
+    }
+    query.extend([0, 0, if name.ends_with(".arpa") { 12 } else { 1 }, 0, 1]);
+    query
+}
+
+/// A test and one of its targets. A test has the best result of its targets.
+pub(super) type Try = (String, Target);
+
+/// The result of a test.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) struct Reached {
+    /// [`OK`], [`FLAKY`] or [`FAILED`].
+    pub(super) result: &'static str,
+    /// What kup has seen of a failure.
+    pub(super) detail: String,
+}
+
+/// The result of each test that could run.
+pub(super) type Results = BTreeMap<String, Reached>;
+
+/// Tries targets from the network of a process.
+pub(super) async fn from_pod(host: &Host, pid: &str, tries: &[Try]) -> Result<Results> {
+    run(host, pid, FROM_POD, tries).await
+}
+
+/// Tries targets from the network of a node.
+pub(super) async fn from_node(host: &Host, tries: &[Try]) -> Result<Results> {
+    let results = tokio::time::timeout(ANSWER_LIMIT, run(host, "0", FROM_NODE, tries)).await;
+    results.map_err(|_| Failure::transient(format!("{} did not answer in time", host.name)))?
+}
+
+async fn run(host: &Host, pid: &str, times: usize, tries: &[Try]) -> Result<Results> {
+    let times = times.to_string();
+    let targets: Vec<String> = tries.iter().map(|(_, target)| target.argument()).collect();
+    let args: Vec<&str> = [pid, &times].into_iter().chain(targets.iter().map(String::as_str)).collect();
+    let said = host.ask(Command::read(scripts::TEST_REACH.argv(&args)).as_root()).await?;
+    Ok(results(&said, tries))
+}
+
+fn results(said: &str, tries: &[Try]) -> Results {
+    let mut answers: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+    for (number, answer) in said.lines().filter_map(|line| line.split_once(' ')) {
+        if let Ok(number) = number.parse() {
+            answers.entry(number).or_default().push(answer);
+        }
+    }
+
+    let mut results = Results::new();
+    for (number, answers) in answers {
+        let Some((test, target)) = tries.get(number) else { continue };
+        let problems: Vec<String> = answers.iter().filter_map(|answer| target.problem(answer)).collect();
+        let (result, detail) = match problems.first() {
+            None => (OK, String::new()),
+            Some(problem) if problems.len() == answers.len() => (FAILED, problem.clone()),
+            Some(problem) => {
+                (FLAKY, format!("{problem} in {} of {} attempts", problems.len(), answers.len()))
+            }
+        };
+        keep_best(&mut results, test, Reached { result, detail });
+    }
+    results
+}
+
+fn keep_best(results: &mut Results, test: &str, new: Reached) {
+    if results.get(test).is_none_or(|known| facts::is_worse(known.result, new.result)) {
+        results.insert(test.to_string(), new);
+    }
+}
+
+/// Lets other nodes try their targets, until one of them has passed each test. There are no results without such a node, and it
+/// is a failure if none of them answers.
+pub(super) async fn from_others(
+    cx: &Context,
+    node: &Node,
+    tries_of: &(dyn Fn(&Node) -> Vec<Try> + Sync),
+) -> Result<Results> {
+    let mut results = Results::new();
+    let mut last_failure = None;
+    // The second pair takes part only if the first one is down.
+    for others in other_nodes(cx, node, 2 * OTHER_NODES).chunks(OTHER_NODES) {
+        let mut answers = FuturesUnordered::new();
+        for other in others {
+            let host = Host::named(cx, other);
+            let tries = tries_of(other);
+            if host.has_systemd() && !tries.is_empty() {
+                answers.push(async move { from_node(&host, &tries).await });
+            }
+        }
+
+        while let Some(answer) = answers.next().await {
+            match answer {
+                Ok(found) => {
+                    for (test, reached) in found {
+                        keep_best(&mut results, &test, reached);
+                    }
+                }
+                Err(failure) => last_failure = Some(failure),
+            }
+            if !results.is_empty() && results.values().all(|reached| reached.result == OK) {
+                break;
+            }
+        }
+        if !results.is_empty() {
+            return Ok(results);
+        }
+    }
+
+    match last_failure {
+        // The step must not wait for another node as if its own one were down.
+        Some(failure) => Err(Failure::last(format!("no other node could try it: {}", failure.message))),
+        None => Ok(results),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn result(target: Target, said: &str) -> (&'static str, String) {
+        let Reached { result, detail } = results(said, &[("test".to_string(), target)])["test"].clone();
+        (result, detail)
+    }
+
+    #[test]
+    fn one_failed_connection_makes_a_target_flaky() {
+        let target = Target::Tcp("10.96.0.1:443".parse().unwrap());
+        let detail = "10.96.0.1:443 does not answer in 1 of 3 attempts".to_string();
+        assert_eq!(result(target, "0 open\n0 silent\n0 open\n"), (FLAKY, detail));
+    }
+
+    #[test]
+    fn servfail_resolves_no_name_but_shows_that_packets_arrive() {
+        let server = "10.96.0.10".parse().unwrap();
+        let detail = "10.96.0.10 answers SERVFAIL for a.b".to_string();
+        assert_eq!(result(Target::Lookup(server, "a.b".into()), "0 rcode-2\n"), (FAILED, detail));
+        assert_eq!(result(Target::Datagram(server, "a.b".into(), 0), "0 rcode-2\n").0, OK);
+    }
+
+    #[test]
+    fn a_large_query_is_padded_to_its_size() {
+        assert_eq!(&query("a.local.")[12..], b"\x01a\x05local\0\0\x01\0\x01");
+        let target = Target::Datagram("10.0.0.1".parse().unwrap(), "a.local".into(), 1025);
+        assert!(target.argument().ends_with("%1000s"));
+    }
+}
