@@ -26,6 +26,7 @@ pub struct Connection {
 impl Connection {
     /// Connects. With `may_ask`, kup asks for the password of sudo if a plan needs one that no option gives. This must be
     /// called inside the runtime of the environment.
+    #[runtime::boxed(?Send)]
     pub async fn open(
         cx: &Context,
         environment: &Environment,
@@ -38,6 +39,7 @@ impl Connection {
     }
 
     /// Makes a plan, without its rehearsal.
+    #[runtime::boxed(?Send)]
     pub async fn plan(&mut self, request: &RunRequest, given: &Given) -> Result<Planned> {
         loop {
             let refusal = match request.plan_with(&self.ports, given).await {
@@ -61,6 +63,7 @@ impl Connection {
     /// Makes a plan, and rehearses it.
     ///
     /// The verdict also needs [`crate::plan::forecast::forecast`]. That can take long, so a caller can name the cluster first.
+    #[runtime::boxed(?Send)]
     pub async fn prepare(&mut self, request: &RunRequest, given: &Given) -> Result<Planned> {
         let mut planned = self.plan(request, given).await?;
         if let Some(simulation) = request.environment.simulation() {
@@ -74,6 +77,7 @@ impl Connection {
     }
 
     /// Returns what a run would download. Its checks may fail, because the mirrors get their content from this list.
+    #[runtime::boxed(?Send)]
     pub async fn downloads(&mut self, request: &RunRequest, given: &Given) -> Result<Vec<Download>> {
         let planned = self.plan(request, given).await?;
         let actions = crate::library::actions();

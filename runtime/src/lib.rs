@@ -30,3 +30,7 @@ pub mod step_warnings;
 pub mod syntax;
 pub mod throttling;
 pub mod yaml;
+
+/// Makes an `async fn` return a boxed future. Use it for large functions that other crates await, and for those with many
+/// callers: otherwise the compiler builds the future, and all futures inside it, again for each of them.
+pub use async_recursion::async_recursion as boxed;

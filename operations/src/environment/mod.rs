@@ -163,6 +163,7 @@ impl Environment {
     }
 
     /// Connects to the cluster and the nodes. This must be called inside [`Environment::block_on`].
+    #[runtime::boxed(?Send)]
     pub async fn connect(&self, cx: &Context) -> Result<Ports> {
         Ok(self.connect_named(cx).await?.0)
     }

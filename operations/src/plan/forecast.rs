@@ -19,6 +19,7 @@ use crate::plan::planning::Planned;
 use crate::plan::timetable::Timetable;
 
 /// Adds the forecast to a plan. An application that a batch stops blocks the run, unless a person has accepted this.
+#[runtime::boxed(?Send)]
 pub async fn forecast(cx: &Context, args: &RunOptions, planned: &mut Planned) {
     planned.drains = match planned.view.take() {
         Some(view) => drains_of(planned, view.ports()).await,

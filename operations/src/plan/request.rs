@@ -94,6 +94,7 @@ impl RunRequest {
     }
 
     /// Makes the plan for a connected cluster, with these values of the parameters. The hints of its failures are complete.
+    #[runtime::boxed(?Send)]
     pub async fn plan_with(
         &self,
         ports: &Ports,

@@ -38,6 +38,7 @@ use crate::run::{cluster_notes, rollback_goal};
 use crate::{Context, Error, Exit, Notice, Result};
 
 /// Takes the lock, stores the plan and executes it. This must be called inside the runtime of the environment.
+#[runtime::boxed(?Send)]
 pub async fn start(
     cx: &Context,
     operator: &dyn Operator,

@@ -115,6 +115,7 @@ impl Lock {
     }
 
     /// Acquires the lock like [`Lock::acquire`], and reports through `report` why it has to wait.
+    #[crate::boxed]
     pub async fn acquire_with(
         ports: &Ports,
         state_root: &Path,

@@ -43,6 +43,7 @@ pub(crate) async fn other_system_pods(kube: &kube::Client) -> Result<Arc<Vec<Pod
 }
 
 /// Lists the pods of a node.
+#[runtime::boxed]
 pub(crate) async fn pods_of(kube: &kube::Client, node: &str, source: Source) -> Result<Arc<Vec<Pod>>> {
     list_pods(kube, node, source, &PODS_OF_A_NODE).await
 }

@@ -72,6 +72,7 @@ impl LiveNode {
 }
 
 /// Reads the state of a node.
+#[runtime::boxed]
 pub async fn live_node(kube: &kube::Client, name: &str) -> Result<LiveNode> {
     call(&format!("read node {name}"), part::<Node, _>(kube, None, name)).await
 }

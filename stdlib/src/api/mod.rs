@@ -179,6 +179,7 @@ pub(crate) async fn pages_unless<K: Resource + Clone, T: Listed>(
 }
 
 /// Requests one page of a list. It has no type parameter, so the compiler builds the call and its timeout only once.
+#[runtime::boxed]
 pub(crate) async fn page(kube: &kube::Client, path: &str, params: &ListParams) -> kube::Result<String> {
     kube.request_text(Request::new(path).list(params).map_err(kube::Error::BuildRequest)?).await
 }
@@ -227,6 +228,7 @@ pub(crate) async fn objects(
 }
 
 /// Reads the JSON at a path.
+#[runtime::boxed]
 pub(crate) async fn get(kube: &kube::Client, path: &str) -> kube::Result<Json> {
     kube.request(http::Request::get(path).body(Vec::new()).map_err(kube::Error::HttpError)?).await
 }
@@ -279,6 +281,7 @@ pub(crate) async fn part<K: Kind, T: DeserializeOwned>(
 }
 
 /// Lists all nodes with all their fields. [`live_nodes`] is faster.
+#[runtime::boxed]
 pub async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     all("list the nodes", kube).await
 }

@@ -296,6 +296,7 @@ pub struct Shortage {
 }
 
 /// Reads the cluster for the timelines of a plan. `started` has the steps that change something, in the order in which they start.
+#[runtime::boxed]
 pub async fn of_plan(
     ports: &Ports,
     plan: &Plan,
@@ -425,6 +426,7 @@ pub fn budget_operator(budget: &PodDisruptionBudget) -> Option<&'static str> {
 }
 
 /// Reads a cluster. Also returns the errors of optional objects, which the forecast does not consider then.
+#[runtime::boxed]
 pub async fn read(ports: &Ports) -> Result<(Cluster, Vec<String>)> {
     read_with_new_nodes(ports, &HashSet::new(), &mut PlannedLosses::default()).await
 }

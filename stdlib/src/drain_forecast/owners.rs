@@ -35,6 +35,7 @@ pub fn drained_node(plan: &Plan, step: StepId) -> Option<String> {
 }
 
 /// Returns the namespaces that have pods on a node which a drain moves, without those that are already `known`.
+#[runtime::boxed]
 pub async fn moved_namespaces(
     ports: &Ports,
     node: &str,
@@ -64,6 +65,7 @@ pub async fn moved_namespaces(
 
 /// Forecasts how long the drain of a step takes, in milliseconds. Returns `None` if this is unknown, or if the drain
 /// needs help to finish.
+#[runtime::boxed]
 pub async fn drain_time(ports: &Ports, plan: &Plan, step: StepId) -> Option<u64> {
     let (cluster, _) = read(ports).await.or_log()?;
     let drain = cluster.forecast(&turns(plan, &[(0, step)])).pop()?;

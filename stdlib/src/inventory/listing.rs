@@ -35,6 +35,7 @@ pub struct ListedNode {
 }
 
 /// Lists the nodes of a cluster.
+#[runtime::boxed]
 pub async fn list(kube: &kube::Client) -> Result<ClusterListing> {
     let (mut inventory, objects) = futures::try_join!(cluster(kube), api::nodes(kube))?;
     inventory.nodes.sort_by(|_, a, _, b| order(a, b));
@@ -62,6 +63,7 @@ pub async fn list(kube: &kube::Client) -> Result<ClusterListing> {
 
 /// Reads a cluster from its API, with the facts of its hosts that the API suggests: the installer, and control plane hosts
 /// that are not nodes. Their names are `cp1`, `cp2`, ...
+#[runtime::boxed]
 pub async fn guess(kube: &kube::Client) -> Result<Inventory> {
     let mut inventory = cluster(kube).await?;
     if inventory.nodes.values().any(|node| node.control_plane) {

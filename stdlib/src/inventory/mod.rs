@@ -74,6 +74,7 @@ pub fn check_lost(
 
 /// Reads the inventory like [`read`], and also returns the nodes whose machines may be lost: they do not answer, and
 /// the API reports them as not ready. Pass them to [`check_lost`].
+#[runtime::boxed]
 pub async fn read_with_lost(
     ports: &Ports,
     hosts: Option<&[Host]>,
@@ -83,6 +84,7 @@ pub async fn read_with_lost(
 }
 
 /// Does the same, but logs in only if `needs_login` says so. It gets what the API and the hosts file show.
+#[runtime::boxed]
 pub async fn read_for(
     ports: &Ports,
     hosts: Option<&[Host]>,
@@ -201,6 +203,7 @@ struct ApiInventory {
 }
 
 /// Reads the inventory from the Kubernetes API only, without connecting to the nodes.
+#[runtime::boxed]
 pub async fn cluster(kube: &kube::Client) -> Result<Inventory> {
     Ok(read_api(kube).await?.inventory)
 }
@@ -211,6 +214,7 @@ pub fn with_releases(stored: &Inventory) -> Inventory {
 }
 
 /// Reads the current versions of a cluster: those that the API shows, and those of the API servers that are units.
+#[runtime::boxed]
 pub async fn current(ports: &Ports, known: &Inventory) -> Result<Inventory> {
     let mut now = cluster(&api::client(ports)?).await?;
     for server in known.nodes.values().filter(|node| node.programs.contains_key(SERVER)) {

@@ -95,6 +95,7 @@ fn of_node(node: &LiveNode) -> Vec<Leftover> {
 }
 
 /// Lists the pods of a cluster that `surge` has taken out of their ReplicaSets, unless they are being deleted.
+#[runtime::boxed]
 pub async fn released_pods(kube: &kube::Client) -> Result<Vec<ReleasedPod>> {
     // The API cannot select by annotations. This leaves out at least the ordinary pods of Deployments.
     let params = ListParams::default().labels(&format!("!{REVISION}"));

@@ -178,6 +178,7 @@ pub fn were_found(plan: &engine::plan::Plan) -> bool {
 
 /// Looks again for the leftovers after a run that returns them, or whose plan has warned of some, and describes them. A
 /// run finishes only those that are on its way.
+#[runtime::boxed]
 pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<String> {
     let releases = plan.steps.iter().any(|step| step.kind == dsl::program::Kind::Release);
     if !releases && !were_found(plan) {
@@ -191,6 +192,7 @@ pub async fn remaining(plan: &engine::plan::Plan, session: &Session) -> Vec<Stri
 }
 
 /// Describes the leftovers that the API shows, each after its node. This needs no ssh. Returns `None` after a transient error.
+#[runtime::boxed]
 pub async fn seen_in_api(session: &Session) -> Option<Vec<(String, String)>> {
     let answers = in_api::find_all(session).await;
     if answers.iter().any(|answer| answer.as_ref().is_err_and(|failure| failure.class != Class::Final)) {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use engine::node_test::Facts;
-use futures::future::BoxFuture;
 
 use super::facts::{self, CSI, CSI_SOCKET, FAILED, NODE_PORT, OK, REACHED_PORT, REGISTRY, TEST};
 use super::ports::{self, NodePort};
@@ -137,17 +136,8 @@ pub(super) async fn once(cx: &Context, node: &Node) -> Result<Look> {
 
 /// Looks at a node. `before` has its earlier facts. A test pod that is still starting stays for the next look, so the caller must
 /// remove it in the end.
-pub(super) fn at<'a>(
-    cx: &'a Context,
-    node: &'a Node,
-    before: &'a Facts,
-    extras: &'a Extras,
-) -> BoxFuture<'a, Result<Look>> {
-    // The future is large, and has many callers.
-    Box::pin(run_parts(cx, node, before, extras))
-}
-
-async fn run_parts(cx: &Context, node: &Node, before: &Facts, extras: &Extras) -> Result<Look> {
+#[runtime::boxed]
+pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extras) -> Result<Look> {
     let kube = api::client(&cx.ports)?;
     let host = Host::named(cx, node);
     let (object, tools) = futures::try_join!(in_api::node(&kube, &node.name), on_host::Tools::of(&host))?;

@@ -142,6 +142,7 @@ fn other_cluster() -> ConnectError {
 }
 
 /// Reads the kubeconfig and creates a client. This does not send a request to the API yet.
+#[crate::boxed]
 pub async fn connect(options: &Connect) -> Result<Cluster, ConnectError> {
     connect_to(Source::of(options)).await
 }
@@ -153,6 +154,7 @@ pub fn server_of(options: &Connect) -> Option<String> {
 
 /// Creates a client for the cluster in which kup runs as a pod. It uses the service account of the pod, whatever
 /// kubeconfigs there are. Outside a pod, the error is [`ConnectError::Missing`].
+#[crate::boxed]
 pub async fn connect_inside() -> Result<Cluster, ConnectError> {
     connect_to(Source { files: Vec::new(), context: None, inside: true }).await
 }

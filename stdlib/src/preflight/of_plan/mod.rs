@@ -69,6 +69,7 @@ struct Turn {
 const KUBELET_FOLDER: &str = "/var/lib/kubelet";
 
 /// Checks a plan. `own` has the work of the user's commands. The session must be that for probes.
+#[runtime::boxed]
 pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>) -> Vec<Found> {
     let cx = Context {
         session: Arc::new(session),
