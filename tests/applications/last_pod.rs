@@ -211,3 +211,29 @@ fn a_drain_takes_no_pod_if_the_last_one_would_wait_for_a_node_that_is_left_out()
 
     kup.run("resume --set health=warn --yes").exits(0);
 }
+
+#[tokio::test(start_paused = true)]
+async fn it_stays_until_the_scheduler_has_used_a_node_that_returns() {
+    let playbook = REBOOT.replace("wait healthy", "read command \"sleep 50\" on=local\nwait healthy");
+    let cluster = crowded(r#"name = "web", replicas = 2, startup = "20s""#);
+    let trial = Trial::of(&playbook, &cluster, &[("batch", "2")], |_| ()).await;
+    let lowest = trial.lowest("web");
+
+    let run_scheduler = |up: bool| {
+        let key = ("cp1".to_string(), "kube-scheduler".to_string());
+        trial.world(|world| world.static_pods.get_mut(&key).unwrap().up = up);
+    };
+    let delay_scheduler = async {
+        tokio::time::sleep(Duration::from_secs(50)).await;
+        assert!(trial.world(|world| is_cordoned(world, "w2")));
+        run_scheduler(false);
+        while trial.world(|world| is_cordoned(world, "w2")) {
+            tokio::time::sleep(MOMENT).await;
+        }
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        run_scheduler(true);
+    };
+    let (outcome, _) =
+        tokio::join!(trial.begin(), tokio::time::timeout(Duration::from_secs(600), delay_scheduler));
+    assert_eq!((outcome, lowest()), (Outcome::Done, 1));
+}

@@ -101,6 +101,8 @@ struct State {
     waits: FxHashMap<String, Wait>,
     /// By drained node, the workloads that have all their ready pods there, and that no other node may run.
     pinned: HashMap<String, Vec<String>>,
+    /// By UID, when a last pod most recently waited for a cordoned node.
+    awaited_node_at: HashMap<String, Duration>,
     /// The workloads that lack pods, until the journal has their number.
     short: BTreeSet<WorkloadId>,
     /// The warnings about things that kup cannot watch, each with whether a step has shown it.

@@ -12,6 +12,9 @@ use super::workloads::Moment;
 use super::{State, Watch};
 use crate::verb::*;
 
+/// How long the scheduler may need to use a node after its uncordon. It backs off for up to 10 seconds.
+const SCHEDULING_TIME: Duration = Duration::from_secs(15);
+
 /// The next action of a drain for a pod.
 pub(crate) enum Round {
     /// It evicts the pod. If this fails, it must call [`Watch::keep`]. With a `resourceVersion`, the decision holds only for
@@ -267,6 +270,16 @@ impl Watch {
             let is_worker = other.name != node && !other.control_plane && !other.outside_cluster;
             is_worker && selector.iter().all(|(key, value)| other.labels.get(key) == Some(value))
         })
+    }
+
+    /// Returns whether a last pod stays for the `cordoned` nodes that could run its replacement, or for one that has just returned.
+    pub(crate) fn awaits_node(&self, uid: &str, cordoned: &[String]) -> bool {
+        let now = self.now();
+        let mut state = self.state();
+        if !cordoned.is_empty() {
+            state.awaited_node_at.insert(uid.to_string(), now);
+        }
+        state.awaited_node_at.get(uid).is_some_and(|at| now < *at + SCHEDULING_TIME)
     }
 
     /// Records the workloads of a node that no other node may run.

@@ -170,7 +170,7 @@ pub(super) async fn turn(cx: &Context, kube: &kube::Client, node: &str, victim: 
             if are_left_out(cx, &nodes) && !watch.goes_back() {
                 return Err(no_room(node, &watch.workload_name(uid).unwrap_or_default(), &nodes));
             }
-            if !nodes.is_empty() {
+            if watch.awaits_node(uid, &nodes) {
                 return Ok(Turn::Later(reason, nodes));
             }
         }
