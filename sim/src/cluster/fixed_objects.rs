@@ -18,9 +18,7 @@ pub(super) fn flannel_and_coredns(coredns: &str) -> Vec<Value> {
     let flannel = workload("DaemonSet", "kube-flannel", "kube-flannel-ds", "app", image);
     let dns_spec = json!({
         "replicas": 2,
-        "selector": {"matchLabels": {"k8s-app": "kube-dns"}},
         "template": {
-            "metadata": {"labels": {"k8s-app": "kube-dns"}},
             "spec": {
                 "tolerations": [
                     {"key": "CriticalAddonsOnly", "operator": "Exists"},
@@ -29,8 +27,15 @@ pub(super) fn flannel_and_coredns(coredns: &str) -> Vec<Value> {
             },
         },
     });
-    let dns = workload("Deployment", "kube-system", "coredns", "k8s-app", coredns);
+    let dns = cluster_dns("coredns", coredns);
     vec![with_spec(flannel, network_spec()), with_spec(dns, dns_spec)]
+}
+
+/// Returns the Deployment of CoreDNS. Its pods have the same label in each distribution.
+fn cluster_dns(name: &str, image: &str) -> Value {
+    let labels = json!({"k8s-app": "kube-dns"});
+    let spec = json!({"selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}}});
+    with_spec(workload("Deployment", "kube-system", name, "k8s-app", image), spec)
 }
 
 /// Returns the device plugin for nodes with GPUs.
@@ -50,7 +55,7 @@ pub(super) fn gpu_plugin() -> Vec<Value> {
 
 /// Returns the workloads of k3s. It runs flannel and kube-proxy inside its main process.
 pub(super) fn k3s(coredns: &str) -> Vec<Value> {
-    let dns = workload("Deployment", "kube-system", "coredns", "k8s-app", coredns);
+    let dns = cluster_dns("coredns", coredns);
     let image = "rancher/mirrored-metrics-server:v0.8.0";
     let metrics = workload("Deployment", "kube-system", "metrics-server", "k8s-app", image);
     vec![with_spec(dns, json!({"replicas": 1})), with_spec(metrics, json!({"replicas": 1}))]
@@ -60,7 +65,7 @@ pub(super) fn k3s(coredns: &str) -> Vec<Value> {
 pub(super) fn rke2(coredns: &str) -> Vec<Value> {
     let image = "rancher/hardened-calico:v3.30.2";
     let canal = workload("DaemonSet", "kube-system", "rke2-canal", "k8s-app", image);
-    let dns = workload("Deployment", "kube-system", "rke2-coredns-rke2-coredns", "k8s-app", coredns);
+    let dns = cluster_dns("rke2-coredns-rke2-coredns", coredns);
     vec![with_spec(canal, network_spec()), with_spec(dns, json!({"replicas": 2}))]
 }
 
