@@ -190,7 +190,7 @@ fn a_dead_network_is_accepted_for_one_node_unless_the_user_asks_for_all() {
 
 #[test]
 fn a_rollback_returns_a_node_whose_regression_is_accepted() {
-    let kup = Kup::new().with("p.kup", &with_command(UNDO, "rollback"));
+    let kup = Kup::new().with("p.kup", with_command(UNDO, "rollback"));
     let failed = kup.run("run p.kup --sim 1+3@v1.36.8 --fault F73@w1 --yes").exits(6);
     failed.says("cordoned by this run: w1").says("--accept node-test@iscsid.service");
 
