@@ -6,7 +6,7 @@ export KUP_CACHE=${KUP_CACHE:-${XDG_CACHE_HOME:-$HOME/.cache}/kup}
 export PATH=$PATH:$KUP_CACHE/tools/zypper/bin
 
 # How the scripts build the tests, in the root of the repository. They reuse the release build of the README's first command.
-test_build=(--locked --release --config 'build.rustc-wrapper="tests/rustc.sh"')
+test_build=(--locked --release)
 # The kup of the last build.
 built_kup=${CARGO_TARGET_DIR:-target}/release/kup
 
