@@ -5,6 +5,7 @@
 //! look       one try of a node: `pod` with `network`, `on_host`, `ports`, `settings`, `registries` and `in_api`
 //! baseline   the look before the first change
 //! compare    the losses and the other differences between two looks; `host_paths` says which mounts matter
+//! verdict    which of these losses count
 //! survey     a look at all nodes, before one is blamed
 //! step       the verb `try node`, which is declared in `node.kup`
 //! outcome    how that verb ends
@@ -35,6 +36,7 @@ mod settings;
 pub(crate) mod step;
 mod survey;
 mod turn;
+mod verdict;
 
 use std::any::Any;
 use std::collections::HashMap;

@@ -7,7 +7,8 @@ use engine::node_test::Facts;
 use runtime::session::Session;
 
 use super::facts::{DEVICE, RESOURCE, TEST_POD};
-use super::step::{self, History};
+use super::step;
+use super::verdict::History;
 use crate::inventory::{self, is_gpu};
 use crate::verb::*;
 

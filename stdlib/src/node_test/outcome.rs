@@ -7,7 +7,7 @@ use super::facts::{
     self, ADDRESS, API, CONFINEMENT, DNS, FROM_OTHER_NODE, HOST, KUBELET, MOUNT, OK, OWN_KUBELET, POD, PORT,
     REACHED_PORT, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
 };
-use super::step::Verdict;
+use super::verdict::Verdict;
 use super::{Tester, hints, new_node};
 use crate::finding::{FindingKind, IGNORED_SETTING, NODE_TEST, on_one_node};
 use crate::scheduling::cordon::{self, BROKEN, CordonOwner, LOST};

@@ -1,0 +1,307 @@
+//! Judges one look at a node: what it should show, which regressions count, and what remains untested.
+
+use std::sync::Arc;
+
+use engine::node_test::{Before, Facts};
+use serde::Serialize;
+
+use super::compare::{self, Comparison, Loss, PATIENCE};
+use super::facts::{self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, REGISTRY, TEST};
+use super::look::{self, Extras, Look};
+use super::turn::Asked;
+use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, recent, registries};
+use crate::finding::LOST_FLAG;
+use crate::scheduling::cordon::CORDONED;
+use crate::verb::*;
+
+/// How many rounds in a row must pass after a failed one. A single one can be luck.
+pub(super) const CLEAN_ROUNDS: u32 = 3;
+
+/// The results of the earlier polls. They are the handle of the step.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct History {
+    /// How long the step has waited. A clock would also count the time in which no kup has run.
+    #[serde(with = "handle::millis")]
+    pub(super) waited: Duration,
+    /// How many more rounds must pass.
+    pub(super) rounds_due: u32,
+    /// The node that shows whether a test should pass, if this node has no earlier result.
+    pub(super) reference: Option<String>,
+    /// The tests that pass on that node.
+    pub(super) passes_there: Vec<String>,
+}
+
+/// The result of one look at a node.
+pub(super) struct Verdict {
+    /// The facts with which the node was compared.
+    pub(super) expected: Facts,
+    pub(super) look: Look,
+    /// The losses that nobody has accepted.
+    pub(super) losses: Vec<Loss>,
+    pub(super) accepted: Vec<Loss>,
+    pub(super) differences: Vec<String>,
+    /// Whether the test follows no change, as in `std/validate`.
+    pub(super) is_unchanged: bool,
+}
+
+impl Verdict {
+    pub(super) async fn of(cx: &Context, node: &Node, history: &mut History) -> Result<Verdict> {
+        let kube = api::client(&cx.ports)?;
+        let object = in_api::node(&kube, &node.name).await?;
+        let (before, mut asked) = noted(cx, node);
+        let lost = baseline::lost_earlier(&object);
+        if history.rounds_due == 0 && (before.has_failed || !lost.is_empty()) {
+            history.rounds_due = CLEAN_ROUNDS;
+        }
+
+        let cordoned_by = object["metadata"]["annotations"][CORDONED].as_str();
+        // This run does not know which settings an earlier one, or a person after it, wanted.
+        if lost.is_empty()
+            && cordoned_by.is_some_and(|run| *run != *cx.run_id)
+            && baseline::saved(&object).is_some()
+        {
+            asked.kubelet = true;
+            asked.runtime = true;
+        }
+        let baseline =
+            if before.facts.is_empty() { baseline::saved(&object).unwrap_or_default() } else { before.facts };
+        let mut expected = baseline.clone();
+        facts::add(&mut expected, lost.clone());
+        let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
+
+        let extras = extras(cx, &expected).await?;
+        let mut look = look::at(cx, node, &expected, &extras).await?;
+        if !look.unknown.is_empty() && expected.is_empty() {
+            // No baseline makes the step insist on these facts, so a single error would leave them out.
+            look = look::at(cx, node, &expected, &extras).await?;
+        }
+        if new_node::group_of(cx).is_some() {
+            new_node::resize(&mut expected, &look.facts);
+        }
+        if baseline.is_empty() && !is_unchanged && !before.has_begun {
+            look.untested.push(baseline::missing("none was recorded before the change"));
+        }
+        expect_like_another_node(cx, node, &look, &mut expected, history).await?;
+        let restriction = expect_essentials(cx, &look, &mut expected).await?;
+
+        let mut paths = Arc::default();
+        if compare::has_other_mounts(&expected, &look.facts) {
+            paths = recent::host_paths(cx).await?;
+            for kind in &paths.forbidden {
+                look.cannot_test(&format!("the mounts that {kind}s use"), "kup may not list them");
+            }
+        }
+        let Comparison { mut losses, differences } = compare::compare(&expected, &look, &paths, &asked);
+        losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
+        name_uncompared(&baseline, &mut look);
+
+        let mut verdict =
+            Verdict { expected, look, losses: Vec::new(), accepted: Vec::new(), differences, is_unchanged };
+        for loss in losses {
+            verdict.weigh(cx, node, loss).await;
+        }
+        verdict.name_old_failures(history, restriction.as_deref());
+        Ok(verdict)
+    }
+
+    /// Keeps a loss, unless the user has accepted it, or its cause is outside of the cluster.
+    async fn weigh(&mut self, cx: &Context, node: &Node, loss: Loss) {
+        if outcome::is_accepted(cx, node, &loss) {
+            self.accepted.push(loss);
+            return;
+        }
+
+        let (group, name) = &loss.fact;
+        let elsewhere =
+            if self.look.fails_elsewhere.contains(name) { Some("it fails on other nodes too") } else { None };
+        let (subject, excuse) = match *group {
+            // No further node should be drained while the API or cluster DNS answers nobody.
+            TEST if !matches!(name.as_str(), API | DNS) => (facts::subject_of(name).to_string(), elsewhere),
+            NODE_PORT => (format!("NodePort {name}"), elsewhere),
+            REGISTRY => {
+                (format!("the registry {}", loss.name), registries::excuse(cx, node, name, &self.look).await)
+            }
+            _ => (String::new(), None),
+        };
+        match excuse {
+            Some(why) => self.look.cannot_test(&subject, why),
+            None => self.losses.push(loss),
+        }
+    }
+
+    /// Names the tests that fail without being a loss, because they prove nothing.
+    fn name_old_failures(&mut self, history: &History, restriction: Option<&str>) {
+        let mut old = Vec::new();
+        for test in self.look.failed_tests() {
+            let why = match (facts::get(&self.expected, TEST, test), &history.reference) {
+                (Some(OK), _) => continue,
+                (Some(_), _) => "this failed before the change too",
+                (None, _) if let Some(restriction) = restriction => restriction,
+                (None, Some(_)) => "this fails on other nodes too",
+                (None, None) => "this fails, and kup has nothing to compare it with",
+            };
+            old.push(look::untested(facts::subject_of(test), &format!("{why}: {}", facts::failure_of(test))));
+        }
+        for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
+            if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
+                old.push(look::untested(&format!("NodePort {port}"), "this failed before the change too"));
+            }
+        }
+        self.look.untested.extend(old);
+    }
+
+    pub(super) fn culprit(&self, cx: &Context, node: &Node) -> Culprit {
+        let is_shared = |loss: &Loss| loss.fact.0 == TEST && self.look.fails_elsewhere.contains(&loss.fact.1);
+        // The API server and etcd of a control plane node can be the other side.
+        let is_elsewhere = !node.control_plane && self.losses.iter().all(is_shared);
+        // A run cannot leave out or roll back a node that a provider has created.
+        if is_elsewhere || new_node::group_of(cx).is_some() {
+            Culprit::cluster()
+        } else {
+            Culprit::node(&node.name)
+        }
+    }
+}
+
+/// Returns what the run knows of a node, and which changes it asks for.
+fn noted(cx: &Context, node: &Node) -> (Before, Asked) {
+    let Some(tester) = Tester::of(cx) else { return Default::default() };
+    if let Some(group) = new_node::group_of(cx) {
+        let mut before = tester.notes().before.get(group).cloned().unwrap_or_default();
+        new_node::forget_image(&mut before.facts);
+        return (before, Asked::default());
+    }
+
+    let before = tester.notes().before.get(&node.name).cloned().unwrap_or_default();
+    let mut asked = tester.turns.get(&node.name).map(|turn| turn.asked.clone()).unwrap_or_default();
+
+    // The repair of a failed step often is a new setting.
+    asked.kubelet |= before.may_be_edited;
+    asked.runtime |= before.may_be_edited;
+    // The user knows that the upgrade drops flags, and a flag can open a port.
+    asked.static_pods |= cx.accepted.contains(&LOST_FLAG.at(&node.name, "").name());
+    (before, asked)
+}
+
+/// Returns the registries and the NodePorts that the baseline has results for.
+async fn extras(cx: &Context, expected: &Facts) -> Result<Extras> {
+    let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
+    let repositories = answered.map(|(repository, _)| repository.clone()).collect();
+
+    let mut node_ports = Vec::new();
+    if let Some(tried) = expected.get(NODE_PORT).filter(|_| args::is_on(cx, "tries_node_ports")) {
+        // The port of a deleted Service can belong to a database by now.
+        node_ports.extend(recent::node_ports(cx).await?.iter().flatten().cloned());
+        node_ports.retain(|port| tried.contains_key(&port.number));
+    }
+    Ok(Extras { repositories, node_ports })
+}
+
+/// Returns what a look should show and does not: the return of an earlier loss, and the facts that kup could read before.
+fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Vec<Loss> {
+    let loss = |group, name: &String, text| Loss {
+        name: name.clone(),
+        text,
+        fact: (group, name.clone()),
+        patience: PATIENCE,
+    };
+    let mut losses = Vec::new();
+    for (fact, error) in look.unknown.iter().filter(|(fact, _)| facts::has(expected, fact)) {
+        losses.push(loss(
+            facts::HOST,
+            fact,
+            format!("kup cannot test {} again: {error}", facts::subject_of(fact)),
+        ));
+    }
+    if has_losses || !losses.is_empty() {
+        return losses;
+    }
+
+    for group in [TEST, LIMIT] {
+        for name in lost.get(group).into_iter().flat_map(|values| values.keys()) {
+            if facts::get(&look.facts, group, name).is_none() {
+                losses.push(loss(group, name, format!("kup cannot test {} again", facts::subject_of(name))));
+            }
+        }
+    }
+    losses
+}
+
+/// Names the facts that are unknown, or that only one side of the comparison has.
+fn name_uncompared(baseline: &Facts, look: &mut Look) {
+    for (fact, error) in look.unknown.clone() {
+        look.cannot_test(facts::subject_of(&fact), &error);
+    }
+    if baseline.is_empty() {
+        return;
+    }
+
+    // A look without a pod or a peer has said why, and asks only the registries that answered before.
+    let is_explained = |group| [LIMIT, facts::REACHED_PORT, REGISTRY].contains(&group);
+    for (group, subject) in GROUPS {
+        match (baseline.contains_key(group), look.facts.contains_key(group)) {
+            (false, true) => {
+                look.cannot_test(&format!("{subject} for regressions"), "the baseline lacks them")
+            }
+            (true, false) if !is_explained(group) => {
+                look.cannot_test(subject, "kup cannot read them any more")
+            }
+            _ => {}
+        }
+    }
+}
+
+/// Expects the essential tests to pass even if nothing shows that they ever did. Returns why a policy may forbid them.
+async fn expect_essentials(cx: &Context, look: &Look, expected: &mut Facts) -> Result<Option<String>> {
+    let is_open = |test: &&str| ESSENTIAL.contains(test) && facts::get(expected, TEST, test).is_none();
+    let open: Vec<&str> = look.failed_tests().filter(is_open).collect();
+    if open.iter().any(|test| *test != POD)
+        && let Some(restriction) = pod::egress_restriction(cx).await?
+    {
+        return Ok(Some(restriction));
+    }
+
+    for test in open {
+        facts::set(expected, TEST, test, OK);
+    }
+    Ok(None)
+}
+
+/// Expects a failed test to pass if the node has no earlier result for it, and it passes on another node.
+async fn expect_like_another_node(
+    cx: &Context,
+    node: &Node,
+    look: &Look,
+    expected: &mut Facts,
+    history: &mut History,
+) -> Result<()> {
+    let unknown: Vec<&str> =
+        look.failed_tests().filter(|test| facts::get(expected, TEST, test).is_none()).collect();
+    if unknown.is_empty() {
+        return Ok(());
+    }
+
+    if history.reference.is_none() {
+        // If the first one is broken in the same way, the second one shows it.
+        for other in other_nodes(cx, node, 2) {
+            let there = match look::once(cx, other).await {
+                Err(failure) if failure.is_absence() => continue,
+                there => there?,
+            };
+
+            let results = there.facts.get(TEST).into_iter().flatten();
+            history.passes_there =
+                results.filter(|(_, result)| *result == OK).map(|(test, _)| test.clone()).collect();
+            history.passes_there.retain(|test| facts::get(expected, TEST, test).is_none());
+            history.reference = Some(other.name.clone());
+            if unknown.iter().any(|test| history.passes_there.iter().any(|passed| passed == test)) {
+                break;
+            }
+        }
+    }
+    for test in unknown.into_iter().filter(|test| history.passes_there.iter().any(|passed| passed == test)) {
+        facts::set(expected, TEST, test, OK);
+    }
+    Ok(())
+}
