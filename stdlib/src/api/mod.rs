@@ -11,6 +11,7 @@ use kube::client::Body;
 use kube::core::{ListMeta, ObjectList, Request};
 use runtime::port::Ports;
 use serde::de::DeserializeOwned;
+use serde_json::value::RawValue;
 
 use crate::basics::*;
 
@@ -209,6 +210,17 @@ pub(crate) async fn objects(
     path: &str,
     params: ListParams,
 ) -> Result<Option<Vec<Json>>> {
+    objects_where(what, kube, path, params, |_| true).await
+}
+
+/// Like [`objects`], but parses only those whose JSON passes a filter.
+pub(crate) async fn objects_where(
+    what: &str,
+    kube: &kube::Client,
+    path: &str,
+    params: ListParams,
+    is_wanted: fn(&str) -> bool,
+) -> Result<Option<Vec<Json>>> {
     let mut params = params.limit(PAGE);
     let mut objects = Vec::new();
     loop {
@@ -217,9 +229,13 @@ pub(crate) async fn objects(
             Err(kube::Error::Api(status)) if status.code == 404 => return Ok(Some(objects)),
             answer => answer.map_err(|error| failure(what, &error))?,
         };
-        let list: ObjectList<Json> =
+        let list: ObjectList<Box<RawValue>> =
             serde_json::from_str(&answer).map_err(|error| unreadable(what, error))?;
-        objects.extend(list.items);
+        for item in &list.items {
+            if is_wanted(item.get()) {
+                objects.push(serde_json::from_str(item.get()).map_err(|error| unreadable(what, error))?);
+            }
+        }
         match next_page(list.metadata) {
             Some(token) => params = params.continue_token(&token),
             None => return Ok(Some(objects)),

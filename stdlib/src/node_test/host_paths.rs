@@ -5,8 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use kube::api::ListParams;
-use kube::core::ObjectList;
-use serde_json::value::RawValue;
 
 use crate::verb::*;
 
@@ -36,7 +34,8 @@ impl HostPaths {
         let mut paths = HostPaths::default();
         let volumes = ("PersistentVolume", "/api/v1/persistentvolumes", "/spec");
         for (kind, list, spec) in [volumes].into_iter().chain(KINDS) {
-            match with_host_paths(kube, kind, list).await? {
+            let what = format!("list the {kind}s");
+            match api::objects_where(&what, kube, list, ListParams::default(), mentions_host_path).await? {
                 Some(objects) => {
                     for object in &objects {
                         paths.add(kind, object, object.pointer(spec).unwrap_or(&Json::Null));
@@ -97,29 +96,7 @@ pub(super) fn is_within(path: &str, directory: &str) -> bool {
     Path::new(path).starts_with(directory)
 }
 
-/// Lists the objects that mention a directory of a node. The others are not parsed, because there can be 150,000 pods. Returns
-/// `None` if kup lacks the permission.
-async fn with_host_paths(kube: &kube::Client, kind: &str, path: &str) -> Result<Option<Vec<Json>>> {
-    let what = format!("list the {kind}s");
-    let unreadable = |error| api::unreadable(&what, error);
-    let mut params = ListParams::default().limit(api::PAGE);
-    let mut objects = Vec::new();
-    loop {
-        let page = match api::raw(api::page(kube, path, &params)).await.ok_or_else(|| api::silent(&what))? {
-            Err(kube::Error::Api(status)) if status.code == 403 => return Ok(None),
-            Err(kube::Error::Api(status)) if status.code == 404 => return Ok(Some(objects)),
-            page => page.map_err(|error| api::failure(&what, &error))?,
-        };
-
-        let list: ObjectList<Box<RawValue>> = serde_json::from_str(&page).map_err(unreadable)?;
-        for text in list.items.iter().map(|item| item.get()) {
-            if text.contains("\"hostPath\"") || text.contains("\"local\"") {
-                objects.push(serde_json::from_str(text).map_err(unreadable)?);
-            }
-        }
-        match api::next_page(list.metadata) {
-            Some(token) => params = params.continue_token(&token),
-            None => return Ok(Some(objects)),
-        }
-    }
+/// Returns whether the JSON of an object is worth parsing. There can be 150,000 pods.
+fn mentions_host_path(object: &str) -> bool {
+    object.contains("\"hostPath\"") || object.contains("\"local\"")
 }
