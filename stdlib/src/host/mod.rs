@@ -15,6 +15,7 @@ pub mod background;
 pub mod binary;
 pub mod cause;
 pub(crate) mod containers;
+pub(crate) mod dns;
 pub(crate) mod facts;
 pub mod failure;
 pub mod flags;

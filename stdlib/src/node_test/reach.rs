@@ -2,7 +2,7 @@
 //! dead endpoint of a Service, fails only some of them.
 
 use std::collections::BTreeMap;
-use std::fmt::{self, Write};
+use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
 use futures::StreamExt;
@@ -10,6 +10,7 @@ use futures::stream::FuturesUnordered;
 
 use super::facts::{self, FAILED, FLAKY, OK};
 use super::other_nodes;
+use crate::host::dns;
 use crate::scripts;
 use crate::verb::*;
 
@@ -46,12 +47,8 @@ impl Target {
             Target::Datagram(server, name, size) => (server, name, *size),
         };
 
-        let query = query(name);
-        let mut argument = format!("dns,{server},");
-        for byte in &query {
-            // Writing to a string cannot fail.
-            let _ = write!(argument, "\\x{byte:02x}");
-        }
+        let query = dns::query(name, if name.ends_with(".arpa") { dns::PTR } else { dns::A });
+        let mut argument = format!("dns,{server},{}", dns::escaped(&query));
         // `printf` makes spaces of this, and a server ignores what follows the query.
         if size > query.len() {
             argument += &format!("%{}s", size - query.len());
@@ -89,17 +86,6 @@ impl fmt::Display for Target {
             Target::Lookup(server, _) | Target::Datagram(server, ..) => server.fmt(f),
         }
     }
-}
-
-/// Returns the query for a name's PTR record if it is in `arpa`, and otherwise for its A record (RFC 1035, 4.1).
-fn query(name: &str) -> Vec<u8> {
-    let mut query = vec![b'k', b'u', 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
-    for label in name.split_terminator('.') {
-        query.push(label.len() as u8);
-        query.extend(label.bytes());
-    }
-    query.extend([0, 0, if name.ends_with(".arpa") { 12 } else { 1 }, 0, 1]);
-    query
 }
 
 /// A test and one of its targets. A test has the best result of its targets.
@@ -237,7 +223,7 @@ mod tests {
 
     #[test]
     fn a_large_query_is_padded_to_its_size() {
-        assert_eq!(&query("a.local.")[12..], b"\x01a\x05local\0\0\x01\0\x01");
+        assert_eq!(&dns::query("a.local.", dns::A)[12..], b"\x01a\x05local\0\0\x01\0\x01");
         let target = Target::Datagram("10.0.0.1".parse().unwrap(), "a.local".into(), 1025);
         assert!(target.argument().ends_with("%1000s"));
     }

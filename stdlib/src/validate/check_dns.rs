@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::{ConfigMap, Service};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams};
 
 use crate::api::DNS_LABEL;
-use crate::host::everywhere;
+use crate::host::{dns, everywhere};
 use crate::scripts;
 use crate::verb::*;
 
@@ -107,38 +107,26 @@ async fn ask(host: &Host, server: IpAddr, query: &Query<'_>) -> Result<Answer> {
     Ok(query.read(&bytes).map_or_else(|why| Answer::NoAddress(why.to_string()), |_| Answer::Address))
 }
 
-/// A DNS query for the address of a name. https://www.rfc-editor.org/rfc/rfc1035#section-4
-///
-/// kup does not use `hickory-proto` for this one question. Even without its default features, version 0.26 adds 25 crates
-/// to the build, most of them for URLs and international names.
+/// A DNS query for the address of a name.
 struct Query<'a> {
     name: &'a str,
     v6: bool,
 }
 
-/// The ID in the header of the query and the response.
-const ID: [u8; 2] = *b"ku";
 const HEADER: usize = 12;
 
 impl Query<'_> {
     fn kind(&self) -> u8 {
-        if self.v6 { 28 } else { 1 }
+        if self.v6 { dns::AAAA } else { dns::A }
     }
 
     fn bytes(&self) -> Vec<u8> {
-        // One question, with recursion desired.
-        let mut bytes = [&ID[..], &[1, 0, 0, 1, 0, 0, 0, 0, 0, 0]].concat();
-        for label in self.name.split('.') {
-            bytes.push(u8::try_from(label.len()).unwrap_or(63));
-            bytes.extend(label.as_bytes());
-        }
-        bytes.extend([0, 0, self.kind(), 0, 1]);
-        bytes
+        dns::query(self.name, self.kind())
     }
 
     /// Formats the query as an argument of `printf`.
     fn escaped(&self) -> String {
-        self.bytes().iter().map(|byte| format!("\\x{byte:02x}")).collect()
+        dns::escaped(&self.bytes())
     }
 
     /// Returns the first address in a response.
@@ -146,7 +134,7 @@ impl Query<'_> {
         if answer.is_empty() {
             return Err("does not answer");
         }
-        if answer.len() < HEADER || answer[..2] != ID || answer[2] & 0x80 == 0 {
+        if answer.len() < HEADER || answer[..2] != dns::ID || answer[2] & 0x80 == 0 {
             return Err("answers with something that is not DNS");
         }
         match answer[3] & 0x0f {
