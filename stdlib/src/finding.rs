@@ -193,37 +193,9 @@ pub fn is_about_budget(finding: &Finding, budget: &str) -> bool {
     (blocks_drains(finding) || NO_OTHER_NODE.is(finding)) && finding.places.iter().any(|own| own == place)
 }
 
-/// The regressions that cut pods off. Accepted for all nodes, one of them can stop every application.
-const CUTS_PODS_OFF: [&str; 11] = [
-    "pod",
-    "ipv4",
-    "ipv6",
-    "api",
-    "dns",
-    "to-other-node",
-    "from-other-node",
-    "second-address",
-    "large-packets",
-    "name-server",
-    "service-updates",
-];
-
 /// Returns the place in `node-test@w1:dns`, which accepts a regression on one node.
 pub(crate) fn on_one_node(node: &str, regression: &str) -> String {
     format!("{node}:{regression}")
-}
-
-/// Returns the name that kup proposes for `--accept`, if there is a safe one. `node` is the node that has failed.
-pub fn name_to_accept(finding: &Finding, node: Option<&str>) -> Option<String> {
-    let mut proposed = finding.clone();
-    for place in &mut proposed.places {
-        if NODE_TEST.is(finding)
-            && (CUTS_PODS_OFF.contains(&place.as_str()) || place.starts_with("node-port"))
-        {
-            *place = on_one_node(node?, place);
-        }
-    }
-    Some(proposed.name())
 }
 
 /// Returns each name that accepts a part of a finding.

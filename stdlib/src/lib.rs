@@ -6,6 +6,7 @@ use std::sync::Arc;
 use runtime::action::Actions;
 
 pub use health::servers::unasked as unasked_servers;
+pub use node_test::outcome::name_to_accept;
 
 // The layers of the crate, from the top. A module uses nothing from a layer above its own.
 

@@ -6,7 +6,8 @@ use engine::law;
 use engine::plan::StepId;
 use engine::problem::{Remedy, Values, culprit};
 use engine::scheduler::{Mode, StepState};
-use stdlib::finding::{NODE_TEST, name_to_accept};
+use stdlib::finding::NODE_TEST;
+use stdlib::name_to_accept;
 
 use super::before_run::{new_values, with_values};
 use super::release;

@@ -105,6 +105,10 @@ pub(super) const GROUPS: [(&str, &str); 9] = [
     (REGISTRY, "the registries"),
 ];
 
+pub(super) fn is_test(name: &str) -> bool {
+    WORDS.iter().any(|(test, ..)| *test == name)
+}
+
 /// Returns whether a test result is worse than another one.
 pub(super) fn is_worse(result: &str, other: &str) -> bool {
     matches!((result, other), (FLAKY | FAILED, OK) | (FAILED, FLAKY))

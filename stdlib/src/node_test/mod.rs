@@ -26,7 +26,7 @@ mod network;
 pub(crate) mod new_node;
 pub(crate) mod of_plan;
 mod on_host;
-mod outcome;
+pub(crate) mod outcome;
 pub(crate) mod pod;
 mod ports;
 mod reach;

@@ -26,6 +26,25 @@ pub(super) fn is_accepted(cx: &Context, node: &Node, loss: &Loss) -> bool {
         || is_accepted(NODE_TEST, &on_one_node(&node.name, &loss.name))
 }
 
+/// Returns the name that kup proposes for `--accept`, if there is a safe one. `node` is the node that has failed.
+pub fn name_to_accept(finding: &Finding, node: Option<&str>) -> Option<String> {
+    let mut proposed = finding.clone();
+    for place in &mut proposed.places {
+        if NODE_TEST.is(finding) && cuts_pods_off(place) {
+            *place = on_one_node(node?, place);
+        }
+    }
+    Some(proposed.name())
+}
+
+/// Returns whether a regression can stop every application if it is accepted for all nodes.
+fn cuts_pods_off(name: &str) -> bool {
+    if facts::is_test(name) {
+        return !matches!(name, facts::LOGS | facts::CLOCK);
+    }
+    matches!(name, "ipv4" | "ipv6") || name.starts_with(facts::NODE_PORT)
+}
+
 /// Returns whether a regression keeps pods off a node even during an outage.
 fn endangers_pods(loss: &Loss) -> bool {
     let (group, name) = &loss.fact;
