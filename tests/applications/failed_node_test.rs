@@ -28,6 +28,13 @@ fn with_command(policy: &str, on_failure: &str) -> String {
 
 const UNDO: &str = r#"undo { run command "rm /etc/new" }"#;
 
+/// Returns the annotations that node tests have left on w1.
+fn test_annotations(trial: &Trial) -> Vec<&'static str> {
+    let node = trial.world(|world| node(world, "w1"));
+    let all = ["kup.dev/baseline", "kup.dev/broken", "kup.dev/lost"];
+    all.into_iter().filter(|name| node["metadata"]["annotations"][*name].is_string()).collect()
+}
+
 fn status(kup: &Kup) -> Value {
     serde_json::from_str(&kup.run("status --json").stdout).unwrap()
 }
@@ -56,10 +63,34 @@ async fn a_returned_node_must_still_pass_its_test() {
     let trial = with_fault(REBOOT, 1, FaultKind::OpenFiles).await;
     assert_eq!([trial.begin().await, trial.resume().await], [Outcome::Paused; 2]);
     assert!(!trial.world(|world| is_cordoned(world, "w1")));
+    assert_eq!(test_annotations(&trial), ["kup.dev/baseline", "kup.dev/lost"]);
 
     trial.world(|world| world.nodes["w1"].faults.clear());
     assert_eq!(trial.resume().await, Outcome::Done);
     assert!(!trial.kup.run("status").stdout.contains("back in service"));
+    assert_eq!(test_annotations(&trial), [""; 0]);
+}
+
+#[test]
+fn the_regression_of_a_returned_node_is_no_baseline_for_a_new_run() {
+    let kup = Kup::new();
+    kup.run(&format!("{ONLY_WORKER} --fault F71@w1")).exits(3).says("back in service: w1");
+    kup.run("abort --why later --yes").exits(0);
+
+    let reboot = format!("run std/node-reboot --set always=true --set which=w1 {} --yes", same_cluster(&kup));
+    kup.run(&reboot).exits(3).says("the open-files limit in pods is 1024");
+    kup.run("resume --accept node-test@open-files --why known --yes").exits(0);
+    kup.run(&reboot).exits(0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_passes_in_a_rollback_keeps_no_regression() {
+    let trial = with_fault(&with_command(UNDO, "pause"), 2, FaultKind::OpenFiles).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+
+    trial.world(|world| world.nodes["w1"].faults.clear());
+    assert_eq!(trial.roll_back().await, Outcome::Compensated);
+    assert_eq!(test_annotations(&trial), [""; 0]);
 }
 
 #[tokio::test(start_paused = true)]

@@ -43,6 +43,8 @@ pub struct LiveNode {
     pub(crate) broken: Option<String>,
     /// Whether it has the annotation with the baseline of its node test.
     pub(crate) has_baseline: bool,
+    /// Whether it has the annotation with the regressions from that test.
+    pub(crate) has_regressions: bool,
     /// The socket of the container runtime that kubeadm uses.
     pub(crate) cri_socket: Option<String>,
     /// The marks for load balancers and autoscalers that it has.
@@ -121,6 +123,8 @@ struct Annotations {
     broken: Option<String>,
     #[serde(rename = "kup.dev/baseline")]
     baseline: Option<IgnoredAny>,
+    #[serde(rename = "kup.dev/lost")]
+    lost: Option<IgnoredAny>,
     #[serde(rename = "kubeadm.alpha.kubernetes.io/cri-socket")]
     cri_socket: Option<String>,
     #[serde(rename = "kup.dev/marks")]
@@ -234,6 +238,7 @@ impl From<Object> for LiveNode {
             cordoned_by,
             broken,
             baseline,
+            lost,
             cri_socket,
             own_marks,
             no_scale_down,
@@ -248,6 +253,7 @@ impl From<Object> for LiveNode {
             cordoned_by,
             broken,
             has_baseline: baseline.is_some(),
+            has_regressions: lost.is_some(),
             cri_socket,
             has_marks: marks.into_iter().filter_map(|(mark, value)| value.map(|_| mark)).collect(),
             own_marks,

@@ -3,7 +3,7 @@
 
 use crate::args::node_of;
 use crate::node_test::baseline;
-use crate::scheduling::cordon::{CordonOwner, LEFT, cordon_owner, cordon_with, uncordon_step};
+use crate::scheduling::cordon::{CordonOwner, LEFT, cordon_owner, cordon_with, revert};
 use crate::verb::*;
 
 pub(crate) struct Cordon;
@@ -26,7 +26,7 @@ impl Action for Cordon {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
-        uncordon_step(cx).await
+        revert(&api::client(&cx.ports)?, node_of(cx)?).await
     }
 }
 

@@ -10,7 +10,7 @@ use super::look::{self, Extras, Look, untested};
 use super::turn::Turn;
 use super::{Tester, in_api, outcome, pod, ports, recent, registries};
 use crate::finding::NODE_TEST;
-use crate::scheduling::cordon::{self, BASELINE, CORDONED, CordonOwner, LOST};
+use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::*;
 
 /// How long one attempt may take. A healthy node needs a few seconds.
@@ -41,20 +41,23 @@ fn annotation(cx: &Context, run: &str, facts: Facts) -> String {
     cx.secrets.mask(json!(Saved { run: run.to_string(), facts }).to_string())
 }
 
-/// Returns the baseline in a Node object, if the node has stayed cordoned since.
+/// Returns the baseline in a Node object, if the node has stayed cordoned since, or still has regressions.
 pub(super) fn saved(node: &Json) -> Option<Facts> {
     let annotations = &node["metadata"]["annotations"];
     let saved: Saved = serde_json::from_str(annotations[BASELINE].as_str()?).ok()?;
     let is_current = node["spec"]["unschedulable"] == true && annotations[CORDONED] == saved.run;
-    if is_current { Some(saved.facts) } else { None }
+    if is_current || !lost_earlier(node).is_empty() { Some(saved.facts) } else { None }
 }
 
 /// Returns the facts that a node has lost in an earlier test. A person who has uncordoned it has accepted them.
 pub(super) fn lost_earlier(node: &Json) -> Facts {
     let annotations = &node["metadata"]["annotations"];
     let owner = CordonOwner::of(node["spec"]["unschedulable"] == true, annotations[CORDONED].as_str());
-    let lost = annotations[LOST].as_str().filter(|_| owner == CordonOwner::Kup);
-    lost.and_then(|lost| serde_json::from_str(lost).ok()).unwrap_or_default()
+    let is_returned_by_kup = annotations[BROKEN].is_null();
+    if owner != CordonOwner::Kup && !is_returned_by_kup {
+        return Facts::new();
+    }
+    annotations[LOST].as_str().and_then(|lost| serde_json::from_str(lost).ok()).unwrap_or_default()
 }
 
 /// Returns whether a baseline has no pod yet, because the node had no room for one before its drain.

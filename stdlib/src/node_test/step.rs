@@ -56,6 +56,9 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
             return Ok(pending(&handle::write(&history), reason, POLL_INTERVAL));
         }
         pod::remove(cx, &node.name).await;
+        if verdict.has_record {
+            clear_record(cx, &node.name).await?;
+        }
         return Ok(verdict.passed(cx, node));
     }
 
@@ -73,6 +76,15 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
         return Err(Box::pin(failure_of_cause(cx, node, verdict, &history)).await?);
     }
     Err(verdict.failure(cx, node).await)
+}
+
+/// Removes the regressions of an earlier test from a node. The user of `std/validate` may lack the permission.
+async fn clear_record(cx: &Context, node: &str) -> Result<()> {
+    let kube = api::client(&cx.ports)?;
+    if if_available(cordon::clear_regressions(&kube, node).await)?.is_none() {
+        warn_in_step(format!("kup may not remove the outdated annotation {}", cordon::LOST));
+    }
+    Ok(())
 }
 
 /// Tests all nodes, and returns the failure of the one that is really broken.

@@ -11,7 +11,7 @@ use super::look::{self, Extras, Look};
 use super::turn::Asked;
 use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, recent, registries};
 use crate::finding::LOST_FLAG;
-use crate::scheduling::cordon::CORDONED;
+use crate::scheduling::cordon::{CORDONED, LOST};
 use crate::verb::*;
 
 /// How many rounds in a row must pass after a failed one. A single one can be luck.
@@ -43,6 +43,8 @@ pub(super) struct Verdict {
     pub(super) differences: Vec<String>,
     /// Whether the test follows no change, as in `std/validate`.
     pub(super) is_unchanged: bool,
+    /// Whether an earlier test has recorded regressions on the node.
+    pub(super) has_record: bool,
 }
 
 impl Verdict {
@@ -96,8 +98,15 @@ impl Verdict {
         losses.extend(unproven(&expected, &lost, &look, !losses.is_empty()));
         name_uncompared(&baseline, &mut look);
 
-        let mut verdict =
-            Verdict { expected, look, losses: Vec::new(), accepted: Vec::new(), differences, is_unchanged };
+        let mut verdict = Verdict {
+            expected,
+            look,
+            losses: Vec::new(),
+            accepted: Vec::new(),
+            differences,
+            is_unchanged,
+            has_record: object["metadata"]["annotations"][LOST].is_string(),
+        };
         for loss in losses {
             verdict.weigh(cx, node, loss).await;
         }

@@ -16,10 +16,11 @@ pub(crate) const CORDONED: &str = "kup.dev/cordoned";
 /// The annotation that says why a node must stay cordoned, although it looks healthy.
 pub(crate) const BROKEN: &str = "kup.dev/broken";
 
-/// The annotation with the facts that a node has lost in its test, as JSON. It comes and goes with [`BROKEN`].
+/// The annotation with the facts that a node has lost in its test, as JSON. Without [`BROKEN`], kup itself has returned
+/// the node to service despite them.
 pub(crate) const LOST: &str = "kup.dev/lost";
 
-/// The annotation with the facts of a node from before its first change, as JSON. It comes and goes with [`CORDONED`].
+/// The annotation with the facts of a node from before its first change, as JSON. It lasts as long as [`CORDONED`] or [`LOST`].
 pub(crate) const BASELINE: &str = "kup.dev/baseline";
 
 /// The taint of a cordoned node.
@@ -96,20 +97,40 @@ pub(crate) async fn cordon_again(kube: &kube::Client, name: &str, run: &str) -> 
     change(kube, name, |node| (!node.is_unschedulable).then(|| patch.clone())).await
 }
 
-/// Uncordons a node if kup cordoned it. Returns whether it changed the node. If a user has already uncordoned
-/// the node, this still removes the annotation. Otherwise a later cordon by someone else would look like kup's.
-pub(crate) async fn uncordon(kube: &kube::Client, name: &str) -> Result<bool> {
+/// Reverts a cordon of kup. That neither repairs nor accepts a regression, so its record stays for the next node test.
+pub(crate) async fn revert(kube: &kube::Client, name: &str) -> Result<()> {
+    change(kube, name, |node| uncordon_patch(node, node.has_regressions)).await.map(drop)
+}
+
+/// Returns the patch that uncordons a node if kup cordoned it. If a user has already uncordoned the node, it still removes the
+/// annotation. Otherwise a later cordon by someone else would look like kup's.
+fn uncordon_patch(node: &LiveNode, keeps_regressions: bool) -> Option<Json> {
+    let mut patch = json!({});
+    if node.cordoned_by.is_some() {
+        patch =
+            json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
+    }
+    if node.broken.is_some() {
+        patch["metadata"]["annotations"][BROKEN] = Json::Null;
+    }
+    if node.has_baseline && !keeps_regressions {
+        patch["metadata"]["annotations"][BASELINE] = Json::Null;
+    }
+    if node.has_regressions && !keeps_regressions {
+        patch["metadata"]["annotations"][LOST] = Json::Null;
+    }
+    marks::remove(node, &mut patch);
+    if patch == json!({}) { None } else { Some(patch) }
+}
+
+/// Removes the record of regressions from a node that has passed its test.
+pub(crate) async fn clear_regressions(kube: &kube::Client, name: &str) -> Result<bool> {
     change(kube, name, |node| {
-        let mut patch = json!({});
-        if node.cordoned_by.is_some() {
-            patch = json!({ "metadata": { "annotations": { CORDONED: null } }, "spec": { "unschedulable": null } });
-        }
-        if node.has_baseline {
+        let mut patch = json!({ "metadata": { "annotations": { BROKEN: null, LOST: null } } });
+        if cordon_owner(node) != CordonOwner::Kup {
             patch["metadata"]["annotations"][BASELINE] = Json::Null;
         }
-        remove_broken(node, &mut patch);
-        marks::remove(node, &mut patch);
-        (patch != json!({})).then_some(patch)
+        Some(patch)
     })
     .await
 }
@@ -121,9 +142,12 @@ fn remove_broken(node: &LiveNode, patch: &mut Json) {
     }
 }
 
-/// Uncordons the node of a step if kup cordoned it.
+/// Uncordons the node of a step if kup cordoned it. The node has passed its test, or the user has skipped that.
 pub(crate) async fn uncordon_step(cx: &Context) -> Result<()> {
-    uncordon(&api::client(&cx.ports)?, node_of(cx)?).await.map(drop)
+    let keeps_regressions = false;
+    change(&api::client(&cx.ports)?, node_of(cx)?, |node| uncordon_patch(node, keeps_regressions))
+        .await
+        .map(drop)
 }
 
 /// Reads a node and applies the patch that `wanted` returns. The patch has the resource version that

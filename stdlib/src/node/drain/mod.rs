@@ -124,7 +124,7 @@ impl Action for Drain {
     }
 
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
-        cordon::uncordon_step(cx).await?;
+        cordon::revert(&api::client(&cx.ports)?, args::node_of(cx)?).await?;
         match Watch::of(cx) {
             Some(_) => surge::undo(cx, &api::client(&cx.ports)?, args::node_of(cx)?).await,
             None => Ok(()),
@@ -149,7 +149,7 @@ async fn begin_drain(
         kubevirt::refuse_denied(&sorted.evict).and_then(|()| sorted.allowed_losses(node, &permissions));
     if losses.is_err() && ours {
         // Nothing was evicted, so restore the previous state of the node.
-        cordon::uncordon(kube, node).await?;
+        cordon::revert(kube, node).await?;
     }
     if let Some(reason) = losses?.awaited() {
         // An autoscaler must not remove the node meanwhile.
