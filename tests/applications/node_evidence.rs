@@ -287,3 +287,13 @@ async fn a_dead_network_fails_without_a_baseline_unless_a_policy_explains_it() {
         trial.status_has(&[text]);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_registry_that_fails_in_the_baseline_is_a_gap() {
+    let mut trial = healthy().await;
+    edit(&mut trial, "kup-test-registries", |_, output| {
+        output.stdout = output.stdout.replace("not found", "connection refused");
+    });
+    assert_eq!(trial.begin().await, Outcome::Done);
+    trial.status_has(&["kup has not tested the registry", "it was unreachable before the change"]);
+}

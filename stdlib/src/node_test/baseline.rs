@@ -205,6 +205,12 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
     pod::remove(cx, &node.name).await;
 
     gaps.extend(look.unknown.iter().map(|(fact, why)| untested(facts::subject_of(fact), why)));
+    for (repository, answer) in look.facts.get(facts::REGISTRY).into_iter().flatten() {
+        if answer == FAILED {
+            let registry = format!("the registry {}", registries::registry_of(repository));
+            gaps.push(untested(&registry, "it was unreachable before the change"));
+        }
+    }
     Ok((look, gaps))
 }
 
