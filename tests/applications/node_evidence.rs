@@ -285,6 +285,7 @@ async fn a_dead_network_fails_without_a_baseline_unless_a_policy_explains_it() {
         .await;
         assert_eq!(trial.begin().await, outcome);
         trial.status_has(&[text]);
+        assert!(!trial.journal().contains("on w1, check"), "the hint blames one node");
     }
 }
 

@@ -98,7 +98,7 @@ impl Verdict {
     }
 
     /// Returns the failure of a node with regressions. Keeps it cordoned, and records them on it.
-    pub(super) async fn failure(self, cx: &Context, node: &Node) -> Failure {
+    pub(super) async fn failure(self, cx: &Context, node: &Node, culprit: Culprit) -> Failure {
         let mut texts = Vec::new();
         for loss in &self.losses {
             let (_, name) = &loss.fact;
@@ -114,7 +114,6 @@ impl Verdict {
         let mut places: Vec<String> = self.losses.iter().map(|loss| loss.name.clone()).collect();
         places.sort();
         places.dedup();
-        let culprit = self.culprit(cx, node);
         let hint = if culprit.as_node().or(new_node::group_of(cx)).is_some() {
             shown(cx, &hints::of_node(node, &self.losses))
         } else {

@@ -75,7 +75,8 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     if verdict.is_unchanged && verdict.losses.iter().any(|loss| loss.fact.0 == TEST) {
         return Err(Box::pin(failure_of_cause(cx, node, verdict, &history)).await?);
     }
-    Err(verdict.failure(cx, node).await)
+    let culprit = verdict.culprit(cx, node);
+    Err(verdict.failure(cx, node, culprit).await)
 }
 
 /// Removes the regressions of an earlier test from a node. The user of `std/validate` may lack the permission.
@@ -105,11 +106,11 @@ async fn failure_of_cause(cx: &Context, node: &Node, verdict: Verdict, history: 
     let is_everywhere = broken.is_empty()
         && history.reference.is_some()
         && !verdict.losses.iter().any(|loss| history.passes_there.contains(&loss.fact.1));
-    let mut failure = verdict.failure(cx, node).await;
+    let culprit = if is_everywhere { Culprit::cluster() } else { verdict.culprit(cx, node) };
+    let mut failure = verdict.failure(cx, node, culprit).await;
     broken.retain(|name| *name != node.name);
     if is_everywhere {
         failure.add_remark("other nodes fail in the same way");
-        failure.culprit = Some(Box::new(Culprit::cluster().lasting()));
     } else if !broken.is_empty() {
         failure.add_remark(&format!("the test also fails on {}", first_of(&broken, 8)));
     }
