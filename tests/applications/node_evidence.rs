@@ -104,6 +104,14 @@ async fn with_object(given: Given, object: Value) -> Trial {
     Trial::prepared(&shape(2, &[WEB]), given, |world| drop(world.store.create(object))).await
 }
 
+/// Returns a Deployment without pods that uses a hostPath below /mnt/media.
+fn media() -> Value {
+    let labels = json!({"app": "media"});
+    let pod = json!({"volumes": [{"name": "m", "hostPath": {"path": "/mnt/media/films"}}], "containers": [{"name": "c", "image": "media:1"}]});
+    let spec = json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
+    json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "media"}, "spec": spec})
+}
+
 async fn stops_at_w1(trial: &Trial, text: &str) {
     assert_eq!(trial.begin().await, Outcome::Paused, "{text}");
     assert_eq!(trial.drained(), ["w1"]);
@@ -169,19 +177,24 @@ async fn a_blocked_node_port_stops_the_run_unless_its_service_is_down_everywhere
 
 #[tokio::test(start_paused = true)]
 async fn a_mount_matters_if_a_workload_uses_it_even_without_a_pod() {
-    let labels = json!({"app": "media"});
-    let pod = json!({"volumes": [{"name": "m", "hostPath": {"path": "/mnt/media/films"}}], "containers": [{"name": "c", "image": "media:1"}]});
-    let spec = json!({"replicas": 0, "selector": {"matchLabels": labels}, "template": {"metadata": {"labels": labels}, "spec": pod}});
-    let media = json!({"apiVersion": "apps/v1", "kind": "Deployment", "metadata": {"namespace": "shop", "name": "media"}, "spec": spec});
-
-    let mut trial = with_object(&[], media.clone()).await;
+    let mut trial = with_object(&[], media()).await;
     host_facts(&mut trial, "mount /mnt/media nfs4\n", "");
     stops_at_w1(&trial, "/mnt/media is not mounted, and Deployment shop/media uses it").await;
 
-    let mut trial = with_object(&[], media).await;
+    let mut trial = with_object(&[], media()).await;
     host_facts(&mut trial, "mount /mnt/iso iso9660\nmount /var/lib/containerd/tmpmounts/1 tmpfs\n", "");
     assert_eq!(trial.begin().await, Outcome::Done);
     trial.kup.run("report").prints("/mnt/iso is not mounted");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_data_mount_keeps_the_node_cordoned_even_during_an_outage() {
+    let mut trial = Trial::prepared(&shape(1, &[WEB]), &[], |world| drop(world.store.create(media()))).await;
+    trial.run.measures = true;
+    host_facts(&mut trial, "mount /mnt/media nfs4\n", "");
+
+    stops_at_w1(&trial, "/mnt/media is not mounted").await;
+    assert_eq!(trial.world(|world| (is_cordoned(world, "w1"), ready(world, "web"))), (true, 0));
 }
 
 #[tokio::test(start_paused = true)]

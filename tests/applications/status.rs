@@ -20,3 +20,11 @@ fn the_status_of_a_paused_run_dates_its_outage() {
     let screen = terminal.shows("exit 0");
     assert!(screen.contains("lacked pods when the run stopped: "), "{screen}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_status_says_that_it_could_not_ask_the_cluster() {
+    // The command takes this run for a real one, and has no kubeconfig for its cluster.
+    let trial = Trial::new(&shape(1, &[])).await;
+    assert_eq!(trial.begin().await, Outcome::Done);
+    trial.status_has(&["kup could not ask the cluster"]);
+}
