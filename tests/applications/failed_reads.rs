@@ -3,11 +3,15 @@
 
 use std::collections::BTreeSet;
 
+use engine::params::GivenValue;
+use operations::plan::planning::{self, PlanRequest};
+use operations::plan::verdict::Verdict;
 use sim::Observer;
 use sim::world::{ActiveFault, FaultKind};
 
 use super::*;
 use crate::support::read_injection::failing_reads;
+use crate::support::simulation::shipped;
 use crate::support::{side_by_side, tier};
 
 const UPGRADE: &str = include_str!("../../playbooks/kubeadm-minor.kup");
@@ -157,6 +161,60 @@ fn no_failed_read_stops_the_upgrade_of_a_single_node() {
 fn no_failed_read_disturbs_the_upgrade_of_an_ha_control_plane() {
     let shape = "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"keepalived\"\nworkload = []\n";
     assert_eq!(Scenario::upgrade(shape.into()).fail_each_read(&["cp3"]).outcome, Outcome::Done);
+}
+
+/// The hash and the verdict of a plan, or `None` if kup has refused to make one.
+type PlanEnd = Option<(String, Verdict)>;
+
+/// Plans an upgrade, and fails the first occurrence of a read. Also returns all its reads.
+async fn plan_upgrade(
+    program: &dsl::program::Program,
+    failed: Option<String>,
+) -> (PlanEnd, BTreeSet<String>) {
+    let cluster = Cluster::start(Shape::from_toml(&shape(1, &[WEB])).unwrap(), 7, Vec::new());
+    let reads = Arc::new(Mutex::new(BTreeSet::new()));
+    let seen = reads.clone();
+    let ports = failing_reads(&cluster.ports(), move |read| {
+        let is_chosen = failed.as_ref() == Some(&read);
+        lock(&seen).insert(read) && is_chosen
+    });
+
+    let given = TARGET.iter().map(|(name, value)| (name.to_string(), GivenValue::set(*value))).collect();
+    let request = PlanRequest {
+        program,
+        playbook_dir: "/job".into(),
+        given: &given,
+        hosts: None,
+        without: &[],
+        only: &[],
+        accepted: &[],
+        needs_sudo: false,
+    };
+    let planned = planning::plan(&ports, request).await.ok();
+    let end = planned.map(|planned| (planned.hash().to_string(), Verdict::of_plan(&planned, &[])));
+    (end, lock(&reads).clone())
+}
+
+#[test]
+fn no_failed_read_silently_changes_a_plan() {
+    let program = shipped("kubeadm-minor", "");
+    let plan = |failed| sim::runtime_without_io().block_on(plan_upgrade(&program, failed));
+    let (expected, reads) = plan(None);
+    let (expected_hash, expected) = expected.unwrap();
+    assert!(!expected.is_blocked(), "{expected:?}");
+
+    let reads = tier::sample(reads, 12);
+    println!("failing {} reads", reads.len());
+    let mut wrong = Vec::new();
+    for read in reads {
+        let (Some((hash, verdict)), _) = plan(Some(read.clone())) else { continue };
+        let is_same = hash == expected_hash && verdict == expected;
+        let names_gap = verdict.warnings.iter().any(|warning| !expected.warnings.contains(warning));
+        if !is_same && !names_gap && !verdict.is_blocked() {
+            wrong.push(read);
+        }
+    }
+    assert!(wrong.is_empty(), "{wrong:#?}");
 }
 
 #[tokio::test(start_paused = true)]
