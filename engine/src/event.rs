@@ -338,6 +338,15 @@ pub enum Event {
         /// The names of the nodes.
         nodes: Vec<String>,
     },
+    /// The run continues without a check or a safeguard, and no step result can report this.
+    /// `{"type":"warned","node":"w2","text":"this excluded node may still receive pods"}`
+    Warned {
+        /// The node.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        node: Option<String>,
+        /// The warning.
+        text: String,
+    },
     /// The run noted how healthy the applications of a node are before its drain. `counts` has the workloads whose pods it
     /// takes for the first time, and those that a user has accepted. `objects` has the
     /// problems that the objects of operators have already. `baseline` has all workloads, as `note workloads` has counted them.

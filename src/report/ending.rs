@@ -162,12 +162,19 @@ pub(crate) fn effects(saved: &RunRecord, past: Option<&str>) -> Vec<String> {
     sentences
 }
 
-/// Says what the tests of nodes had to leave out. Without this, the end of a run would promise more than kup has seen.
+/// Says which tests and safeguards a run had to leave out. Without this, the end of a run would promise more than kup has seen.
 pub(crate) fn untested(saved: &RunRecord) -> Vec<String> {
     let mut sentences = Vec::new();
     for (gap, nodes) in &saved.summary().untested {
         let nodes = first_of(&Vec::from_iter(nodes.iter().cloned()));
         sentences.push(one_line(&format!("On {nodes}, kup has not tested {}.", gap.trim_end_matches('.'))));
+    }
+    for (warning, nodes) in &saved.summary().warnings {
+        let mut label = "Warning".to_string();
+        if !nodes.is_empty() {
+            label += &format!(" for {}", first_of(&Vec::from_iter(nodes.iter().cloned())));
+        }
+        sentences.push(one_line(&format!("{label}: {}.", warning.trim_end_matches('.'))));
     }
     sentences
 }

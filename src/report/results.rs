@@ -200,6 +200,7 @@ impl Results {
             | Event::StepWaiting { .. }
             | Event::UndoStarted { .. }
             | Event::ServersLost { .. }
+            | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::CommandSent(_)
             | Event::ApprovalAsked { .. }

@@ -259,6 +259,11 @@ impl Text {
                 }
                 lines.join("\n")
             }
+            Event::Warned { node, text } => {
+                let text =
+                    one_line(&node.as_ref().map_or_else(|| text.clone(), |node| format!("{node}: {text}")));
+                out.of_run(YELLOW, &text, "warning", &text)
+            }
             Event::ServersLost { nodes } => {
                 let text = one_line(&format!("no answer from {}", nodes.join(", ")));
                 out.of_run(RED, &text, "lost", &text)

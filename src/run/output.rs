@@ -116,6 +116,7 @@ impl RunOutput {
                 | Event::WorkUndone { .. }
                 | Event::NodePostponed { .. }
                 | Event::ServersLost { .. }
+                | Event::Warned { .. }
                 | Event::UnplannedWork { .. }
                 | Event::ApprovalAsked { .. }
         );

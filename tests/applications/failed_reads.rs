@@ -236,3 +236,12 @@ async fn a_run_continues_without_a_permission_and_shows_the_gap() {
     assert_eq!(trial.begin().await, Outcome::Done);
     trial.status_has(&["kup did not wait for volumes to detach"]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_end_of_a_run_lists_the_steps_that_started_without_their_laws() {
+    let mut trial = Trial::new(&shape(2, &[WEB])).await;
+    rights::refuse(&mut trial, &["tier%3Dcontrol-plane"]);
+
+    trial.begin().await;
+    trial.status_has(&["Warning for w1", "cannot check all laws."]);
+}

@@ -99,6 +99,7 @@ impl OutOfService {
             | Event::DoneByHand { .. }
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
+            | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)

@@ -216,6 +216,7 @@ impl State {
             | Event::NodeCordoned { .. }
             | Event::DoneByHand { .. }
             | Event::ServersLost { .. }
+            | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)

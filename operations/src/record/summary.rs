@@ -50,6 +50,8 @@ pub struct RunSummary {
     pub differences: IndexMap<String, String>,
     /// What the tests of nodes had to leave out, each with its nodes.
     pub untested: IndexMap<String, IndexSet<String>>,
+    /// The warnings outside of step results, each with its nodes.
+    pub warnings: IndexMap<String, IndexSet<String>>,
     /// The regressions that a user has accepted, each with its nodes.
     pub regressions: IndexMap<String, IndexSet<String>>,
     /// The time of the last event.
@@ -252,6 +254,9 @@ impl RunSummary {
             Event::NodeCordoned { node, why } => {
                 self.cordoned.insert(node.clone());
                 self.broken.insert(node.clone(), why.clone());
+            }
+            Event::Warned { node, text } => {
+                self.warnings.entry(text.clone()).or_default().extend(node.clone())
             }
             Event::ServersLost { nodes } => self.lost_servers.clone_from(nodes),
             Event::RunResumed { .. } => self.lost_servers.clear(),

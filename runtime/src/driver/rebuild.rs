@@ -187,6 +187,7 @@ async fn end_work(
         | Event::DoneByHand { .. }
         | Event::NodePostponed { .. }
         | Event::ServersLost { .. }
+        | Event::Warned { .. }
         | Event::ApplicationsNoted(_)
         | Event::NodeTested(_)
         | Event::CommandSent(_)

@@ -10,6 +10,7 @@ use dsl::program::OnFailure;
 
 use super::attempt::FoundWork;
 use super::lifecycle::AfterStop;
+use crate::event::Event;
 use crate::law::{self, Conflict, Law, LiveCluster, Places};
 use crate::plan::{Step, StepId, service};
 use crate::problem::Failure;
@@ -237,6 +238,8 @@ impl Scheduler {
                 }
                 Verdict::Starts => self.start_work(id, step.attempt, step.work),
                 Verdict::StartsWithout(missing) => {
+                    let node = self.plan.step(id).node.clone();
+                    self.emit(Event::Warned { node, text: format!("kup lacked {missing}") });
                     self.waiting(id, step.attempt, missing.into());
                     self.start_work(id, step.attempt, step.work);
                 }

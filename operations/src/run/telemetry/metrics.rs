@@ -150,6 +150,7 @@ impl Metrics {
             | Event::DoneByHand { .. }
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
+            | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)

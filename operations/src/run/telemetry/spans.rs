@@ -197,6 +197,7 @@ impl Spans {
             | Event::DoneByHand { .. }
             | Event::NodePostponed { .. }
             | Event::ServersLost { .. }
+            | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
