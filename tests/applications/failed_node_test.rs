@@ -186,6 +186,18 @@ async fn a_failed_node_that_a_person_has_uncordoned_is_cordoned_again() {
     }
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_excluded_node_that_kup_cannot_cordon_gets_a_warning() {
+    let mut trial = with_fault(REBOOT, 2, FaultKind::OpenFiles).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    trial.world(|world| patch(world, "nodes", "w1", json!({"spec": {"unschedulable": null}})));
+    trial.record(Event::NodeLeftOut { node: "w1".into(), by: "ann".into(), why: String::new() });
+    rights::refuse(&mut trial, &["/nodes/w1?&fieldManager"]);
+
+    trial.resume().await;
+    trial.status_has(&["Warning for w1: this excluded node may still receive pods"]);
+}
+
 #[test]
 fn validate_cordons_no_node() {
     let kup = Kup::new();

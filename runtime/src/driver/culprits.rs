@@ -5,7 +5,7 @@ use engine::event::Event;
 use engine::law::{Severity, is_server};
 use engine::scheduler::Scheduler;
 
-use super::executor::Executor;
+use super::executor::{Executor, no_answer};
 use super::within;
 use crate::action::Sources;
 use crate::failed_read::retried;
@@ -28,7 +28,7 @@ impl Executor {
         events
     }
 
-    /// Does the same for one node. If this fails, the run continues. It pauses when pods get stuck there, and names the node.
+    /// Does the same for one node. If this fails, the run continues with a warning. It pauses when pods get stuck there, and names the node.
     pub(super) async fn cordon_if_broken(
         &self,
         node: &str,
@@ -40,14 +40,15 @@ impl Executor {
         let cordon = retried(&self.session.ports, || {
             quarantine.cordon_if_broken(&self.session, node, was_in_run, has_failed_test)
         });
-        match within(&*self.session.ports.clock, CORDON_TIMEOUT, cordon).await? {
+        let answer = within(&*self.session.ports.clock, CORDON_TIMEOUT, cordon).await;
+        match answer.unwrap_or_else(|| Err(no_answer(CORDON_TIMEOUT))) {
             Ok(cordoned) => cordoned.map(|why| Event::NodeCordoned {
                 node: node.to_string(),
                 why: self.session.secrets.mask(why),
             }),
             Err(failure) => {
-                tracing::warn!("cannot keep pods away from {node}: {}", failure.message);
-                None
+                let text = format!("this excluded node may still receive pods: {}", failure.message);
+                Some(Event::Warned { node: Some(node.to_string()), text: self.session.secrets.mask(text) })
             }
         }
     }
