@@ -11,7 +11,7 @@ tokio::task_local! {
     static CURRENT: (StepWarnings, StepId);
 }
 
-/// Adds a warning to the step that is being probed or executed. In an undo, or outside a step, it is only logged.
+/// Adds a warning to the step that is being probed, executed or undone. Outside a step, it is only logged.
 pub fn warn_in_step(warning: String) {
     tracing::warn!("{warning}");
     if let Ok((all, step)) = CURRENT.try_with(Clone::clone) {

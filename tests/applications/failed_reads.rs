@@ -245,3 +245,18 @@ async fn the_end_of_a_run_lists_the_steps_that_started_without_their_laws() {
     trial.begin().await;
     trial.status_has(&["Warning for w1", "cannot check all laws."]);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_rollback_shows_the_warnings_of_its_undos() {
+    let command = r#"run command "touch /etc/new" { undo { run command "rm /etc/new" } }"#;
+    let playbook = REBOOT.replace("reboot always=true", &format!("{command}\n    reboot always=true"));
+    let playbook = playbook.replace("uncordon", "uncordon\n    read command \"false\"");
+    let database = r#"name = "db", kind = "StatefulSet", local_volumes = ["w1"]"#;
+    let mut trial = Trial::of(&playbook, &shape(2, &[database]), &[], |_| ()).await;
+    assert_eq!(trial.begin().await, Outcome::Paused);
+    tokio::time::sleep(Duration::from_secs(120)).await;
+
+    rights::refuse(&mut trial, &["/persistentvolumeclaims/"]);
+    assert_eq!(trial.roll_back().await, Outcome::Compensated);
+    trial.status_has(&["Warning for w1: kup did not wait for volumes to detach"]);
+}

@@ -22,7 +22,7 @@ use crate::download::Download;
 use crate::node_tests::NodeTests;
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
-use engine::event::HookEnd;
+use engine::event::{Event, HookEnd};
 use engine::inventory::{Inventory, Node};
 use engine::law::{LiveCluster, is_server};
 use engine::plan::{Plan, StepId, UndoStep};
@@ -237,8 +237,8 @@ impl Executor {
             }
             Operation::DrainAgain { step, attempt, drain } => Box::pin(async move {
                 // Unlike an undo, a step cannot continue while the API does not confirm the drain, so `is_drained` is false.
-                let drained =
-                    async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await }.await;
+                let drained = async { self.drain_again(step, attempt, drain, calls?.remove(0), false).await };
+                let drained = self.reporting_warnings(step, Box::pin(drained)).await;
                 self.answer(step, attempt, drained.map(|()| Input::DrainedAgain(step, attempt))).await;
             }),
             Operation::Undo {
@@ -254,7 +254,9 @@ impl Executor {
             } => {
                 Box::pin(async move {
                     // An unhealthy node stays cordoned, unless it has left the cluster: then there is nothing to undo.
-                    if let Err(failure) = self.await_health(step, attempt, health, &calls).await
+                    let healthy = Box::pin(self.await_health(step, attempt, health, &calls));
+                    let healthy = self.reporting_warnings(step, healthy).await;
+                    if let Err(failure) = healthy
                         && !self.is_missing(self.plan.step(step).node.as_deref()).await
                     {
                         return self.send(Input::StaysCordoned(step, attempt, failure));
@@ -270,7 +272,7 @@ impl Executor {
                         if rolls_back { self.await_recovery(step, attempt).await } else { Ok(()) }
                     };
 
-                    match undone.await {
+                    match self.reporting_warnings(step, Box::pin(undone)).await {
                         Ok(()) => self.send(Input::Undone(step, attempt, Ok(()))),
                         Err(failure) => self.send(self.undo_failed(step, attempt, failure).await),
                     }
@@ -291,6 +293,21 @@ impl Executor {
             // `Tasks::start` has already aborted the task.
             Operation::Cancel(..) => Box::pin(std::future::ready(())),
         }
+    }
+
+    /// Awaits work that has no step result to carry its warnings, and sends them to the journal.
+    async fn reporting_warnings(
+        &self,
+        step: StepId,
+        work: BoxFuture<'_, Result<(), Failure>>,
+    ) -> Result<(), Failure> {
+        let result = self.warnings.clone().collect(step, work).await;
+        for warning in self.warnings.take(step) {
+            let node = self.plan.step(step).node.clone();
+            let text = self.session.secrets.mask(warning);
+            self.send(Input::Observed(Box::new(Event::Warned { node, text })));
+        }
+        result
     }
 
     /// Returns the job of an attempt, and a state from the journal with its secrets. If that is impossible, the attempt fails.

@@ -119,7 +119,10 @@ impl Action for Record {
     async fn undo(&self, cx: &Context, _: &Value) -> Result<()> {
         // A rollback must not wait for the API, because a later undo may bring it back. If the record stays, each check names it.
         if let Err(failure) = write(cx, *self == Record::End).await {
-            tracing::warn!(error = failure.message, "the record of an attachment was not changed");
+            warn_in_step(format!(
+                "the cluster has an outdated record of an attached step: {}",
+                failure.message
+            ));
         }
         Ok(())
     }
