@@ -72,6 +72,8 @@ pub enum Notice<'a> {
     LaterRun { text: &'a str },
     /// The notes of other runs cannot be read from the cluster.
     LaterRunsUnknown { why: &'a str },
+    /// A rollback starts although the versions of the nodes cannot be read.
+    SkewUnknown { why: &'a str },
     /// Another process has the lock of the cluster.
     WaitsForLock { why: &'a str },
     /// Another process has taken the lock of the cluster, so the run pauses.

@@ -96,6 +96,9 @@ impl Listener for Console {
             Notice::LaterRunsUnknown { why } => {
                 self.warn_always(&format!("cannot ask the cluster for later runs of other machines: {why}"))
             }
+            Notice::SkewUnknown { why } => {
+                self.warn_always(&one_line(&format!("rolling back without a version skew check: {why}")))
+            }
             Notice::WaitsForLock { why } => self.say(&one_line(why)),
             Notice::LockLost { to } => {
                 self.alarm(&format!("the lock of this cluster was taken by {}", printable(to)))

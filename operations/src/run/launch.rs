@@ -295,7 +295,7 @@ pub fn resume_if_reachable(
 
         let goes_forward = match direction(&LaterRuns::of(cx, &saved), &inputs) {
             Direction::Back(None) => {
-                rollback_goal::must_fit_versions(&ports, &saved).await.map(|()| false)?
+                rollback_goal::must_fit_versions(cx, &ports, &saved).await.map(|()| false)?
             }
             Direction::Back(Some(_)) => false,
             Direction::Forward(_) => true,

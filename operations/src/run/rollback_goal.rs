@@ -10,7 +10,7 @@ use engine::component::versioned;
 use engine::inventory::{Inventory, Node};
 use engine::plan::StepId;
 use engine::problem::Remedy;
-use runtime::failed_read::{OrLog, retried};
+use runtime::failed_read::retried;
 use runtime::port::Ports;
 
 use crate::environment::Environment;
@@ -18,7 +18,7 @@ use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
 use crate::run::access::RunAccess;
 use crate::wording::first_of;
-use crate::{Context, Error, Exit, Result, one_line, shell_word};
+use crate::{Context, Error, Exit, Notice, Result, one_line, shell_word};
 
 /// How long the API may take to show the result of the last undo.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -26,12 +26,16 @@ const PATIENCE: Duration = Duration::from_secs(60);
 const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Fails if the rollback of a whole run would take an API server back under a newer kubelet that it does not undo.
-pub(super) async fn must_fit_versions(ports: &Ports, saved: &RunRecord) -> Result<()> {
+pub(super) async fn must_fit_versions(cx: &Context, ports: &Ports, saved: &RunRecord) -> Result<()> {
     let before = &saved.stored.inventory;
     let Some(old) = before.version.as_ref().filter(|_| saved.target().is_some()) else { return Ok(()) };
-    // The rollback may be what brings the API back.
-    let Some(now) = retried(ports, || stdlib::inventory::current(ports, before)).await.or_log() else {
-        return Ok(());
+    let now = match retried(ports, || stdlib::inventory::current(ports, before)).await {
+        Ok(now) => now,
+        // The rollback may be what brings the API back.
+        Err(failure) => {
+            cx.report(Notice::SkewUnknown { why: &failure.message });
+            return Ok(());
+        }
     };
     let is_newer =
         |version: &Option<Version>| version.as_ref().is_some_and(|version| version.minor() > old.minor());

@@ -135,6 +135,14 @@ fn a_rollback_takes_no_api_server_back_under_a_newer_kubelet() {
 }
 
 #[test]
+fn a_rollback_without_the_api_warns_that_it_cannot_check_the_skew() {
+    let paused = Paused::at("1+1@v1.36.8 --way-back 10m");
+    let stop = "mv /etc/kubernetes/manifests/kube-apiserver.yaml /root/ && sleep 60";
+    paused.by_hand("cp1", &[stop.to_string()]);
+    paused.enter("rollback RUN --yes").says("without a version skew check");
+}
+
+#[test]
 fn a_rollback_fails_if_its_node_stays_broken() {
     let paused = Paused::at("1+3@v1.36.8 --fault F23@w2");
     paused.enter("abort RUN --why enough --yes");
