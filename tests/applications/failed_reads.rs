@@ -231,10 +231,15 @@ async fn the_forecast_lists_what_it_could_not_read() {
 async fn a_run_continues_without_a_permission_and_shows_the_gap() {
     let database = r#"name = "db", kind = "StatefulSet", local_volumes = ["w1"]"#;
     let mut trial = Trial::new(&shape(2, &[database])).await;
-    rights::refuse(&mut trial, &["/persistentvolumeclaims/"]);
+    rights::refuse(&mut trial, &["/persistentvolumeclaims/", "/cluster-autoscaler-status"]);
+    rights::refuse_if(&mut trial, http::StatusCode::FORBIDDEN, |address| address.ends_with("/apis"));
 
     assert_eq!(trial.begin().await, Outcome::Done);
-    trial.status_has(&["kup did not wait for volumes to detach"]);
+    trial.status_has(&[
+        "kup did not wait for volumes to detach",
+        "kup may not read the Cluster Autoscaler status",
+        "kup may not list the API groups",
+    ]);
 }
 
 #[tokio::test(start_paused = true)]

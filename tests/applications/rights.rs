@@ -12,7 +12,7 @@ pub(super) fn refuse(trial: &mut Trial, refused: &'static [&str]) -> Arc<Mutex<V
     refuse_if(trial, StatusCode::FORBIDDEN, move |address| refused.iter().any(|text| address.contains(text)))
 }
 
-fn refuse_if(
+pub(super) fn refuse_if(
     trial: &mut Trial,
     code: StatusCode,
     is_refused: impl Fn(&str) -> bool + Send + 'static,

@@ -202,9 +202,12 @@ impl Operators {
             return Ok(rows.clone());
         }
 
-        let discovery = api::unless(&[403, 404], "list the API groups", api::get(kube, "/apis"))
-            .await?
-            .unwrap_or_default();
+        let discovery = if_available(api::find("list the API groups", api::get(kube, "/apis")).await)?;
+        if discovery.is_none() {
+            let warning = "kup may not list the API groups, so it does not wait for the objects of operators";
+            self.forbidden.insert("/apis".to_string(), warning.to_string());
+        }
+        let discovery = discovery.flatten().unwrap_or_default();
         let mut rows = rows(own).map_err(Failure::last)?;
 
         for gate in &mut rows {

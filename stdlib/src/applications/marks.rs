@@ -89,5 +89,10 @@ impl Watch {
 /// Returns whether Cluster Autoscaler writes its status.
 pub(crate) async fn has_autoscaler_status(kube: &kube::Client) -> Result<bool> {
     let status = api::get(kube, "/api/v1/namespaces/kube-system/configmaps/cluster-autoscaler-status");
-    Ok(api::unless(&[403, 404], "look for Cluster Autoscaler", status).await?.is_some())
+    let Some(status) = if_available(api::find("look for Cluster Autoscaler", status).await)? else {
+        let gap = "kup may not read the Cluster Autoscaler status, so it does not protect drained nodes from scale-down";
+        warn_in_step(gap.into());
+        return Ok(false);
+    };
+    Ok(status.is_some())
 }

@@ -142,6 +142,9 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
         warnings.push((*first, unknown(failure)));
         HostPaths::default()
     });
+    for kind in &paths.forbidden {
+        warnings.push((*first, unknown(Failure::last(format!("it may not list {kind}s")))));
+    }
     for (step, node, mount) in mounts {
         if let Some(user) = paths.user_of(&mount).filter(|_| !paths.may_be_of_pod(&mount)) {
             let text =

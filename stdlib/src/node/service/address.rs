@@ -185,7 +185,12 @@ impl Endpoint {
     /// Returns `None` if the cluster names no endpoint, if kup may not read it, or if its name does not resolve.
     pub(super) async fn of(cx: &Context, host: &Host) -> Result<Option<Endpoint>> {
         let Some(kube) = &cx.ports.kube else { return Ok(None) };
-        let Some(cluster) = if_available(CLUSTER.find(kube).await)?.flatten() else { return Ok(None) };
+        let Some(cluster) = if_available(CLUSTER.find(kube).await)? else {
+            let gap = "kup cannot read kubeadm-config, so it cannot check that the control plane endpoint fails over";
+            warn_in_step(gap.into());
+            return Ok(None);
+        };
+        let Some(cluster) = cluster else { return Ok(None) };
         let Some(endpoint) = cluster.value["controlPlaneEndpoint"].as_str() else { return Ok(None) };
 
         let url = format!("https://{endpoint}");
