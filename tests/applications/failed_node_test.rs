@@ -147,6 +147,16 @@ fn a_returned_node_can_be_rolled_back_alone() {
 }
 
 #[test]
+fn a_rollback_waits_for_the_only_api_server_before_its_node_test() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.37.3 --sim 1+0@v1.36.8 --fault F69@cp1 --yes").exits(3);
+    kup.run("runs repair cp1").exits(0);
+
+    kup.run("rollback --node cp1 --yes").exits(0);
+    assert!(status(&kup)["cordoned"].is_null());
+}
+
+#[test]
 fn a_rollback_that_has_failed_the_test_is_not_the_first_proposal() {
     let kup = Kup::new();
     let is_first = || status(&kup)["next"][0].as_str().unwrap().ends_with("--node w1");

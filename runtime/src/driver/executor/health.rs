@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use engine::law::{Severity, kept_out};
 use engine::plan::StepId;
-use engine::problem::{Culprit, Failure, Reason};
+use engine::problem::{Class, Culprit, Failure, Reason};
 use engine::scheduler::{Call, HEALTH_TIMEOUT, Health, Input};
 
-use super::{Calls, Executor};
+use super::{Calls, Executor, Job, OnWait};
 use crate::action::Sources;
 use crate::driver::within;
 use crate::failed_read::OrLog;
@@ -56,7 +56,7 @@ impl Executor {
         let shared_reason = Mutex::new(Reason::default());
         let last_reason = || shared_reason.lock().unwrap_or_else(PoisonError::into_inner);
         let on_wait = |reason, _| *last_reason() = reason;
-        let mut work = pin!(self.run_to_end(&job, &on_wait));
+        let mut work = pin!(self.run_with_retries(&job, &on_wait));
         let mut result = None;
         for _ in 0..HEALTH_TIMEOUT / REPORT_INTERVAL {
             result = within(&*self.session.ports.clock, REPORT_INTERVAL, &mut work).await;
@@ -67,7 +67,7 @@ impl Executor {
         }
 
         let cause = match result {
-            Some(Ok(_)) => {
+            Some(Ok(())) => {
                 // An empty reason means that the wait is over.
                 self.send(Input::Waiting(drain, attempt, Reason::default()));
                 return Ok(());
@@ -86,6 +86,18 @@ impl Executor {
         // The culprit shows later screens that the node still has its cordon, also if the API is away.
         let of_a_node = failure.culprit.clone().filter(|culprit| culprit.as_node().is_some());
         Err(Failure { culprit: of_a_node.or_else(|| Some(Box::new(Culprit::node(node)))), ..failure })
+    }
+
+    /// Repeats a wait until it has a result. The previous undo may have restarted the only API server, and a failed read says
+    /// nothing about the node. The caller limits the time.
+    async fn run_with_retries(&self, job: &Job, waiting: OnWait<'_>) -> Result<(), Failure> {
+        loop {
+            match self.run_to_end(job, waiting).await {
+                Err(failure) if failure.class != Class::Final => waiting(failure.reason(), POLL_INTERVAL),
+                result => return result.map(drop),
+            }
+            self.session.ports.clock.sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until the API server and the member of etcd on the node of a step work.
