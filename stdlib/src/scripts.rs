@@ -28,6 +28,7 @@ scripts! {
     SHOW_UNIT: sh, "kup-show-unit", "host/show_unit.sh";
     SNAPSHOT_HASH: sh, "kup-snapshot-hash", "etcd/snapshot_hash.sh";
     TEST_HOST: sh, "kup-test-host", "node_test/host.sh";
+    TEST_LINKS: sh, "kup-test-links", "node_test/links.sh";
     TEST_PROCESS: sh, "kup-test-process", "node_test/process.sh";
     TEST_REACH: sh, "kup-test-reach", "node_test/reach.sh";
     TEST_REGISTRIES: sh, "kup-test-registries", "node_test/registries.sh";

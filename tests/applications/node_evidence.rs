@@ -188,6 +188,16 @@ async fn a_mount_matters_if_a_workload_uses_it_even_without_a_pod() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_mount_matters_if_a_host_path_is_a_symlink_to_it() {
+    let mut trial = with_object(&[], media()).await;
+    host_facts(&mut trial, "mount /mnt/disk1 ext4\n", "");
+    edit(&mut trial, "kup-test-links", |_, output| {
+        output.stdout = output.stdout.replace("/mnt/media", "/mnt/disk1");
+    });
+    stops_at_w1(&trial, "/mnt/disk1 is not mounted, and Deployment shop/media uses it").await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_lost_data_mount_keeps_the_node_cordoned_even_during_an_outage() {
     let mut trial = Trial::prepared(&shape(1, &[WEB]), &[], |world| drop(world.store.create(media()))).await;
     trial.run.measures = true;

@@ -43,6 +43,7 @@ pub(super) async fn run(
         ("kup-test-reach", [pid, times, targets @ ..]) => {
             node_test::reach(process, pid, times, targets).await
         }
+        ("kup-test-links", paths) => Ok(success(paths.join("\n"))),
         ("kup-test-registries", repositories) => node_test::registries(process, repositories).await,
         ("kup-test-tools", []) => node_test::tools(process).await,
         _ => Ok(sh::run(Machine::Node(process), code, args, command).await?),

@@ -6,7 +6,11 @@ use std::path::Path;
 
 use kube::api::ListParams;
 
+use crate::scripts;
 use crate::verb::*;
+
+/// A cluster can have more local volumes than fit into one command line.
+const PATHS_PER_COMMAND: usize = 500;
 
 /// Each kind with its list, and the place of its pod spec. A CronJob, or a workload with no replicas, can have no pod now.
 const KINDS: [(&str, &str, &str); 5] = [
@@ -18,7 +22,7 @@ const KINDS: [(&str, &str, &str); 5] = [
 ];
 
 /// The directories in use.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct HostPaths {
     /// The first user of each, such as `Deployment shop/media`.
     users: BTreeMap<String, String>,
@@ -72,6 +76,27 @@ impl HostPaths {
                 self.filled_by_pods.insert(path.to_string());
             }
         }
+    }
+
+    /// Adds the directories that these paths lead to on one host, because the kubelet follows symlinks.
+    pub(super) async fn resolved_on(&self, host: &Host) -> Result<HostPaths> {
+        let mut resolved = self.clone();
+        // The script answers with one line for each path.
+        let paths: Vec<&str> =
+            self.users.keys().map(String::as_str).filter(|path| !path.contains('\n')).collect();
+        for paths in paths.chunks(PATHS_PER_COMMAND) {
+            let targets = host.ask(Command::read(scripts::TEST_LINKS.argv(paths)).as_root()).await?;
+            for (path, target) in paths.iter().zip(targets.lines()) {
+                if Path::new(target).parent().is_none() {
+                    continue;
+                }
+                resolved.users.entry(target.to_string()).or_insert_with(|| self.users[*path].clone());
+                if self.filled_by_pods.contains(*path) {
+                    resolved.filled_by_pods.insert(target.to_string());
+                }
+            }
+        }
+        Ok(resolved)
     }
 
     /// Returns a user whose directory is on a mount.

@@ -134,7 +134,10 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
             let hint = format!("run `systemctl enable {service}` there");
             warnings.push((*step, LOST_AT_BOOT.on(&node.name, text).with_hint(hint)));
         }
-        mounts.extend(manual_mounts(&facts).into_iter().map(|mount| (*step, &node.name, mount)));
+        let manual = manual_mounts(&facts);
+        if !manual.is_empty() {
+            mounts.push((*step, Host::named(cx, node), manual));
+        }
     }
 
     let Some((first, ..)) = mounts.first() else { return warnings };
@@ -145,14 +148,26 @@ pub(crate) async fn lost_at_boot(cx: &Context, reboots: &[(StepId, &Node)]) -> V
     for kind in &paths.forbidden {
         warnings.push((*first, unknown(Failure::last(format!("it may not list {kind}s")))));
     }
-    for (step, node, mount) in mounts {
-        if let Some(user) = paths.user_of(&mount).filter(|_| !paths.may_be_of_pod(&mount)) {
-            let text =
-                format!("{user} uses {mount}, which neither /etc/fstab nor a unit mounts after a reboot");
-            warnings.push((
-                step,
-                LOST_AT_BOOT.on(node, failure::printable(&text)).with_hint("add it to /etc/fstab"),
-            ));
+
+    let mut asks = Vec::new();
+    for (_, host, _) in &mounts {
+        asks.push(paths.resolved_on(host));
+    }
+    let all_resolved = together(asks).await;
+    for ((step, host, manual), resolved) in mounts.iter().zip(all_resolved) {
+        let paths = resolved.unwrap_or_else(|failure| {
+            warnings.push((*step, unknown(failure)));
+            paths.clone()
+        });
+        for mount in manual {
+            if let Some(user) = paths.user_of(mount)
+                && !paths.may_be_of_pod(mount)
+            {
+                let text =
+                    format!("{user} uses {mount}, which neither /etc/fstab nor a unit mounts after a reboot");
+                let finding = LOST_AT_BOOT.on(&host.name, failure::printable(&text));
+                warnings.push((*step, finding.with_hint("add it to /etc/fstab")));
+            }
         }
     }
     warnings

@@ -1,12 +1,11 @@
 //! Judges one look at a node: what it should show, which regressions count, and what remains untested.
 
-use std::sync::Arc;
-
 use engine::node_test::{Before, Facts};
 use serde::Serialize;
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
 use super::facts::{self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, REGISTRY, TEST};
+use super::host_paths::HostPaths;
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
 use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, recent, registries};
@@ -87,9 +86,9 @@ impl Verdict {
         expect_like_another_node(cx, node, &look, &mut expected, history).await?;
         let restriction = expect_essentials(cx, &look, &mut expected).await?;
 
-        let mut paths = Arc::default();
+        let mut paths = HostPaths::default();
         if compare::has_other_mounts(&expected, &look.facts) {
-            paths = recent::host_paths(cx).await?;
+            paths = recent::host_paths(cx).await?.resolved_on(&Host::named(cx, node)).await?;
             for kind in &paths.forbidden {
                 look.cannot_test(&format!("the mounts that {kind}s use"), "kup may not list them");
             }

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use super::{Shell, script, shells};
 
 const HOST: &str = "stdlib/src/node_test/host.sh";
+const LINKS: &str = "stdlib/src/node_test/links.sh";
 const PROCESS: &str = "stdlib/src/node_test/process.sh";
 const REACH: &str = "stdlib/src/node_test/reach.sh";
 const REGISTRIES: &str = "stdlib/src/node_test/registries.sh";
@@ -146,5 +147,14 @@ fn registries_prints_the_last_line_for_each_repository() {
         shell.put_program("bin/crictl", "#!/bin/sh\necho first >&2; echo \"$2: not found\" >&2; exit 1");
         let said = shell.ask(&format!("PATH=$PWD/bin:$PATH\n{}", script(REGISTRIES)), &["a.example/b"]);
         assert_eq!(said, "a.example/b a.example/b:kup-node-test: not found\n");
+    }
+}
+
+#[test]
+fn links_resolves_a_symlink_whose_target_is_gone() {
+    for shell in shells() {
+        std::os::unix::fs::symlink("/lost/disk1", shell.path("media")).unwrap();
+        let said = shell.ask(&script(LINKS), &["media/films", "/lost/my disk"]);
+        assert_eq!(said, "/lost/disk1/films\n/lost/my disk\n");
     }
 }
