@@ -77,6 +77,9 @@ fn the_regression_of_a_returned_node_is_no_baseline_for_a_new_run() {
     kup.run(&format!("{ONLY_WORKER} --fault F71@w1")).exits(3).says("back in service: w1");
     kup.run("abort --why later --yes").exits(0);
 
+    let plan = kup.run(&format!("plan std/kubeadm-minor --set target=v1.37.3 {} --json", same_cluster(&kup)));
+    plan.prints("w1 is in service although it failed its last node test");
+
     let reboot = format!("run std/node-reboot --set always=true --set which=w1 {} --yes", same_cluster(&kup));
     kup.run(&reboot).exits(3).says("the open-files limit in pods is 1024");
     kup.run("resume --accept node-test@open-files --why known --yes").exits(0);

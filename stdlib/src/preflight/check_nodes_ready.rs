@@ -37,6 +37,11 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
     // During the run, its own cordons would count too.
     if cx.is_plan() {
         leftovers::warn(cx, &mut findings).await;
+        // A run that has no work on such a node does not test it.
+        for node in all.iter().filter(|node| node.has_regressions && node.broken.is_none()) {
+            let text = format!("{} is in service although it failed its last node test", node.name);
+            findings.warn(nameless(text).with_hint("`kup run std/validate` tests it again"));
+        }
     }
     if let Some((_, first)) = unfit.first() {
         unfit.iter().for_each(|(name, why)| findings.refuse(NODE_NOT_READY.at(name, why.to_string())));
