@@ -181,7 +181,7 @@ fn outward_tries(
         format!("kubernetes.default.{}", given.get("domain").map_or("svc.cluster.local", String::as_str));
     // The drain of the only node has also evicted the DNS.
     if !dns_pods.is_empty() && !dns_pods.iter().any(api::is_ready) {
-        look.cannot_test(subject_of(DNS), "none of its pods is Ready");
+        look.cannot_test(subject_of(DNS), "none of its pods was Ready during the test");
     } else if let Some(server) = address("dns") {
         add(DNS, Target::Lookup(server, name.clone()));
     }
