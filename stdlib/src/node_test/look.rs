@@ -146,7 +146,7 @@ pub(super) async fn at(cx: &Context, node: &Node, before: &Facts, extras: &Extra
     let (name_servers_out, name_servers) = futures::channel::oneshot::channel();
     let of_host = async {
         let mut look = Look::default();
-        let servers = on_host::read(cx, &host, &tools, &mut look).await?;
+        let servers = on_host::read(cx, &host, &object, &tools, &mut look).await?;
         let usable =
             async { name_servers_out.send(network::usable_name_servers(&host, servers, before).await) };
         let (_, tried) = futures::join!(usable, ports::try_all(cx, node, &extras.node_ports, &mut look));

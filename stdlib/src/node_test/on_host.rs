@@ -121,7 +121,13 @@ pub(super) async fn ask(host: &Host) -> Result<Facts> {
 }
 
 /// Adds the facts of a host to a look. Returns the name servers that its pods can use.
-pub(super) async fn read(cx: &Context, host: &Host, tools: &Tools, look: &mut Look) -> Result<Vec<IpAddr>> {
+pub(super) async fn read(
+    cx: &Context,
+    host: &Host,
+    node: &Json,
+    tools: &Tools,
+    look: &mut Look,
+) -> Result<Vec<IpAddr>> {
     if !tools.reads_host() {
         return Ok(Vec::new());
     }
@@ -150,7 +156,7 @@ pub(super) async fn read(cx: &Context, host: &Host, tools: &Tools, look: &mut Lo
 
     let has_proxy = read.get(PORT).is_some_and(|ports| ports.values().any(|program| program == "kube-proxy"));
     match read.remove("proxy") {
-        Some(times) => look.tested(SERVICE_UPDATES, is_synced(&times)),
+        Some(times) => look.tested(SERVICE_UPDATES, is_synced(&times, &ip_families(node))),
         None if has_proxy => {
             look.cannot_read(SERVICE_UPDATES, "curl gets no kube-proxy metrics from port 10249")
         }
@@ -162,9 +168,22 @@ pub(super) async fn read(cx: &Context, host: &Host, tools: &Tools, look: &mut Lo
     Ok(servers.keys().filter_map(|server| server.parse().ok()).filter(is_remote).collect())
 }
 
+/// Returns the IP families of a node's internal addresses.
+fn ip_families(node: &Json) -> Vec<&'static str> {
+    let mut families = Vec::new();
+    for address in node["status"]["addresses"].as_array().into_iter().flatten() {
+        if address["type"] == "InternalIP"
+            && let Some(ip) = address["address"].as_str()
+        {
+            families.push(if ip.contains(':') { "IPv6" } else { "IPv4" });
+        }
+    }
+    families
+}
+
 /// Judges the times in the metrics of kube-proxy. Since v1.33, it has them for each IP family.
 /// kubernetes/kubernetes: pkg/proxy/metrics/metrics.go
-fn is_synced(times: &BTreeMap<String, String>) -> Result<(), String> {
+fn is_synced(times: &BTreeMap<String, String>, used_families: &[&str]) -> Result<(), String> {
     let time = |name: &str| times.get(name).and_then(|time| time.parse::<f64>().ok()).unwrap_or(0.0);
     let families = ["all", "IPv4", "IPv6"]
         .map(|family| (time(&format!("synced-{family}")), time(&format!("queued-{family}"))));
@@ -172,7 +191,13 @@ fn is_synced(times: &BTreeMap<String, String>) -> Result<(), String> {
         return Err("it has not synced its rules since it started".to_string());
     }
 
-    // A family that has never synced is not in use.
+    // kube-proxy also runs for a family that the node lacks. That one proves nothing, and may never sync.
+    for family in used_families {
+        if time("synced-all") == 0.0 && time(&format!("synced-{family}")) == 0.0 {
+            return Err(format!("it has not synced its {family} rules since it started"));
+        }
+    }
+
     for (synced, queued) in families {
         let age = time("now") - synced;
         if synced > 0.0 && queued > synced && age > SYNC_LIMIT {
@@ -219,12 +244,24 @@ mod tests {
 
     #[test]
     fn kube_proxy_must_have_synced_the_last_change() {
-        let passes =
-            |times: &str| is_synced(&facts::read(&format!("proxy now 1000\n{times}"))["proxy"]).is_ok();
+        let passes = |times: &str| {
+            is_synced(&facts::read(&format!("proxy now 1000\n{times}"))["proxy"], &["IPv4"]).is_ok()
+        };
         assert!(passes("proxy synced-IPv4 5.1e+02\nproxy queued-IPv4 5e+02\nproxy queued-IPv6 900"));
         assert!(passes("proxy synced-all 998\nproxy queued-all 999"));
         assert!(!passes("proxy synced-all 500\nproxy queued-all 900"));
         assert!(!passes("proxy synced-all 0"));
+    }
+
+    #[test]
+    fn kube_proxy_must_have_synced_the_ip_family_of_the_node() {
+        let times = facts::read(
+            "proxy now 1000\nproxy queued-IPv4 900\nproxy queued-IPv6 900\nproxy synced-IPv6 901",
+        );
+        for (address, passes) in [("10.0.0.1", false), ("fd00::1", true)] {
+            let node = json!({"status": {"addresses": [{"type": "InternalIP", "address": address}]}});
+            assert_eq!(is_synced(&times["proxy"], &ip_families(&node)).is_ok(), passes, "{address}");
+        }
     }
 
     #[test]
