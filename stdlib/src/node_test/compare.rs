@@ -18,7 +18,7 @@ use crate::verb::*;
 
 /// How long something may be missing. A network plugin needs some seconds after a boot.
 pub(super) const PATIENCE: Duration = Duration::from_secs(90);
-/// The same for what the pod of a driver registers, and for GPUs, whose driver may be built first.
+/// The same for slow services and what the pod of a driver registers, and for GPUs, whose driver may be built first.
 const DRIVER_PATIENCE: Duration = Duration::from_secs(5 * 60);
 const GPU_PATIENCE: Duration = Duration::from_secs(30 * 60);
 
@@ -366,6 +366,10 @@ impl Comparison {
                     asked.fewer_programs || asked.words.contains(name) || asked.words.contains(&unit);
                 let text = format!("the service {name}, which volumes need, is not running");
                 self.lose_unless(is_asked, change, &unit, text, PATIENCE);
+            }
+            // It can still fail at its start timeout.
+            (Some("running"), Some("starting")) => {
+                self.lose(change, &unit, format!("the service {name} is still starting"), DRIVER_PATIENCE);
             }
             (_, Some(FAILED)) => {
                 self.differences.push(format!("the service {name}, which did not run before, has failed"))

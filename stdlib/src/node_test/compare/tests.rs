@@ -47,6 +47,7 @@ fn names_each_kind_of_loss() {
             "port-10250: other nodes cannot reach port 10250 of kubelet",
         ),
         ("service iscsid running", "service iscsid failed", "iscsid.service: the service iscsid has failed"),
+        ("service vpn running", "service vpn starting", "vpn.service: the service vpn is still starting"),
         ("service docker active", "service docker failed", "docker.service: the service docker has failed"),
         (
             "service iscsid active",
@@ -86,7 +87,7 @@ fn is_silent_about_what_changes_by_itself_or_is_unknown() {
         ("limit processes 63412 63412", "limit processes 63398 63398"),
         ("limit open-files 1073741816 1073741816", "limit open-files 1048576 1048576"),
         ("system fs.inotify.max_user_watches 122425", "system fs.inotify.max_user_watches 122401"),
-        ("service cron running", "service cron starting"),
+        ("service apt-daily active", "service apt-daily starting"),
         ("registry a.io/b login", "registry a.io/b login"),
         ("reached-port 2379 failed", "reached-port 2379 ok"),
         ("runtime snapshotter", "runtime"),
