@@ -3,11 +3,12 @@
 # could read this group. It leaves out what changes by itself.
 export LC_ALL=C
 
-# The mounts of pods and containers come and go, and so do those below an automount.
+# The mounts of pods and containers come and go, and so do those below an automount. udisks mounts disks below /run/media.
 awk '
   $3 == "autofs" { automounts[$2 "/"] = 1 }
   $3 != "autofs" { for (folder in automounts) if (index($2 "/", folder) == 1) next }
-  $2 ~ /^\/(proc|sys|dev|run|snap|var\/run)(\/|$)/ || $2 ~ /\/(pods|plugins|sandboxes|overlay-containers)\// { next }
+  $2 ~ /^\/(proc|sys|dev|run|snap|var\/run)(\/|$)/ && $2 !~ /^\/run\/(media|mnt|mount)\// { next }
+  $2 ~ /\/(pods|plugins|sandboxes|overlay-containers)\// { next }
   $2 != "/" && $3 ~ /^(overlay|nsfs|squashfs|rpc_pipefs|fuse\.(snapfuse|fuse-overlayfs))$/ { next }
   { print "mount", $2, $3 ($4 ~ /^ro(,|$)/ ? ", read-only" : "") }
 ' /proc/1/mounts && echo mount

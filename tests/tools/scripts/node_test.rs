@@ -158,3 +158,16 @@ fn links_resolves_a_symlink_whose_target_is_gone() {
         assert_eq!(said, "/lost/disk1/films\n/lost/my disk\n");
     }
 }
+
+#[test]
+fn host_lists_the_disks_below_run_and_no_container() {
+    for shell in shells() {
+        shell.put(
+            "mounts",
+            "/dev/sdb /run/media/bob/disk ext4 rw 0 0\n/dev/dm-3 /run/containerd/1/rootfs ext4 rw 0 0\n",
+        );
+        let said = shell.ask(&script(HOST).replace("/proc/1/mounts", "mounts"), &[]);
+        let lines: Vec<&str> = said.lines().filter(|line| line.starts_with("mount ")).collect();
+        assert_eq!(lines, ["mount /run/media/bob/disk ext4"]);
+    }
+}
