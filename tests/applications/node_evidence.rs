@@ -213,6 +213,7 @@ async fn routes_storage_services_and_service_updates_must_return() {
         ("route 192.0.2.0/24 static\n", "", "the route to 192.0.2.0/24 is missing"),
         ("service multipathd running\n", "", "multipathd, which volumes need"),
         ("proxy now 9\nproxy synced-all 5\n", "proxy now 99\n", "kube-proxy does not apply changes"),
+        ("proxy now 9\nproxy synced-all 5\n", "", "node-test@w1:service-updates"),
     ];
     for (before, after, text) in cases {
         let mut trial = healthy().await;

@@ -4,7 +4,10 @@ use engine::node_test::{Before, Facts};
 use serde::Serialize;
 
 use super::compare::{self, Comparison, Loss, PATIENCE};
-use super::facts::{self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, REGISTRY, TEST};
+use super::facts::{
+    self, API, DNS, ESSENTIAL, FAILED, GROUPS, LIMIT, NODE_PORT, OK, POD, PORT, REGISTRY, SERVICE_UPDATES,
+    TEST,
+};
 use super::host_paths::HostPaths;
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
@@ -83,6 +86,7 @@ impl Verdict {
         if baseline.is_empty() && !is_unchanged && !before.has_begun {
             look.untested.push(baseline::missing("none was recorded before the change"));
         }
+        note_vanished_tests(&expected, &mut look);
         expect_like_another_node(cx, node, &look, &mut expected, history).await?;
         let restriction = expect_essentials(cx, &look, &mut expected).await?;
 
@@ -234,6 +238,22 @@ fn unproven(expected: &Facts, lost: &Facts, look: &Look, has_losses: bool) -> Ve
         }
     }
     losses
+}
+
+/// Handles the tests that passed before, and now have neither a result nor an error.
+fn note_vanished_tests(expected: &Facts, look: &mut Look) {
+    let is_explained = !look.untested.is_empty() || !look.unknown.is_empty();
+    for (test, before) in expected.get(TEST).into_iter().flatten() {
+        if before != OK || facts::get(&look.facts, TEST, test).is_some() || look.unknown.contains_key(test) {
+            continue;
+        }
+        // A kube-proxy that cannot reach the API opens no port, so it looks like a node without one.
+        if test == SERVICE_UPDATES && look.facts.contains_key(PORT) {
+            look.tested(test, Err("it no longer serves its metrics".to_string()));
+        } else if !is_explained {
+            look.cannot_test(facts::subject_of(test), "it could not repeat this test after the change");
+        }
+    }
 }
 
 /// Names the facts that are unknown, or that only one side of the comparison has.
