@@ -11,6 +11,9 @@ use sim::world::{ActiveFault, FaultKind};
 use super::node_test::{WEB, with_fault};
 use super::*;
 
+/// Tests the workers without changing them.
+const TEST: &str = "playbook \"Test\"\nstage test { each node in workers {\n read command \"true\"\n try node\n} }\non failure { pause \"look\" }\n";
+
 /// One run of a script on a node.
 struct Call<'c> {
     world: &'c World,
@@ -293,7 +296,6 @@ async fn the_only_node_returns_without_the_registry_that_it_runs() {
 
 #[tokio::test(start_paused = true)]
 async fn a_dead_network_fails_without_a_baseline_unless_a_policy_explains_it() {
-    const TEST: &str = "playbook \"Test\"\nstage test { each node in workers {\n read command \"true\"\n try node\n} }\non failure { pause \"look\" }\n";
     for (app, outcome, text) in [
         (json!({"app": "other"}), Outcome::Paused, "other nodes fail in the same way"),
         (json!({}), Outcome::Done, "NetworkPolicy kube-system/deny"),
@@ -321,4 +323,21 @@ async fn a_registry_that_fails_in_the_baseline_is_a_gap() {
     });
     assert_eq!(trial.begin().await, Outcome::Done);
     trial.status_has(&["kup has not tested the registry", "it was unreachable before the change"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_unchanged_node_must_serve_the_node_ports_that_its_peers_serve() {
+    for (is_everywhere, outcome) in [(false, Outcome::Paused), (true, Outcome::Done)] {
+        let spec = json!({"type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]});
+        let metadata = json!({"namespace": "shop", "name": "front"});
+        let service = json!({"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec});
+        let mut trial = Trial::of(TEST, &shape(2, &[]), &[], |world| drop(world.store.create(service))).await;
+        edit(&mut trial, "kup-test-reach", move |call, output| {
+            let address = if is_everywhere { "" } else { &call.world.nodes["w1"].address };
+            call.answer(output, &format!("{address},30080"), usize::MAX, "silent");
+        });
+
+        assert_eq!(trial.begin().await, outcome);
+        trial.status_has(&["NodePort 30080"]);
+    }
 }

@@ -95,7 +95,7 @@ pub async fn node_ports(plan: &Plan, session: &Session) -> Option<String> {
         .filter(|node| Host::on(&session.ports, node).has_systemd())
         .nth(1)
         .is_some();
-    if !has_peers || plan.steps.iter().all(|step| step.changed_node().is_none()) {
+    if !has_peers {
         return None;
     }
 

@@ -8,6 +8,7 @@ use kube::api::ListParams;
 
 use super::facts::{self, NODE_PORT, OK, PORT, REACHED_PORT};
 use super::look::Look;
+use super::other_nodes;
 use super::reach::{self, Target, Try};
 use crate::scheduling::balancers;
 use crate::verb::*;
@@ -95,6 +96,30 @@ pub(super) async fn try_all(
         }
     }
     Ok(())
+}
+
+/// Returns the NodePorts that fail in a look, but work on another node with the same role. A firewall can close them for a whole role.
+pub(super) async fn served_by_peers(cx: &Context, node: &Node, look: &Look) -> Result<Vec<String>> {
+    let results = look.facts.get(NODE_PORT).into_iter().flatten();
+    let failed: Vec<String> =
+        results.filter(|(_, result)| *result != OK).map(|(number, _)| number.clone()).collect();
+
+    let mut served = Vec::new();
+    if failed.is_empty() {
+        return Ok(served);
+    }
+    for peer in other_nodes(cx, node, 2) {
+        if peer.control_plane != node.control_plane {
+            continue;
+        }
+        let results = reach::from_others(cx, peer, &|_| tries(peer, &failed)).await?;
+        for (number, there) in results {
+            if there.result == OK {
+                served.push(number);
+            }
+        }
+    }
+    Ok(served)
 }
 
 fn tries(node: &Node, numbers: &[String]) -> Vec<Try> {

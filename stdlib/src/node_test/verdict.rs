@@ -11,7 +11,7 @@ use super::facts::{
 use super::host_paths::HostPaths;
 use super::look::{self, Extras, Look};
 use super::turn::Asked;
-use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, recent, registries};
+use super::{Tester, baseline, in_api, new_node, other_nodes, outcome, pod, ports, recent, registries};
 use crate::finding::LOST_FLAG;
 use crate::scheduling::cordon::{CORDONED, LOST};
 use crate::verb::*;
@@ -74,7 +74,7 @@ impl Verdict {
         facts::add(&mut expected, lost.clone());
         let is_unchanged = expected.is_empty() && cordoned_by.is_none() && new_node::group_of(cx).is_none();
 
-        let extras = extras(cx, &expected).await?;
+        let extras = extras(cx, &expected, is_unchanged).await?;
         let mut look = look::at(cx, node, &expected, &extras).await?;
         if !look.unknown.is_empty() && expected.is_empty() {
             // No baseline makes the step insist on these facts, so a single error would leave them out.
@@ -88,6 +88,11 @@ impl Verdict {
         }
         note_vanished_tests(&expected, &mut look);
         expect_like_another_node(cx, node, &look, &mut expected, history).await?;
+        if is_unchanged {
+            for port in ports::served_by_peers(cx, node, &look).await? {
+                facts::set(&mut expected, NODE_PORT, &port, OK);
+            }
+        }
         let restriction = expect_essentials(cx, &look, &mut expected).await?;
 
         let mut paths = HostPaths::default();
@@ -157,7 +162,12 @@ impl Verdict {
         }
         for (port, result) in self.look.facts.get(NODE_PORT).into_iter().flatten() {
             if result != OK && facts::get(&self.expected, NODE_PORT, port) != Some(OK) {
-                old.push(look::untested(&format!("NodePort {port}"), "this failed before the change too"));
+                let why = if self.is_unchanged {
+                    "it fails, and kup found no node with this role that serves it"
+                } else {
+                    "this failed before the change too"
+                };
+                old.push(look::untested(&format!("NodePort {port}"), why));
             }
         }
         self.look.untested.extend(old);
@@ -196,8 +206,8 @@ fn noted(cx: &Context, node: &Node) -> (Before, Asked) {
     (before, asked)
 }
 
-/// Returns the registries and the NodePorts that the baseline has results for.
-async fn extras(cx: &Context, expected: &Facts) -> Result<Extras> {
+/// Returns the registries and the NodePorts that the baseline has results for. An unchanged node gets the NodePorts of the plan.
+async fn extras(cx: &Context, expected: &Facts, is_unchanged: bool) -> Result<Extras> {
     let answered = expected.get(REGISTRY).into_iter().flatten().filter(|(_, answer)| *answer != FAILED);
     let repositories = answered.map(|(repository, _)| repository.clone()).collect();
 
@@ -206,6 +216,11 @@ async fn extras(cx: &Context, expected: &Facts) -> Result<Extras> {
         // The port of a deleted Service can belong to a database by now.
         node_ports.extend(recent::node_ports(cx).await?.iter().flatten().cloned());
         node_ports.retain(|port| tried.contains_key(&port.number));
+    } else if is_unchanged && args::is_on(cx, "tries_node_ports") {
+        match &*recent::node_ports(cx).await? {
+            Some(exposed) => node_ports.extend(exposed.iter().take(ports::MOST).cloned()),
+            None => warn_in_step("kup may not list Services, so it has not tested NodePorts".into()),
+        }
     }
     Ok(Extras { repositories, node_ports })
 }
