@@ -50,7 +50,7 @@ impl Scope {
         }
     }
 
-    /// Returns how many checks in a row must succeed, and the time between them.
+    /// Returns how many checks in a row must succeed, and the time between their starts.
     fn window(self, cx: &Context) -> (i64, Duration) {
         match self {
             _ if self.changed(cx).next().is_some() => {
@@ -105,6 +105,7 @@ impl Action for WaitHealthy {
         let mut history: History = handle::read(handle)?;
         let (wanted, again) = scope.window(cx);
         let is_last = history.passes + 1 >= wanted;
+        let began = cx.ports.clock.now();
         let (passes, reason) = match check_once(cx, scope, is_last, &mut history).await {
             Ok(None) if is_last => return conclude(cx, scope, format!("{name} healthy")).await,
             Ok(None) => (history.passes + 1, format!("{name} looks healthy; is it stable?").into()),
@@ -116,8 +117,15 @@ impl Action for WaitHealthy {
             let text = format!("no progress for {}", duration_value(STANDSTILL));
             return Err(Failure::last(text).waiting_for(&reason));
         }
-        let pause = if passes == 0 { history.rollouts.pause() } else { Duration::ZERO };
-        Ok(pending(&handle::write(&History { passes, ..history }), reason, next_poll(cx, again).max(pause)))
+
+        let interval = next_poll(cx, again);
+        let pause = if passes == 0 {
+            interval.max(history.rollouts.pause())
+        } else {
+            // A check that runs etcdctl can take the whole interval.
+            interval.saturating_sub(cx.ports.clock.now().saturating_sub(began))
+        };
+        Ok(pending(&handle::write(&History { passes, ..history }), reason, pause))
     }
 }
 
