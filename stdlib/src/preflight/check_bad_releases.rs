@@ -12,6 +12,7 @@ pub(crate) async fn check(cx: &Context) -> Result<Note> {
 
 fn judge(to: &Version) -> Result<Note> {
     let mut findings = Findings::default();
+    let mut summary = format!("kup knows no problem of {to} that affects every cluster");
     for bad in bugs_of(to) {
         let text = format!("{to}: {}, until {}; see {}", bad.what, bad.fixed, bad.source);
         let finding = BAD_RELEASE
@@ -22,10 +23,11 @@ fn judge(to: &Version) -> Result<Note> {
             findings.note(text);
         } else {
             findings.put(bad.weight == Weight::Refuse, finding);
+            summary = format!("{to} has known bugs");
         }
     }
     findings.notes.extend(TABLE.dated.note("bad releases", to.minor()));
-    findings.conclude(format!("kup knows no problem of {to} that affects every cluster"), "")
+    findings.conclude(summary, "")
 }
 
 #[cfg(test)]
@@ -46,6 +48,21 @@ mod tests {
             check("v1.34.4+k3s1").unwrap(),
             "kup knows no problem of v1.34.4+k3s1 that affects every cluster"
         );
+    }
+
+    #[test]
+    fn warns_of_a_regression_until_its_fix() {
+        for (first, last, fixed, bug) in [
+            ("v1.34.0", "v1.34.1", "v1.34.2", "restart of all StatefulSets"),
+            ("v1.35.0", "v1.35.3", "v1.35.4", "podManagementPolicy"),
+            ("v1.36.0", "v1.36.2", "v1.36.3", "leaks memory"),
+        ] {
+            for release in [first, last] {
+                let text = check(release).unwrap();
+                assert!(text.contains("has known bugs") && text.contains(bug), "{text}");
+            }
+            assert!(!check(fixed).unwrap().contains("warning"), "{fixed}");
+        }
     }
 
     #[test]
