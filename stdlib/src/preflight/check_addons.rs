@@ -313,6 +313,8 @@ mod tests {
             ("registry.k8s.io/autoscaling/cluster-autoscaler:v1.32.1", 33, "is tested with v1.32 only"),
             ("rancher/mirrored-calico-node:v3.30.2", 35, "Calico 3.30.2 is tested"),
             ("mirror:5000/rancher/mirrored-cilium-cilium:v1.18.1", 33, "Cilium 1.18.1 is tested"),
+            ("quay.io/cilium/cilium:v1.19.3", 35, "is tested with v1.32 to v1.35"),
+            ("quay.io/cilium/cilium:v1.20.1", 36, "is tested with v1.33 to v1.36"),
             ("rancher/nginx-ingress-controller:v1.12.4-hardened7", 32, "is tested with v1.28 to v1.32"),
         ] {
             let fits = check(image, &format!("v1.{last}"), "refuse").await.unwrap();
