@@ -24,6 +24,7 @@ use crate::sudo::node_of;
 use crate::verb::*;
 
 pub(super) mod boot;
+mod l2_announcements;
 pub(super) mod start;
 mod swap;
 
@@ -113,6 +114,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
 
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
+    all.extend(l2_announcements::warning(&cx, plan, own).await);
     if !has_check("check webhooks") {
         all.extend(dead_webhooks(&cx, plan).await);
     }
