@@ -1,7 +1,7 @@
 //! Runs the contract on a real cluster with one control plane and one worker.
 
 use crate::questions;
-use crate::questions::hop::{FULL, Hop, NEWEST};
+use crate::questions::hop::{FULL, Hop, NEWEST, REPLACEMENTS};
 use crate::support::Lab;
 
 #[test]
@@ -12,6 +12,11 @@ fn the_simulator_answers_like_the_real_cluster() {
 #[test]
 fn the_simulator_answers_like_the_newest_real_cluster() {
     ask(&NEWEST);
+}
+
+#[test]
+fn the_simulator_answers_dry_runs_like_the_real_cluster() {
+    ask(&REPLACEMENTS);
 }
 
 fn ask(hop: &Hop) {

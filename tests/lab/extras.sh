@@ -6,6 +6,7 @@
 #           agents         a repository with a small service and its library, from which an older service has gone
 #           etcd RELEASE   builds the image of another etcd as a file, for `ctr images import`
 #           gpu            builds the image of tools/gpu-plugin as a file, which the nodes see as /srv/gpu-plugin.tar
+#           addons         builds tools/addons: two webhooks, an aggregated API and an operator
 #           keepalived     downloads the packages of keepalived that the nodes lack
 #           tutorial       builds flannel and the real crictl, and downloads needrestart and unattended-upgrades
 # Only some clusters need these parts. Each one is built once.
@@ -103,6 +104,10 @@ gpu() {
   python3 "$HERE/images.py" "$LAB/shared/gpu-plugin.tar" "localhost/gpu-plugin:1=bin:$LAB/bin/gpu-plugin:/gpu-plugin"
 }
 
+addons() {
+  (cd "$HERE/tools/addons" && CGO_ENABLED=0 go build -trimpath -buildvcs=false -ldflags "-s -w" -o "$LAB/bin/addons" .)
+}
+
 download() { # download FOLDER PACKAGE...: downloads these packages, with the dependencies that the nodes lack
   [ ! -e "$LAB/$1" ] || return 0
   mkdir -p "$W/debs/partial"
@@ -121,6 +126,6 @@ tutorial() {
 }
 
 case ${1:-} in
-  agents | company | containerd | etcd | gpu | kernel | keepalived | tutorial | vendors) "$@";;
-  *) die "usage: extras.sh agents|company VERSION|containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial|vendors";;
+  addons | agents | company | containerd | etcd | gpu | kernel | keepalived | tutorial | vendors) "$@";;
+  *) die "usage: extras.sh addons|agents|company VERSION|containerd|etcd RELEASE|gpu|kernel|keepalived|tutorial|vendors";;
 esac

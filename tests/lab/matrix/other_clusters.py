@@ -29,7 +29,7 @@ CLUSTERS = {
     "own-steps": {"LAYOUT": "keepalived", "WORKERS": ""},
     **{row: {"CPS": "cp1", "WORKERS": "w1"} for row in ["ubuntu-runtime", "own-repository"]},
     **{row: {"CPS": "cp1", "WORKERS": ""} for row in ["private-registry", "single-node-runtime", "bad-single-node", "old-proxy"]},
-    **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu", "runbook"]},
+    **{row: {"CPS": "cp1", "WORKERS": "w1 w2"} for row in ["node-test", "node-faults", "upgrade-faults", "gpu", "runbook", "hidden-faults", "pull-ahead"]},
 }
 KEEPALIVED = "/etc/keepalived/keepalived.conf"
 

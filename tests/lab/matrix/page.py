@@ -18,7 +18,7 @@ LAYOUTS = {"kubeadm": "kubeadm", "smooth": "kubeadm with the flags of `smooth`",
 DEFAULTS = "default settings"
 
 # These rows do not show that kup upgrades a cluster.
-NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry", "runbook")
+NO_WHOLE_UPGRADE = ("by-hand", "then-by-hand", "way-back", "worker-back", "config", "runtime-files", "leader-moves", "private-registry", "runbook", "hidden-faults", "rollout", "pull-ahead")
 
 # The rows in which something breaks, each with its situation and what it checks.
 WAYS_OUT = {
@@ -263,6 +263,32 @@ def planted_faults(results: list[dict]) -> list[str]:
     return [*lines, ""]
 
 
+def hidden_faults(passed: list[dict]) -> list[str]:
+    """Returns where kup stopped for each hidden fault, where it rightly did not stop, and what an early image pull saves."""
+    names = {
+        "expired-certificate": "A webhook's pods are Ready, but its certificate has expired.",
+        "deleted-image": "The image of a single pod was deleted from its registry.",
+        "aggregated-api": "An aggregated API fails with the new version.",
+        "operator": "An operator crash-loops with the new version.",
+    }
+    upgrades = [run for run in passed if run["from"] != run["to"]]
+    stops = {name: seen["step"] for run in upgrades if run.get("row") == "hidden-faults" for name, seen in run["figures"].items()}
+    sizes = sorted({run["nodes"] for run in upgrades if run.get("row") == "rollout"})
+    pulls = [run["figures"]["downtime"] for run in passed if run.get("row") == "pull-ahead"]
+
+    lines = []
+    if stops:
+        lines += ["kup stopped for these faults before it drained a worker (`matrix/run hidden-faults`):", "", "| fault | stopped at |", "| --- | --- |"]
+        lines += [*(f"| {names[name]} | `{step}` |" for name, step in stops.items()), ""]
+    if sizes:
+        text = "With healthy add-ons and rollouts during the upgrade, kup did not stop on {} nodes. Every pod had its sidecar, although the injector had one replica (`matrix/run rollout`)."
+        lines += [text.format(", ".join(sizes)), ""]
+    if pulls:
+        text = "Pulling a {megabytes} MB image at {megabits} Mbit/s before the eviction cut a single pod's downtime from {without_pull} s to {with_pull} s (`matrix/run pull-ahead`)."
+        lines += [text.format(**pulls[-1]), ""]
+    return ["### Hidden faults", "", *lines] if lines else []
+
+
 def frozen_member(passed: list[dict]) -> list[str]:
     """Returns the last comparison of a frozen member before and after an upgrade."""
     runs = [run for run in passed if "frozen" in run]
@@ -393,7 +419,7 @@ def overview(results: list[dict]) -> list[str]:
 
 def figures(results: list[dict]) -> list[str]:
     passed = [result for result in results if result["passed"]]
-    return overview(results) + control_plane(passed) + leader_moves(passed) + applications(passed) + whole_node(passed) + faults(results)
+    return overview(results) + control_plane(passed) + leader_moves(passed) + applications(passed) + hidden_faults(passed) + whole_node(passed) + faults(results)
 
 
 def all_rows(results: list[dict]) -> list[str]:

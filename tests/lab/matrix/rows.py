@@ -18,6 +18,7 @@ from control_plane import KILLED, PAUSED, Stopwatch, by_hand, expect_in_service,
 from faults import Fault
 from first_try import first_try
 from gpu import gpu
+from hidden_faults import hidden_faults, pull_ahead, rollout
 from leader_moves import leader_moves
 from node_faults import node_faults, upgrade_faults
 from node_test import node_test, texts_of_tests
@@ -282,4 +283,5 @@ ROWS = {
     + [ubuntu_runtime, private_registry, single_node_runtime, own_repository]
     + [node_test, node_faults, upgrade_faults, gpu, runbook, commands]
     + [bad_single_node, same_command, begun_by_hand, old_proxy, overlap]
+    + [hidden_faults, rollout, pull_ahead]
 }

@@ -1,0 +1,3 @@
+module addons
+
+go 1.24
