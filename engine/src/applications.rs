@@ -36,6 +36,9 @@ pub struct Settings {
     /// Whether the next node may begin while applications recover. A run of kup 0.5.0 keeps the order of its steps.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub overlaps: bool,
+    /// Whether the run compares the cluster with its baseline. The plan of an older version has not announced this.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub checkpoints: bool,
     /// The values that attachments give to some nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub of_nodes: BTreeMap<String, NodeSettings>,
@@ -100,6 +103,7 @@ impl Settings {
             api_harm: duration("api_harm"),
             prepares_ahead: true,
             overlaps: true,
+            checkpoints: true,
             of_nodes: BTreeMap::new(),
         }
     }

@@ -8,6 +8,7 @@ use dsl::value::Value;
 use serde::{Deserialize, Serialize};
 
 use crate::applications::Noted;
+use crate::checkpoint::Checked;
 use crate::harm::Measured;
 use crate::keys::known_hook;
 use crate::node_test::Tested;
@@ -360,6 +361,10 @@ pub enum Event {
     /// `{"type":"node_tested","node":"w1","differences":["the kernel is 6.8.0-60 instead of 6.8.0-55"],
     /// "untested":["the network of pods: the node has no nsenter"]}`
     NodeTested(Box<Tested>),
+    /// The run has taken its cluster `baseline`, or has passed a checkpoint. `inherited` is true if the baseline includes what an
+    /// earlier run has lost. `updated` lists the workloads that have completed a rollout.
+    /// `{"type":"cluster_checked","baseline":{"api-service":{"v1beta1.metrics.k8s.io":"ok"},"test":{"dns":"ok"}}}`
+    ClusterChecked(Box<Checked>),
     /// kup has sent a `command` that may change a host, or a write to the API. `RUN` in it stands for the ID of the run. `port` is
     /// `ssh`, `local` or `api`. `root` is true if it ran as root. `result` is `ok`, `failed`, `unknown` without an answer, or
     /// `started` if the command continues in a `unit`. `code` is the exit code, or the status of the API.

@@ -4,6 +4,7 @@
 
 pub mod applications;
 pub mod check;
+pub mod checkpoint;
 pub mod claim;
 pub mod component;
 pub mod event;

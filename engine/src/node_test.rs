@@ -59,8 +59,8 @@ pub struct Before {
 pub struct Notes {
     /// The nodes from their first test until they pass the second one.
     pub before: BTreeMap<String, Before>,
-    /// For each test, the first node on which it passed before a change.
-    pub first_passes: BTreeMap<String, String>,
+    /// The same for the whole cluster.
+    pub cluster: crate::checkpoint::Notes,
     /// The nodes that have passed their second test.
     pub passed: BTreeSet<String>,
     /// The differences that the run has shown.
@@ -92,15 +92,12 @@ impl Notes {
 
     /// Adds an event of the run.
     pub fn add(&mut self, plan: &Plan, event: &Event) {
+        self.cluster.add(plan, event);
         self.follow_failures(plan, event);
         match event {
             Event::NodeTested(tested) => {
                 self.shown.extend(tested.differences.iter().cloned());
                 if let Some(facts) = &tested.before {
-                    for (test, _) in facts.get(TEST).into_iter().flatten().filter(|(_, result)| *result == OK)
-                    {
-                        self.first_passes.entry(test.clone()).or_insert_with(|| tested.node.clone());
-                    }
                     self.before
                         .insert(tested.node.clone(), Before { facts: facts.clone(), ..Before::default() });
                 }

@@ -10,6 +10,7 @@ use engine::event::Event;
 use engine::plan::{Plan, StepId};
 use engine::problem::{Failure, Reason};
 
+use crate::action::Context;
 use crate::session::Session;
 
 /// Receives each new reason for waiting.
@@ -34,7 +35,13 @@ pub trait Applications: Any + Send + Sync {
     fn drained_by(&self, step: StepId) -> Option<&str>;
 
     /// Waits until the applications of a node can spare its pods, and notes how healthy they are. `step` drains the node.
-    async fn await_turn(&self, node: &str, step: StepId, waiting: OnWait<'_>) -> Result<(), Failure>;
+    async fn await_turn(
+        &self,
+        cx: &Context,
+        node: &str,
+        step: StepId,
+        waiting: OnWait<'_>,
+    ) -> Result<(), Failure>;
 
     /// Waits until the applications of a node have recovered, after a rollback has undone its drain.
     async fn await_recovery(&self, node: &str, waiting: OnWait<'_>) -> Result<(), Failure>;

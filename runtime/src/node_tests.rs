@@ -1,17 +1,28 @@
-//! The interface of the part that tests a node before its first change. The standard library implements it, together with the
-//! verb that tests the node again.
+//! The interface of the part that compares each node, and the whole cluster, with the time before its first change. The standard
+//! library implements it.
 
 use std::any::Any;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use engine::event::Event;
-use engine::node_test::{Notes, Tested};
+use engine::inventory::Inventory;
+use engine::node_test::Notes;
 use engine::plan::{Plan, StepId};
 use engine::problem::Failure;
 
 use crate::action::Context;
+use crate::applications::OnWait;
 use crate::session::Session;
+
+/// The place of a cluster checkpoint in a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Moment {
+    /// Before its probe.
+    Before,
+    /// After it has succeeded. Such a step only reads.
+    After,
+}
 
 /// Tests the nodes for one process of a run. All steps share it.
 #[async_trait]
@@ -25,6 +36,24 @@ pub trait NodeTests: Any + Send + Sync {
     /// Tests a node before its first change. After a failure, the change must not begin. It has its own time limit.
     async fn test_before(&self, cx: &Context, node: &str) -> Result<(), Failure>;
 
+    /// Returns whether the cluster baseline or a checkpoint is due.
+    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool;
+
+    /// Takes the baseline, or waits until the cluster works as it did then. It has its own time limit.
+    async fn checkpoint(
+        &self,
+        cx: &Context,
+        step: StepId,
+        moment: Moment,
+        waiting: OnWait<'_>,
+    ) -> Result<(), Failure>;
+
+    /// Returns whether a step is a soak of which only the checkpoint is left.
+    fn has_soaked(&self, step: StepId) -> bool;
+
+    /// Returns whether an APIService was available before the run, if the baseline knows this.
+    fn was_available(&self, api_service: &str) -> Option<bool>;
+
     /// Returns whether this process or an earlier one may have left a test pod.
     fn may_have_pods(&self) -> bool;
 
@@ -36,12 +65,14 @@ pub trait NodeTests: Any + Send + Sync {
 pub struct TestedRun {
     /// The plan.
     pub plan: Arc<Plan>,
+    /// Its nodes.
+    pub inventory: Arc<Inventory>,
     /// The notes that earlier processes of the run have made.
     pub notes: Notes,
     /// Whether an earlier process has worked on the run.
     pub is_resumed: bool,
     /// Sends a result to the journal.
-    pub send: Box<dyn Fn(Tested) + Send + Sync>,
+    pub send: Box<dyn Fn(Event) + Send + Sync>,
 }
 
 /// Creates the tests of a run.

@@ -342,7 +342,10 @@ mod tests {
                 ("job_wait", Some("none")),
                 ("job_selector", Some("none")),
                 ("marks_for_balancers", Some("not balancer_mark in turn_off")),
-                ("marks_for_autoscalers", Some("not autoscaler_mark in turn_off"))
+                ("marks_for_autoscalers", Some("not autoscaler_mark in turn_off")),
+                ("tests_admission", Some("not admission_test in turn_off")),
+                ("pulls_images", Some("not image_pull in turn_off")),
+                ("orders_injectors", Some("not injector_order in turn_off"))
             ]
         );
         let header: Vec<&str> = drain.header.lines().collect();

@@ -12,6 +12,7 @@ use engine::plan::Step;
 use engine::scheduler::{Mode, Scheduler, State, StepState};
 use indexmap::IndexMap;
 use operations::one_line;
+use operations::plan::way_back;
 use operations::record::culprits;
 use operations::record::run_record::RunRecord;
 use operations::record::summary::RunSummary;
@@ -54,6 +55,7 @@ pub(crate) fn node_lines(saved: &RunRecord, alive: bool) -> Vec<String> {
     let left = not_rolled_back(scheduler, summary);
 
     let mut lines = culprits::lines(saved);
+    lines.extend(way_back::after_regression(saved).map(|command| ("to downgrade", command)));
     lines.extend([
         ("left the cluster", names(&summary.gone)),
         ("restored", restored_servers(saved)),

@@ -202,6 +202,7 @@ impl Results {
             | Event::ServersLost { .. }
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
+            | Event::ClusterChecked(_)
             | Event::CommandSent(_)
             | Event::ApprovalAsked { .. }
             | Event::ApprovalRefused { .. }

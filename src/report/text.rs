@@ -307,7 +307,7 @@ impl Text {
                 let text = format!("{of} does not answer");
                 out.entry("-", (YELLOW, "!"), &painted(YELLOW, &one_line(&text)), "outage", &one_line(&text))
             }
-            Event::Measured(_) | Event::ApplicationsNoted(_) => String::new(),
+            Event::Measured(_) | Event::ApplicationsNoted(_) | Event::ClusterChecked(_) => String::new(),
 
             // The ways in which a run ends.
             Event::RunPaused { reason } => {

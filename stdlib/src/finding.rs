@@ -150,6 +150,10 @@ kinds! {
     CHANGED_ADDON: "changed-addon", Object;
     /// A required admission webhook does not answer.
     WEBHOOK: "webhook", Object;
+    /// The API server refuses the pods that would replace evicted ones.
+    ADMISSION: "admission", Object;
+    /// The registry no longer has an image of a workload's only pod.
+    MISSING_IMAGE: "missing-image", Object;
     /// A certificate request waits for approval.
     CERTIFICATE_REQUEST: "certificate-request", Object;
     /// A component has only one replica or node.
@@ -168,6 +172,8 @@ kinds! {
     NOT_RECOVERED: "not-recovered", Object;
     /// A node has lost something that it had before its change. The place names the loss, so it is the same for all nodes.
     NODE_TEST: "node-test", Object;
+    /// An aggregated API or a cluster-wide test worked before the run, and fails now.
+    CLUSTER_REGRESSION: "cluster-regression", Object;
     /// An earlier run has taken something from a node or from the cluster, and has not returned it.
     LEFTOVER: "leftover", Object;
     /// The rehearsal of a plan could not judge some of its steps.

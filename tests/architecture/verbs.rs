@@ -43,9 +43,11 @@ const NAMED_VERBS: &[(&str, &[&str])] = &[
     (
         "stdlib/src/preflight/of_plan/mod.rs",
         &[
+            "apply manifest",
             "check machines",
             "check runtime",
             "check webhooks",
+            "helm upgrade",
             "install runtime",
             "os upgrade",
             "restart runtime",

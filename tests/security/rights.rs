@@ -150,6 +150,10 @@ impl Guarded {
             let client = client.clone();
             let guard = guard.clone();
             async move {
+                // Checkpoints ask before they start a test pod, and do without one.
+                if request.uri().path().ends_with("/selfsubjectaccessreviews") && !guard.may_create_pods() {
+                    return Ok(Response::new(Body::from(br#"{"status":{"allowed":false}}"#.to_vec())));
+                }
                 match guard.may(&request) {
                     Ok(()) => client.send(request).await,
                     Err(what) => Ok(forbidden(&what)),
@@ -161,6 +165,10 @@ impl Guarded {
             shells: Arc::new(Watched(ports.shells, self.clone())),
             ..ports
         }
+    }
+
+    fn may_create_pods(&self) -> bool {
+        self.granted.api.iter().any(|right| right.resource == "pods" && right.verb == "create")
     }
 
     fn may(&self, request: &Request<Body>) -> Result<(), String> {

@@ -2,7 +2,7 @@
 //! a node.
 
 use super::Checker;
-use crate::program::{Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, Task, TaskId};
+use crate::program::{Claim, Effect, Kind, Policy, Program, RUN_SETTINGS, Step, TURN_OFF, Task, TaskId};
 
 impl Checker<'_> {
     /// Adds them to a program that has its tasks.
@@ -26,6 +26,18 @@ impl Checker<'_> {
         if program.called().any(|task| task.header.ends.iter().any(is_cordon)) {
             program.node_test = self.shipped_step(program, Kind::NodeTest);
         }
+    }
+
+    /// Returns the setting that turns cluster checkpoints off, if a program can have them and does not use that name itself.
+    pub(super) fn checkpoint_setting(&self, program: &Program) -> Option<u32> {
+        let mut named = self.params.iter().filter(|param| param.name == TURN_OFF);
+        let (Some(setting), None) = (named.next(), named.next()) else { return None };
+
+        let changes = |task: &Task| {
+            matches!(task.header.effect, Effect::ChangesNode | Effect::DisruptsNode | Effect::ChangesCluster)
+        };
+        let is_shipped = self.loaded.is_shipped(setting.span.file.0 as usize);
+        if is_shipped && program.called().any(changes) { Some(setting.id) } else { None }
     }
 
     /// Returns a call of the verb of the standard library that has a kind, with its default arguments.

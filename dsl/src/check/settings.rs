@@ -267,6 +267,7 @@ impl<'a> Checker<'a> {
             add_reads(values.chain(&attachment.filter), &mut read);
         }
         read.extend(&program.run_settings);
+        read.extend(self.checkpoint_setting(program));
         add_reads(program.node_test.iter().flat_map(|step| &step.args), &mut read);
         let is_budget = |param: &&Param| param.role == Some(ParamRole::Failures);
         read.extend(self.params.iter().filter(is_budget).map(|param| param.id));

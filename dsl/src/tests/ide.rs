@@ -55,20 +55,20 @@ fn completion_proposes_arguments_by_name_and_type() {
     completes(
         "drain ¦",
         expect![
-            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers="
+            "drain patiently for `drain `, box, local, here, first, node=, grace=, emptydir=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
         ],
     );
     completes(
         "drain box gr¦",
         expect![
-            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`, job_wait= for `gr`, job_selector= for `gr`, marks_for_balancers= for `gr`, marks_for_autoscalers= for `gr`"
+            "node= for `gr`, grace= for `gr`, emptydir= for `gr`, unmanaged= for `gr`, surge= for `gr`, balancer_wait= for `gr`, repairs_kubelet= for `gr`, job_wait= for `gr`, job_selector= for `gr`, marks_for_balancers= for `gr`, marks_for_autoscalers= for `gr`, tests_admission= for `gr`, pulls_images= for `gr`, orders_injectors= for `gr`"
         ],
     );
     completes("drain emptydir=¦", expect!["refuse, delete, mode"]);
     completes(
         "drain emptydir=refuse ¦",
         expect![
-            "node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers="
+            "node=, grace=, unmanaged=, surge=, balancer_wait=, repairs_kubelet=, job_wait=, job_selector=, marks_for_balancers=, marks_for_autoscalers=, tests_admission=, pulls_images=, orders_injectors="
         ],
     );
     completes(

@@ -101,6 +101,7 @@ impl OutOfService {
             | Event::ServersLost { .. }
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
+            | Event::ClusterChecked(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

@@ -81,8 +81,8 @@ fn expand_all(
     let of_nodes = std::mem::take(&mut draft.node_settings);
     let mut plan = draft.end()?;
     let setting = |name: &str| program.run_settings.iter().find(|id| program.param(**id).name == name);
-    plan.applications =
-        Some(Settings { of_nodes, ..Settings::new(|name| setting(name).map(|id| &values[*id as usize])) });
+    let settings = Settings::new(|name| setting(name).map(|id| &values[*id as usize]));
+    plan.applications = Some(Settings { of_nodes, checkpoints: !plan.turns_off("checkpoints"), ..settings });
     Ok((plan, partial_sets))
 }
 

@@ -274,6 +274,12 @@ impl Plan {
         self.steps.iter().flat_map(|step| &step.ensures).any(|ensured| *ensured == fact)
     }
 
+    /// Returns whether the setting `turn_off` contains a word.
+    pub fn turns_off(&self, word: &str) -> bool {
+        let Some(Value::List(words)) = self.params.get(dsl::program::TURN_OFF) else { return false };
+        words.iter().any(|other| other.as_text() == Some(word))
+    }
+
     /// Returns who accepted a finding and why, or `None` if it was not accepted.
     pub fn acceptance(&self, finding: &str) -> Option<&Accepted> {
         self.accepted.iter().find(|accepted| accepted.finding == finding)

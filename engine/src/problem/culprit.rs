@@ -33,6 +33,9 @@ pub struct Culprit {
     /// The node whose drain the workload blocks. The run can continue without this node.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub blocks: String,
+    /// Whether the problem is the same on every node, so that rolling back one node cannot help.
+    #[serde(default, rename = "everywhere", skip_serializing_if = "std::ops::Not::not")]
+    pub is_everywhere: bool,
 }
 
 /// The kinds of culprits.
@@ -66,12 +69,18 @@ impl Culprit {
             waiting_helps: true,
             is_down: false,
             blocks: String::new(),
+            is_everywhere: false,
         }
     }
 
     /// Says that waiting cannot help.
     pub fn lasting(self) -> Culprit {
         Culprit { waiting_helps: false, ..self }
+    }
+
+    /// Says that the problem is the same on every node.
+    pub fn everywhere(self) -> Culprit {
+        Culprit { is_everywhere: true, ..self }
     }
 
     /// Says that the node does not answer.

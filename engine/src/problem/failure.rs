@@ -49,6 +49,9 @@ pub struct Failure {
     /// For a node test: whether pods work on the node despite its regressions, so that it may end an outage.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pods_work: bool,
+    /// Whether a checkpoint has found that the cluster no longer works as before the run.
+    #[serde(default, rename = "regression", skip_serializing_if = "std::ops::Not::not")]
+    pub is_regression: bool,
     /// What someone has to repair. The scheduler names it if the verb has not. `None` in the journals of older versions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub culprit: Option<Box<Culprit>>,
@@ -89,6 +92,7 @@ impl Failure {
             unreachable: false,
             pauses: false,
             pods_work: false,
+            is_regression: false,
             culprit: None,
         }
     }

@@ -46,6 +46,8 @@ pub enum Awaited {
     Applications,
     /// kup tests the node before its first change. This test has its own time limit too.
     NodeTest,
+    /// kup compares the cluster with its baseline, which has its own grace time.
+    Checkpoint,
 }
 
 impl Reason {

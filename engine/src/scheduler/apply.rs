@@ -218,6 +218,7 @@ impl State {
             | Event::ServersLost { .. }
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
+            | Event::ClusterChecked(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_) => {}

@@ -403,7 +403,8 @@ impl State {
     /// against a rollback, which would drain more nodes. A check that the user has written leads to the user's handler.
     pub(super) fn overrides_handler(plan: &Plan, failed: StepId, failure: &Failure) -> bool {
         let step = plan.step(failed);
-        let is_own_check = step.effect == Effect::Reads && step.kind != Kind::Recovery;
+        let is_own_check =
+            step.effect == Effect::Reads && step.kind != Kind::Recovery && !failure.is_regression;
         let ends_run = matches!(plan.on_failure, OnFailure::Rollback | OnFailure::Abort);
         failure.pauses && !(is_own_check && ends_run)
     }

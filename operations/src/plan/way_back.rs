@@ -26,7 +26,7 @@ use crate::plan::estimate::about;
 use crate::plan::params;
 use crate::plan::planning::Planned;
 use crate::playbook::compile;
-use crate::record::culprits::{Blame, blames};
+use crate::record::culprits::{Blame, blames, is_caused_by_upgrade};
 use crate::record::run_record::RunRecord;
 use crate::wording::count;
 
@@ -197,6 +197,15 @@ pub fn for_run(saved: &RunRecord) -> Vec<(String, String)> {
     };
     let purpose = |phase: Phase| Some((phase.when.trim_start_matches(LATER).to_string(), phase.command?));
     later.ways_back("").into_iter().filter_map(purpose).collect()
+}
+
+/// Returns the command that downgrades the control plane, if its new version has caused a regression and `kup rollback` no longer works.
+pub fn after_regression(saved: &RunRecord) -> Option<String> {
+    if !is_caused_by_upgrade(saved) {
+        return None;
+    }
+    // The last command takes the whole cluster back from the latest hop.
+    for_run(saved).pop().map(|(_, command)| command)
 }
 
 /// Returns whether a node that is left out has a new version, and still answered when its step failed. Going back may repair it.

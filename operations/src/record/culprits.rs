@@ -4,10 +4,11 @@
 use dsl::value::Value;
 use engine::event::Outcome;
 use engine::law::{is_server, must_go_back};
-use engine::plan::StepId;
+use engine::plan::{StepId, service};
 use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
+use stdlib::finding::{MISSING_IMAGE, NODE_TEST};
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -170,9 +171,58 @@ pub(crate) fn nodes_to_roll_back(saved: &RunRecord) -> Vec<String> {
         }
     }
 
+    for (step, failed) in saved.unsolved_failures() {
+        if is_on_every_node(&failed.failure) {
+            nodes.retain(|name| Some(name.as_str()) != saved.plan().subject(step) || is_blamed(name));
+        }
+    }
+
     // A rollback needs an answer from its node.
     nodes.retain(|node| !saved.summary().lost_servers.contains(node));
     nodes
+}
+
+/// Returns whether a failure would be the same on any other node.
+fn is_on_every_node(failure: &Failure) -> bool {
+    failure.culprit.as_ref().is_some_and(|culprit| culprit.is_everywhere)
+}
+
+/// Returns whether the whole cluster has a problem that began with a new API server version. A node test or a drain can notice it
+/// before the next checkpoint does.
+pub(crate) fn is_caused_by_upgrade(saved: &RunRecord) -> bool {
+    let unchecked = &saved.state().node_tests.cluster.unchecked;
+    if !unchecked.iter().any(|id| service::upgraded_server(saved.plan().step(*id)).is_some()) {
+        return false;
+    }
+    saved.unsolved_failures().iter().any(|(_, failed)| is_cluster_wide(&failed.failure))
+}
+
+fn is_cluster_wide(failure: &Failure) -> bool {
+    if failure.findings.iter().any(|finding| NODE_TEST.is(finding)) {
+        return failure.culprit.as_ref().is_some_and(|culprit| culprit.kind == Kind::Cluster);
+    }
+    is_on_every_node(failure) && !failure.findings.iter().any(|finding| MISSING_IMAGE.is(finding))
+}
+
+/// Returns whether a run has stopped because pods cannot come back, and has changed only workers. Undoing that repairs nothing,
+/// and its drains would evict more such pods.
+pub(crate) fn is_beyond_rollback(saved: &RunRecord) -> bool {
+    let plan = saved.plan();
+    let nodes = &saved.stored.inventory.nodes;
+    let may_be_cause = |id: StepId| {
+        let step = plan.step(id);
+        let is_on_worker =
+            plan.subject(id).and_then(|name| nodes.get(name)).is_some_and(|node| !is_server(node));
+        let has_begun = saved.state().step(id).undo_state.is_some();
+        has_begun && step.touches_cluster() && !step.only_downloads() && !is_on_worker
+    };
+
+    // A checkpoint blames the run's changes, whichever nodes they were on.
+    let is_refusal = |failure: &Failure| is_on_every_node(failure) && !failure.is_regression;
+    let failures = saved.unsolved_failures();
+    !failures.is_empty()
+        && failures.iter().all(|(_, failed)| is_refusal(&failed.failure))
+        && !plan.ids().any(may_be_cause)
 }
 
 /// Returns the command that takes back a left-out worker, if a check has found that its kubelet keeps the API servers from

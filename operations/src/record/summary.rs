@@ -357,6 +357,7 @@ impl RunSummary {
                 }
             }
             Event::RunStarted
+            | Event::ClusterChecked(_)
             | Event::ScopeOpened { .. }
             | Event::ScopeClosed { .. }
             | Event::WhenDecided { .. }

@@ -64,7 +64,7 @@ impl Executor {
             has_waited.store(true, Ordering::Relaxed);
             waiting(reason);
         };
-        applications.await_turn(node, step, &on_wait).await?;
+        applications.await_turn(&job.cx, node, step, &on_wait).await?;
 
         if !has_waited.into_inner() {
             return Ok(check);

@@ -19,7 +19,7 @@ use tokio::sync::mpsc::UnboundedSender;
 use crate::action::{Action, Actions, Check, Context, LONG_WAIT, Progress, Sources};
 use crate::applications::Applications;
 use crate::download::Download;
-use crate::node_tests::NodeTests;
+use crate::node_tests::{Moment, NodeTests};
 use crate::session::Session;
 use crate::step_warnings::StepWarnings;
 use engine::event::{Event, HookEnd};
@@ -338,8 +338,15 @@ impl Executor {
         }
 
         let Some((job, _)) = self.prepare(step, attempt, calls, Value::None) else { return };
-        let untested = self.node_tests.as_ref().and_then(|tests| tests.untested_node(step));
-        let test_context = untested.map(|_| Box::new(job.cx.clone()));
+        if let Err(failure) = self.pass_checkpoint(step, Moment::Before, &job.cx).await {
+            return self.send(Input::Failed(step, attempt, failure));
+        }
+
+        let tests = self.node_tests.as_deref();
+        let has_test = tests.is_some_and(|tests| {
+            tests.untested_node(step).is_some() || tests.has_checkpoint(step, Moment::After)
+        });
+        let test_context = has_test.then(|| Box::new(job.cx.clone()));
         let drained = self.applications.as_ref().and_then(|applications| applications.drained_by(step));
         let mut check = match drained {
             Some(node) => {
@@ -347,10 +354,17 @@ impl Executor {
                 Box::pin(async { self.await_turn(&job, job.check().await?, (step, node), &waiting).await })
                     .await
             }
+            None if tests.is_some_and(|tests| tests.has_soaked(step)) => {
+                Ok(Check::Done("the soak is over".into()))
+            }
             None => self.check_with_pods(job, claimed).await,
         };
-        if let (Ok(Check::Needs { .. }), Some(cx)) = (&check, test_context) {
-            check = Box::pin(self.test_before_change(step, attempt, &cx)).await.and(check);
+        if let (Ok(found), Some(cx)) = (&check, test_context) {
+            let tested = match found {
+                Check::Needs { .. } => Box::pin(self.test_before_change(step, attempt, &cx)).await,
+                Check::Done(_) => self.pass_checkpoint(step, Moment::After, &cx).await,
+            };
+            check = tested.and(check);
         }
 
         let check = check.map(|check| self.with_warnings(step, check));
@@ -382,7 +396,12 @@ impl Executor {
         let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
         self.announce(step).await;
 
-        let input = job.start(&before).await.map(|progress| match progress {
+        let mut progress = job.start(&before).await;
+        if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) {
+            progress = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(progress);
+        }
+
+        let input = progress.map(|progress| match progress {
             Progress::Done(value) => self.done(step, attempt, value.into()),
             Progress::Noted(note) => self.done(step, attempt, note.into()),
             Progress::Pending { handle, reason, .. } => {
@@ -404,7 +423,10 @@ impl Executor {
             }
         };
 
-        let end = self.follow(&job, handle, &waiting).await;
+        let mut end = self.follow(&job, handle, &waiting).await;
+        if end.is_ok() {
+            end = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(end);
+        }
         self.answer(step, attempt, end.map(|returned| self.done(step, attempt, returned))).await;
     }
 

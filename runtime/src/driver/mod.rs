@@ -14,6 +14,7 @@
 //! together. Probes run while the disk is busy.
 
 mod applications;
+mod checkpoints;
 mod culprits;
 mod downloads;
 mod executor;

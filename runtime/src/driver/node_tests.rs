@@ -1,6 +1,5 @@
 //! Connects a run with the tests of its nodes: the first change of a node waits for a test, and no test pod stays behind.
 
-use engine::event::Event;
 use engine::plan::StepId;
 use engine::problem::{Awaited, Failure, Reason};
 use engine::scheduler::{Input, State};
@@ -22,11 +21,10 @@ impl Executor {
         let results = self.results.clone();
         self.node_tests = Some(new(TestedRun {
             plan: self.plan.clone(),
+            inventory: self.session.inventory.clone(),
             notes: state.node_tests.clone(),
             is_resumed: state.started,
-            send: Box::new(move |tested| {
-                drop(results.send(Input::Observed(Box::new(Event::NodeTested(Box::new(tested))))));
-            }),
+            send: Box::new(move |event| drop(results.send(Input::Observed(Box::new(event))))),
         }));
     }
 

@@ -189,6 +189,7 @@ async fn end_work(
         | Event::ServersLost { .. }
         | Event::Warned { .. }
         | Event::ApplicationsNoted(_)
+        | Event::ClusterChecked(_)
         | Event::NodeTested(_)
         | Event::CommandSent(_)
         | Event::Measured(_)

@@ -259,6 +259,7 @@ fn events() -> Vec<(u64, Event)> {
         Event::NodeCordoned { node: "w2".into(), why: "no network".into() },
         Event::ServersLost { nodes: vec!["cp3".into()] },
         Event::Warned { node: Some("w2".into()), text: "no answer".into() },
+        Event::ClusterChecked(Box::default()),
         Event::RunPaused { reason: "look".into() },
         Event::RollbackStarted { by: "ann".into(), why: String::new() },
         Event::NodeRollbackStarted {

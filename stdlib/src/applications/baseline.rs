@@ -141,6 +141,21 @@ impl Watch {
         self.state().notes.baselines.get(folder).cloned()
     }
 
+    /// Returns how many pods of a workload have only just become Ready, as one in a crash loop does again and again.
+    pub(crate) fn unsettled_pods(&self, name: &str) -> u32 {
+        let state = self.state();
+        let workload = state.pods.workloads.get(name).filter(|own| own.role == Role::Moves);
+        workload.map_or(0, |own| own.available() - own.steady(self.now()))
+    }
+
+    /// Returns whether a checkpoint ignores a degraded workload: it is exempt, or another node than `own_node` still waits for it.
+    pub(crate) fn excuses(&self, workload: &Reported, before: u32, own_node: Option<&str>) -> bool {
+        let state = self.state();
+        let mut others = state.notes.nodes.iter().filter(|(node, _)| Some(node.as_str()) != own_node);
+        let is_awaited = others.any(|(_, note)| note.is_back && note.takes.contains_key(&workload.name));
+        is_awaited || (workload.now.ready < before && state.excuse(workload, before).is_some())
+    }
+
     /// Lets the time limit of a step begin again.
     pub(crate) fn forget_wait(&self, cx: &Context) {
         self.state().waits.remove(&cx.key);

@@ -20,6 +20,8 @@ pub(crate) struct Controller {
     pub(crate) surge: Option<bool>,
     /// Whether a rolling restart would start a new pod first.
     pub(super) may_surge: bool,
+    /// The message of its condition `ReplicaFailure`.
+    pub(super) failure: Option<String>,
     /// The mistakes in its annotations for kup.
     pub(crate) mistakes: Vec<String>,
 }
@@ -32,6 +34,8 @@ impl Controller {
         let number = |field: &str| spec[field].as_u64().and_then(|number| u32::try_from(number).ok());
         let most = &spec["strategy"]["rollingUpdate"]["maxSurge"];
         let observed = object["status"]["observedGeneration"].as_i64();
+        let mut conditions = object["status"]["conditions"].as_array().into_iter().flatten();
+        let failure = conditions.find(|one| one["reason"] == "FailedCreate" && one["status"] == "True");
 
         Controller {
             // CloudNativePG calls them instances.
@@ -41,6 +45,7 @@ impl Controller {
             is_behind: observed.is_some() && observed < metadata["generation"].as_i64(),
             min_ready: Duration::from_secs(number("minReadySeconds").unwrap_or(0).into()),
             surge: annotations::surge(object),
+            failure: failure.and_then(|one| one["message"].as_str()).map(str::to_string),
             mistakes: annotations::mistakes(object),
             may_surge: spec["strategy"]["type"] != "Recreate" && *most != 0 && *most != "0%",
         }

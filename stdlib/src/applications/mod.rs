@@ -2,7 +2,9 @@
 //!
 //! ```text
 //!   before the cordon   turn.rs      the node waits until its workloads can spare its pods, and is noted
+//!                       returns.rs   their new pods must be admitted, and must find their images
 //!   during the drain    rounds.rs    a pod leaves only if enough others are ready
+//!                       injectors.rs and only while the webhooks that mutate it are up
 //!   after the uncordon  recovery.rs  `wait applications` compares the cluster with the note
 //!                       overlap.rs   the next node may begin while the last pods only need time
 //!   at the end          baseline.rs  `wait workloads` compares all workloads with their numbers before the run
@@ -11,19 +13,25 @@
 //!
 //! `rules.rs` has the decisions, which the forecast also uses.
 
+pub(crate) mod admission;
 pub(crate) mod annotations;
 pub(crate) mod baseline;
 mod controller;
+mod failed_create;
 mod follow;
 pub mod gates;
 mod harm;
+mod images;
+mod injectors;
 mod lookups;
 mod marks;
 mod node;
 mod overlap;
 mod owners;
 mod pods;
+mod pull;
 pub(crate) mod recovery;
+pub(crate) mod returns;
 pub(crate) mod rounds;
 pub(crate) mod rules;
 mod traffic;
@@ -103,6 +111,12 @@ struct State {
     pinned: HashMap<String, Vec<String>>,
     /// By UID, when a last pod most recently waited for a cordoned node.
     awaited_node_at: HashMap<String, Duration>,
+    /// By workload, the last dry run since the control plane has changed.
+    admissions: HashMap<String, returns::Tested>,
+    images: images::Images,
+    injectors: Vec<injectors::Injector>,
+    /// When kup last listed them.
+    injectors_at: Option<Duration>,
     /// The workloads that lack pods, until the journal has their number.
     short: BTreeSet<WorkloadId>,
     /// The warnings about things that kup cannot watch, each with whether a step has shown it.
@@ -189,6 +203,12 @@ impl Watch {
     fn apply(&self, state: &mut State, event: &Event) {
         for node in state.notes.add(&self.plan, event) {
             state.note_changed(&node, self.now());
+        }
+
+        if let Event::StepDone { step, .. } = event
+            && self.may_change_admission(self.plan.step(*step))
+        {
+            state.admissions.clear();
         }
 
         if let Event::ScopeOpened { scope } = event
@@ -284,8 +304,8 @@ impl Applications for Watch {
         self.drains.get(&step).map(String::as_str)
     }
 
-    async fn await_turn(&self, node: &str, step: StepId, waiting: OnWait<'_>) -> Result<()> {
-        self.wait(node, waiting, || self.take_turn(node, step)).await
+    async fn await_turn(&self, cx: &Context, node: &str, step: StepId, waiting: OnWait<'_>) -> Result<()> {
+        self.wait(node, waiting, || self.take_turn(cx, node, step, waiting)).await
     }
 
     async fn await_recovery(&self, node: &str, waiting: OnWait<'_>) -> Result<()> {

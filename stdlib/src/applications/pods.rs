@@ -147,6 +147,8 @@ pub(super) enum Role {
 pub(super) struct Workload {
     pub(super) role: Role,
     pub(super) api_version: String,
+    /// The direct owners of its pods, such as the ReplicaSets of a Deployment.
+    pub(super) owners: Vec<OwnerReference>,
     /// The labels of its first pod.
     pub(super) labels: BTreeMap<String, String>,
     /// Whether its pods have the annotation that tells kup not to wait.
@@ -591,6 +593,7 @@ impl Pods {
         }
 
         if let Some(owner) = owner {
+            workload.owners.push(owner.clone());
             self.owners.insert(owner.uid.clone(), index);
             self.owner_names.insert(format!("{}/{}/{}", metadata.namespace, owner.kind, owner.name), index);
         }

@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::controller::parts;
 use super::follow::Sight;
+use super::injectors::Hold;
 use super::pods::{Role, SETTLE, WorkloadId};
 use super::rules::{Decision, Missing, PodFacts};
 use super::waiting::Obstacle;
@@ -46,6 +47,7 @@ enum Answer {
     Rollout,
     /// A rollout has just begun to count the pod.
     Successor,
+    Injector(Hold),
     Wait(Obstacle),
     NoNode(Obstacle),
 }
@@ -169,7 +171,7 @@ impl State {
 
 impl Watch {
     /// Returns the order of the pods that a drain has not evicted yet.
-    pub(crate) async fn order(&self, node: &str, uids: &[&str]) -> Result<Order> {
+    pub(crate) async fn order(&self, cx: &Context, node: &str, uids: &[&str]) -> Result<Order> {
         if self.settings.only_warns_at(node)
             || !matches!(self.state().sight, Sight::Watching | Sight::Listed(_))
         {
@@ -180,11 +182,15 @@ impl Watch {
         if !self.state().has_budgets {
             self.read_budgets().await?;
         }
+        if self.orders_injectors(cx, node) {
+            self.read_injectors().await?;
+        }
         Ok(self.state().order(uids, self.now()))
     }
 
-    /// Decides about a pod on a node. `surges` is the setting of the drain. Fails if its workload has stopped making progress.
-    pub(crate) async fn round(&self, node: &str, uid: &str, surges: bool) -> Result<Round> {
+    /// Decides about a pod on a node. `kept` are the pods that its drain can evict next. Fails if the workload that it waits
+    /// for has stopped making progress.
+    pub(crate) async fn round(&self, cx: &Context, node: &str, uid: &str, kept: &[String]) -> Result<Round> {
         // Begin the wait of the node if it has none, and find the workload, unless the pods are not known.
         self.start_of_wait(node);
         let workload = {
@@ -213,10 +219,14 @@ impl Watch {
             self.count_accepted(&mut state, node);
             let is_replaced = state.pods.get(uid).is_some_and(|pod| pod.is_replaced);
             // If kup only warns at this node, the drain does not wait, except for a new pod that kup itself asks for.
-            let decision = match state.decide(uid, surges, now) {
+            let decision = match state.decide(uid, args::is_true(cx, "surge"), now) {
                 Answer::Surge => Answer::Surge,
                 decision if is_replaced || !self.settings.only_warns_at(node) => decision,
                 _ => Answer::Evict,
+            };
+            let decision = match self.injector_hold(&mut state, cx, node, uid, kept) {
+                Some(hold) => Answer::Injector(hold),
+                None => decision,
             };
             // No other drain may decide before it sees that this pod leaves.
             if let Answer::Evict = decision {
@@ -235,6 +245,10 @@ impl Watch {
             }
             Answer::Successor => {
                 Round::Wait("it has just become Ready in a rollout of its Deployment".into())
+            }
+            Answer::Injector(Hold::ForClient(reason)) => Round::Wait(reason),
+            Answer::Injector(Hold::ForInjector(obstacle)) => {
+                Round::Wait(self.explain(node, *obstacle).await?)
             }
             Answer::Wait(obstacle) => Round::Wait(self.explain(node, obstacle).await?),
             Answer::NoNode(obstacle) => {

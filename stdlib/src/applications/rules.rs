@@ -65,6 +65,24 @@ pub(crate) struct Missing {
     pub(crate) quiet: Duration,
 }
 
+/// A mutating webhook that drains have stopped, as the drain of one of its clients sees it.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct InjectorOutage {
+    /// Whether its new pods find no node.
+    pub(crate) is_homeless: bool,
+    /// Whether it has left another node, which returns without this drain.
+    pub(crate) expects_node: bool,
+    /// Whether an injector needs the node of this drain, so that other drains may be waiting for it.
+    pub(crate) is_drain_awaited: bool,
+}
+
+impl InjectorOutage {
+    /// Returns whether the pods that it covers stay. They leave if the wait could never end.
+    pub(crate) fn holds_clients(self) -> bool {
+        !self.is_homeless || (self.expects_node && !self.is_drain_awaited)
+    }
+}
+
 /// What a drain does with a pod now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Decision {

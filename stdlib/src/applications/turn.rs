@@ -2,14 +2,17 @@
 //! kup reserves all these pods at once, so two drains never wait for each other because of this rule.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use engine::applications::{Count, NodeNote, Noted};
 use engine::plan::{self, StepId};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
+use runtime::applications::OnWait;
 use rustc_hash::FxHashMap;
 
 use super::controller::{parts, title};
 use super::gates::Operators;
+use super::images::Layout;
 use super::pods::{Role, WorkloadId};
 use super::rules::{Counts, OwnPods};
 use super::waiting::{Look, Obstacle, Subject};
@@ -30,6 +33,7 @@ pub(super) struct Shared {
     budgets_at: Option<Duration>,
     pub(super) operators: Operators,
     pub(super) marks: marks::Cluster,
+    pub(super) layout: Option<Arc<Layout>>,
 }
 
 impl State {
@@ -160,7 +164,13 @@ impl State {
 
 impl Watch {
     /// Notes a node and reserves its pods, if its applications can spare them now. `step` drains it.
-    pub(super) async fn take_turn(&self, node: &str, step: StepId) -> Result<Look> {
+    pub(super) async fn take_turn(
+        &self,
+        cx: &Context,
+        node: &str,
+        step: StepId,
+        waiting: OnWait<'_>,
+    ) -> Result<Look> {
         if let Some(look) = self.look_without_pods(node) {
             return Ok(look);
         }
@@ -171,6 +181,9 @@ impl Watch {
         self.read_budgets().await?;
         self.read_controllers(&workloads, Moment::Look).await?;
         if let Some(obstacle) = self.obstacle_of_workloads(&mut self.state(), node) {
+            return Ok(Look::Blocked(obstacle));
+        }
+        if let Some(obstacle) = Box::pin(self.obstacle_to_return(cx, node, step, waiting)).await? {
             return Ok(Look::Blocked(obstacle));
         }
 

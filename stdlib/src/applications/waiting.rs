@@ -54,6 +54,8 @@ pub(super) struct Obstacle {
     pub(super) limit: Duration,
     /// Whether a user who accepts it gives up the last ready pod of a workload.
     pub(super) keeps_last_pod: bool,
+    /// The finding that accepts it, unless this is `not-recovered`.
+    pub(super) finding: Option<Box<Finding>>,
 }
 
 /// The kind of an obstacle.
@@ -78,6 +80,7 @@ impl Obstacle {
             since: Duration::ZERO,
             limit: Duration::ZERO,
             keeps_last_pod: false,
+            finding: None,
         }
     }
 }
@@ -179,6 +182,9 @@ impl Watch {
         if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
             self.read_controllers(&[index], Moment::Wait).await.or_log();
+            if obstacle.pod.is_none() && stalled >= SHOWN_FOR.min(limit) {
+                reason = reason.because(self.failed_create(index).await);
+            }
         }
 
         // Add the cause that a pod shows.
@@ -308,6 +314,14 @@ fn culprit_of(place: &str) -> Culprit {
 
 /// Adds the finding with which a user can accept an obstacle to a failure.
 fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
+    if let Some(finding) = obstacle.finding.as_deref() {
+        return Failure {
+            findings: vec![finding.clone()],
+            pauses: true,
+            ..failure.with_hint(finding.hint.clone())
+        };
+    }
+
     let finding = NOT_RECOVERED.at(&obstacle.place, &failure.message);
     let hint = if obstacle.keeps_last_pod {
         "kup keeps its last ready pod; repair it, then resume the run. If you accept it instead, kup evicts this pod too"

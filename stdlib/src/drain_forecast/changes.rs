@@ -13,6 +13,7 @@ use super::timeline::{BlockedPods, Seen};
 use super::{Cause, DrainForecast, DrainStep, DrainVerdict, PlanForecast, Shortage, Turn};
 use crate::api;
 use crate::scheduling::budgets::{allow_second_pod, commands};
+use crate::scheduling::webhooks::Webhook;
 
 /// The fix for pods that find no room after their node has left.
 const ADD_NODES: &str = "add nodes that can run these pods, because the drained ones do not come back";
@@ -235,7 +236,7 @@ impl Trial {
             advice.clone()
         } else {
             then = shortages(&self.cluster, &budgets, &self.seen.drains[drain]);
-            fix(&self.cluster.budgets, &budgets, webhook.as_deref())
+            fix(&self.cluster.budgets, &budgets, webhook.and_then(|name| self.cluster.webhook(&name)))
         };
         let budgets = budgets.iter().map(|budget| self.cluster.budgets[*budget].to_string()).collect();
         Cause { text, pods, fix, budgets, then }
@@ -312,7 +313,7 @@ fn delete_surplus(all: &mut [BudgetState], blocked: &[BlockedPods]) {
 }
 
 /// Returns the changes that release the pods of some budgets. `webhook` is the one that refuses their new pods.
-fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&str>) -> Advice {
+fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&Webhook>) -> Advice {
     let mut budgets: Vec<&BudgetState> = budgets.iter().map(|budget| &all[*budget]).collect();
     if let Some(obstacle) = budgets.iter().find_map(|budget| budget.obstacle()) {
         return obstacle.into();
@@ -320,8 +321,8 @@ fn fix(all: &[BudgetState], budgets: &[BudgetId], webhook: Option<&str>) -> Advi
 
     // The pods of the last budget must be counted after the others are deleted.
     budgets.sort_by_key(|budget| !budget.change.is_deleted);
-    let fail_open = "let it fail open during the upgrade (failurePolicy: Ignore)";
-    let repair = webhook.map(|webhook| Advice::from(format!("repair the webhook {webhook}, or {fail_open}")));
+    let repair = webhook
+        .map(|webhook| Advice::from(webhook.or_fail_open(&format!("repair the webhook {}", webhook.name))));
     let changes: Vec<Advice> =
         repair.into_iter().chain(budgets.into_iter().filter_map(BudgetState::fix)).collect();
     if changes.is_empty() {

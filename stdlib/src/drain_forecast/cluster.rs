@@ -15,12 +15,12 @@ use super::application::App;
 use super::budget::BudgetState;
 use super::ids::{AppId, BudgetId, NodeId, PodId, index};
 use super::placement::{Demand, Placement};
-use super::volumes::Volumes;
 use crate::applications::{Controller, annotations, startup_allowance};
 use crate::node::drain::filters::{AllowedEvictions, PodAction, verdict};
 use crate::node::drain::kubevirt::Migration;
 use crate::node::drain::pods::DrainedPod;
 use crate::scheduling::budget_index::BudgetIndex;
+use crate::scheduling::volumes::Volumes;
 use crate::scheduling::webhooks::Webhook;
 use crate::workload::{Workload, has_equal_pods};
 use crate::{api, health};
@@ -39,7 +39,7 @@ pub(super) struct Objects {
     /// The `namespace/name` of all DaemonSets.
     pub(super) daemon_sets: BTreeSet<String>,
     pub(super) volumes: Volumes,
-    /// The webhooks without which no pod can be created, each with the `namespace/name` of the pods that answer.
+    /// The webhooks that must admit or mutate new pods, each with the `namespace/name` of the pods that answer.
     pub(super) webhooks: Vec<(Webhook, Vec<String>)>,
     /// The names of all webhooks, if kup may read them.
     pub(super) webhook_names: Option<Vec<String>>,
@@ -527,6 +527,24 @@ impl Cluster {
             }
         }
         None
+    }
+
+    /// Returns the index of each webhook that mutates pods, with the pods that answer it.
+    pub(super) fn injectors(&self) -> impl Iterator<Item = (usize, &[PodId])> {
+        let all = self.servers.iter().map(Vec::as_slice).enumerate();
+        all.filter(|(index, _)| self.webhooks[*index].0.is_injector())
+    }
+
+    /// Returns whether one of these webhooks mutates the replacement of a pod.
+    pub(super) fn is_client(&self, injector: usize, id: PodId) -> bool {
+        let pod = &self.pods[id];
+        pod.is_replaced
+            && !self.servers[injector].contains(&id)
+            && self.webhooks[injector].0.covers(&pod.namespace, Some(&*pod.labels))
+    }
+
+    pub(super) fn webhook(&self, name: &str) -> Option<&Webhook> {
+        self.webhooks.iter().map(|(webhook, _)| webhook).find(|webhook| webhook.name == name)
     }
 
     /// Continues as if a webhook were no longer required.

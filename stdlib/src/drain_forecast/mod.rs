@@ -24,7 +24,6 @@ mod placement;
 #[cfg(test)]
 mod tests;
 mod timeline;
-mod volumes;
 mod warnings;
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -60,11 +59,11 @@ pub use self::order::{BetterOrder, Disruption};
 pub use self::owners::{MovedNamespace, OWNERS, drain_time, drained_node, moved_namespaces};
 pub use self::pace::Pace;
 pub use self::timeline::{Seen, Timeline};
-pub use self::volumes::Volumes;
 pub use crate::node::drain::filters::allow_emptydir;
 pub use crate::node::drain::losses::{Decision, Loss, LossKind, Losses, is_refusal};
 pub use crate::scheduling::budget_index::BudgetIndex;
 pub use crate::scheduling::budgets::for_the_run;
+pub use crate::scheduling::volumes::Volumes;
 
 /// The parameter of the playbooks that names the first workers.
 const EARLY: &str = "early";
@@ -93,6 +92,8 @@ pub struct DrainStep {
     pub unmanaged: bool,
     /// Whether kup evicts the pods in rounds. A command of the user evicts all at once.
     pub has_rounds: bool,
+    /// Whether it orders its evictions around mutating webhooks.
+    pub orders_injectors: bool,
     /// The setting `surge`.
     pub surge: bool,
     /// The grace period in seconds, if the playbook overrides those of the pods.
@@ -114,6 +115,7 @@ impl DrainStep {
             emptydir: deletes("emptydir"),
             unmanaged: deletes("unmanaged"),
             has_rounds: step.kind == Kind::Drain,
+            orders_injectors: step.args.get("orders_injectors") == Some(&Value::Bool(true)),
             surge: step.args.get("surge") == Some(&Value::Bool(true)),
             grace: drain::grace(&step.args),
             timeout: step.timeout,
@@ -530,11 +532,11 @@ async fn nodes(kube: &kube::Client) -> Result<Vec<Node>> {
     Ok(nodes)
 }
 
-/// Returns the webhooks without which no pod can be created, each with the pods that answer.
+/// Returns the webhooks that must admit or mutate new pods, each with the pods that answer.
 async fn required_webhooks(kube: &kube::Client, all: Vec<Webhook>) -> Result<Vec<(Webhook, Vec<String>)>> {
     let mut required = Vec::new();
     for webhook in all {
-        if !webhook.must_answer || !webhook.is_for_pods {
+        if !(webhook.is_for_pods && (webhook.must_answer || webhook.is_mutating)) {
             continue;
         }
         let Some(service) = &webhook.service else { continue };

@@ -64,14 +64,28 @@ pub(super) async fn with_verdict(cx: &Context, problem: Problem, pods: &[&Pod]) 
 
 /// Returns whether the containers of a pod do not run, and are not just being created.
 pub(crate) fn is_stuck(session: &Session, pod: &Pod) -> bool {
+    waiting(pod).is_some_and(|reason| is_overdue(session, pod) || !STARTING.contains(&reason))
+}
+
+fn is_overdue(session: &Session, pod: &Pod) -> bool {
     let now = timestamp(session.ports.clock.wall()).as_second();
-    let created = pod.metadata.creation_timestamp.as_ref();
-    let is_old = created.is_some_and(|time| time.0.as_second() + USUAL_START <= now);
-    waiting(pod).is_some_and(|reason| is_old || !STARTING.contains(&reason))
+    pod.metadata.creation_timestamp.as_ref().is_some_and(|time| time.0.as_second() + USUAL_START <= now)
+}
+
+/// A working scheduler either binds a pod, or says in a condition why it cannot.
+fn is_ignored_by_scheduler(session: &Session, pod: &Pod) -> bool {
+    let mut conditions = pod.status.iter().flat_map(|status| status.conditions.iter().flatten());
+    api::node_name(pod).is_none()
+        && !conditions.any(|condition| condition.type_ == "PodScheduled")
+        && is_overdue(session, pod)
 }
 
 /// Returns the culprit of a pod that is not Ready, with the causes that its status does not show.
 pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
+    if is_ignored_by_scheduler(session, pod) {
+        return Reason::from("the scheduler has not tried to place it")
+            .blaming(Culprit::cluster().everywhere());
+    }
     let (Some(kube), Some(name)) = (&session.ports.kube, api::node_name(pod)) else {
         return Reason::default().blaming(owner(pod));
     };

@@ -17,6 +17,7 @@ use super::{
     PodStarts, control_plane, heartbeat, is_left_out, kubelet_service, node, ready, rollout, servers,
 };
 use crate::api::LiveNode;
+use crate::finding::CLUSTER_REGRESSION;
 use crate::verb::*;
 use crate::workload::Workload;
 
@@ -37,6 +38,9 @@ const LONGEST_GAP: Duration = Duration::from_secs(60);
 
 /// A rollout with more old pods than this takes many more minutes. So the next check can wait for this time.
 const LONG_ROLLOUT: (i64, Duration) = (500, Duration::from_secs(30));
+
+/// Without a baseline, an API that has been down for this many seconds is only a warning: the cluster evidently runs without it.
+const ABANDONED_API: i64 = 24 * 3600;
 
 /// The progress of the system's rollouts at the last check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -154,13 +158,13 @@ async fn check_system(
     }
     found = found.or_else(|| sets.iter().find_map(|set| rolled_out(set, &cx.inventory.excluded)));
     if found.is_none() {
-        found = services(kube, &pods).await?;
+        found = services(cx, kube, now).await?;
     }
     Ok((found, pods, now))
 }
 
 /// Checks CoreDNS and the API services.
-async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
+async fn services(cx: &Context, kube: &kube::Client, now: Timestamp) -> Result<Problem> {
     let services = Api::<APIService>::all(kube.clone());
     let unpaged = ListParams::default();
     let (dns, services) = futures::try_join!(
@@ -168,8 +172,7 @@ async fn services(kube: &kube::Client, static_pods: &[Pod]) -> Result<Problem> {
         api::find("list the API services", services.list(&unpaged)),
     )?;
     let services = services.map(|list| list.items).unwrap_or_default();
-    let began = upgrade_start(static_pods);
-    let service = || services.iter().find_map(|service| check_service(service, began));
+    let service = || services.iter().find_map(|service| check_service(cx, service, now));
     let coredns = Culprit::workload(format!("{}/Deployment/coredns", api::SYSTEM));
     Ok(dns.as_ref().and_then(check_dns).map(|problem| problem.blaming(coredns)).or_else(service))
 }
@@ -210,13 +213,6 @@ async fn check_nodes(cx: &Context, nodes: &[LiveNode], beats: &[Lease], now: Tim
         Some((known, node::check_conditions(node, beats.get(node.name.as_str()).copied(), now)?))
     })?;
     Some(problem.because(kubelet_service::crash(&Host::named(cx, known)).await))
-}
-
-/// Returns the approximate start of the upgrade: the time at which the oldest running apiserver started.
-fn upgrade_start(pods: &[Pod]) -> Option<Timestamp> {
-    let apiservers = pods.iter().filter(|pod| api::component(pod) == Some("kube-apiserver"));
-    let state = |pod| api::statuses(pod).first()?.state.as_ref();
-    apiservers.filter_map(|pod| Some(state(pod)?.running.as_ref()?.started_at.as_ref()?.0)).min()
 }
 
 /// Returns whether a DaemonSet is critical for the system.
@@ -300,15 +296,23 @@ pub(super) fn owner(pod: &Pod) -> String {
     }
 }
 
-/// Checks an API service. Ignores it if it was unavailable before the upgrade started.
-fn check_service(service: &APIService, began: Option<Timestamp>) -> Problem {
+/// Checks an API service. Ignores it if it was unavailable before the run, or if a user has accepted its regression.
+fn check_service(cx: &Context, service: &APIService, now: Timestamp) -> Problem {
     let conditions = service.status.as_ref()?.conditions.as_deref()?;
     let down = conditions.iter().find(|c| c.type_ == "Available" && c.status != "True")?;
-    let since = down.last_transition_time.as_ref().map(|time| time.0);
-    if since.zip(began).is_some_and(|(since, began)| since < began) {
+    let name = api::name(&service.metadata);
+    let reason = down.reason.as_deref().unwrap_or("no reason given");
+    let text = format!("API {name} is not available ({reason})");
+
+    let since = down.last_transition_time.as_ref();
+    let is_recent = since.is_none_or(|time| time.0.as_second() + ABANDONED_API > now.as_second());
+    let was_available = cx.node_tests.as_ref().and_then(|tests| tests.was_available(name));
+    if !was_available.unwrap_or(is_recent) || cx.accepted.contains(&CLUSTER_REGRESSION.at(name, "").name()) {
+        warn_in_step(text + &super::since(since));
         return None;
     }
-    let reason = down.reason.as_deref().unwrap_or("no reason given");
-    let text = format!("API {} is not available ({reason})", api::name(&service.metadata));
+    if was_available.is_some() {
+        return Some(Reason::from(text + ", but was before the run").blaming(Culprit::cluster()));
+    }
     Some(Reason::from(text).blaming(Culprit::cluster()))
 }

@@ -1,6 +1,7 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
 //! `docs/control-plane-steps.md` lists them.
 
+use engine::checkpoint::Schedule;
 use engine::claim::Name;
 use engine::plan::{Plan, Step};
 use runtime::session::Session;
@@ -54,6 +55,7 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
             && (Name::ApiServer.is_in(&step.ensures) || Name::KubeletInstalled.is_in(&step.ensures))
             && step.args.values().any(is_other_minor)
     });
+    let has_checkpoints = plan.has_work() && Schedule::of(plan, inventory).is_some();
 
     let steps = [
         (has("moves_leader") && members > 1, "moves etcd's leader"),
@@ -70,7 +72,7 @@ pub fn describe(plan: &Plan, inventory: &Inventory, around: &Surroundings) -> Ve
         (has("marks_for_balancers") && around.has_balancers, "takes nodes out of load balancers"),
         (has("marks_for_autoscalers") && around.has_autoscaler, "marks nodes for the autoscaler"),
         (steps_with(plan, "keeps_limits").any(Step::changes), "keeps the limits of the old runtime"),
-        (has("tests"), "starts test pods"),
+        (has("tests") || (has_checkpoints && !plan.turns_off("node_test")), "starts test pods"),
     ];
     let mut all = Vec::from_iter(around.address_holder.iter().map(|holder| format!("stops {holder}")));
     all.extend(steps.into_iter().filter(|(applies, _)| *applies).map(|(_, text)| text.to_string()));

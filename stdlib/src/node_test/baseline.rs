@@ -4,12 +4,11 @@
 use engine::node_test::{Facts, Tested};
 use serde::Serialize;
 
-use super::compare::{self, Loss, PATIENCE};
-use super::facts::{self, API, DNS, FAILED, FULL, OK, POD, SERVICE_UPDATES, TEST, TEST_POD};
+use super::compare::PATIENCE;
+use super::facts::{self, FAILED, FULL, OK, TEST, TEST_POD};
 use super::look::{self, Extras, Look, untested};
 use super::turn::Turn;
-use super::{Tester, in_api, outcome, pod, ports, recent, registries};
-use crate::finding::NODE_TEST;
+use super::{Tester, cluster, in_api, pod, ports, recent, registries};
 use crate::scheduling::cordon::{self, BASELINE, BROKEN, CORDONED, CordonOwner, LOST};
 use crate::verb::*;
 
@@ -19,9 +18,6 @@ const LIMIT: Duration = Duration::from_secs(60);
 /// A user's command has no retries of its own.
 const ATTEMPTS: u32 = 3;
 const BACKOFF: Duration = Duration::from_secs(2);
-
-/// The tests that a change on another node can break everywhere.
-const CLUSTER_WIDE: [&str; 4] = [POD, API, DNS, SERVICE_UPDATES];
 
 /// The annotation [`BASELINE`].
 #[derive(Serialize, Deserialize)]
@@ -157,7 +153,7 @@ async fn attempt(cx: &Context, node: &Node, turn: &Turn, partial: Option<&Facts>
         // A change may have broken the node already, so another node shows later whether these tests should pass.
         facts.entry(TEST.to_string()).or_default().retain(|_, result| result == OK);
     } else {
-        refuse_cluster_regression(cx, node, &facts).await?;
+        cluster::refuse_regression(cx, &facts).await?;
     }
     if let Some(partial) = partial {
         facts.extend(
@@ -212,40 +208,4 @@ async fn first_look(cx: &Context, node: &Node, turn: &Turn) -> Result<(Look, Vec
         }
     }
     Ok((look, gaps))
-}
-
-/// Fails if a test now also fails on the node that passed it earlier in the run. Otherwise the run's own damage would become the
-/// baseline of each further node.
-async fn refuse_cluster_regression(cx: &Context, node: &Node, facts: &Facts) -> Result<()> {
-    let Some(tester) = Tester::of(cx) else { return Ok(()) };
-    let mut suspects: Vec<Loss> = Vec::new();
-    let mut witness = None;
-    for test in CLUSTER_WIDE.into_iter().filter(|test| facts::get(facts, TEST, test) == Some(FAILED)) {
-        let notes = tester.notes();
-        let passed_on = notes.first_passes.get(test).filter(|other| !notes.is_changing(other));
-        let Some(other) = passed_on.and_then(|other| cx.inventory.nodes.get(other)) else { continue };
-
-        let loss = compare::failed_test(test, FAILED);
-        let is_accepted = outcome::is_accepted(cx, node, &loss) || outcome::is_accepted(cx, other, &loss);
-        if !is_accepted && witness.get_or_insert(other).name == other.name {
-            suspects.push(loss);
-        }
-    }
-    let Some(witness) = witness else { return Ok(()) };
-
-    let there = look::once(cx, witness).await?;
-    suspects.retain(|loss| facts::get(&there.facts, TEST, &loss.name) == Some(FAILED));
-    if suspects.is_empty() {
-        return Ok(());
-    }
-
-    let problems = Vec::from_iter(suspects.iter().map(|loss| loss.text.as_str())).join("; ");
-    let text = format!(
-        "the cluster has regressed during this run: {problems}, on the unchanged {} and on {}, where this worked earlier",
-        node.name, witness.name
-    );
-    let hint = "check kube-proxy, CoreDNS and the network plugin: `kubectl get pods -n kube-system -o wide`";
-    let places = suspects.into_iter().map(|loss| loss.name).collect();
-    let finding = Finding { places, ..NODE_TEST.here(text).with_hint(hint) };
-    Err(Failure::of(vec![finding]).blaming(Culprit::cluster().lasting()))
 }

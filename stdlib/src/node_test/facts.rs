@@ -70,12 +70,15 @@ pub(super) const NAME_SERVER: &str = "name-server";
 pub(super) const LOGS: &str = "logs";
 pub(super) const CLOCK: &str = "clock";
 pub(super) const SERVICE_UPDATES: &str = "service-updates";
+/// Only cluster checkpoints have this test.
+pub(super) const SCHEDULER: &str = "scheduler";
 
 /// The tests that must pass even without a baseline.
 pub(super) const ESSENTIAL: [&str; 3] = [POD, API, DNS];
 
 /// Each test with its subject, and with what it means that it fails.
-const WORDS: [(&str, &str, &str); 11] = [
+const WORDS: [(&str, &str, &str); 12] = [
+    (SCHEDULER, "the scheduler", "the scheduler places no pods"),
     (POD, "pods and their network", "no pod starts"),
     (API, "the way to the API", "pods cannot reach the Service of the API"),
     (DNS, "the DNS", "pods get no answer from the DNS"),

@@ -13,9 +13,11 @@
 //! new_node   the verb `try new node`, for nodes that a provider replaces
 //! turn       what the plan asks for on a node
 //! of_plan    the tests that a run will not be able to do
+//! cluster    the same idea for the whole cluster: one baseline, and checkpoints
 //! ```
 
 pub(crate) mod baseline;
+pub(crate) mod cluster;
 mod compare;
 mod facts;
 mod hints;
@@ -44,12 +46,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dsl::program::Kind;
+use engine::checkpoint::Schedule;
 use engine::event::Event;
 use engine::node_test::{Notes, Tested};
 use engine::plan::{Plan, Step, StepId};
-use runtime::node_tests::{NodeTests, TestedRun};
+use runtime::applications::OnWait;
+use runtime::node_tests::{Moment, NodeTests, TestedRun};
 use runtime::session::Session;
 
+use self::cluster::Checkpoints;
 use self::recent::Recent;
 use self::turn::Turn;
 use crate::verb::*;
@@ -58,9 +63,11 @@ use crate::verb::*;
 pub(crate) fn new(run: TestedRun) -> Arc<dyn NodeTests> {
     let turns = turn::of_plan(&run.plan);
     let is_test = |step: &Step| matches!(step.kind, Kind::NodeTest | Kind::Release);
-    let starts_pods = !turns.is_empty() || run.plan.steps.iter().any(is_test);
+    let checkpoints = Schedule::of(&run.plan, &run.inventory).map(Checkpoints::new);
+    let starts_pods = checkpoints.is_some() || !turns.is_empty() || run.plan.steps.iter().any(is_test);
     Arc::new(Tester {
         turns,
+        checkpoints,
         plan: run.plan,
         notes: Mutex::new(run.notes),
         may_have_pods: AtomicBool::new(run.is_resumed && starts_pods),
@@ -74,10 +81,11 @@ struct Tester {
     plan: Arc<Plan>,
     /// The nodes and the node groups that the plan tests.
     turns: HashMap<String, Turn>,
+    checkpoints: Option<Checkpoints>,
     notes: Mutex<Notes>,
     may_have_pods: AtomicBool,
     recent: Recent,
-    send: Box<dyn Fn(Tested) + Send + Sync>,
+    send: Box<dyn Fn(Event) + Send + Sync>,
 }
 
 impl Tester {
@@ -95,9 +103,10 @@ impl Tester {
     fn report(&self, mut tested: Tested) {
         let mut notes = self.notes();
         tested.differences.retain(|difference| !notes.shown.contains(difference));
+        let event = Event::NodeTested(Box::new(tested));
         // Other steps must know it before the journal does.
-        notes.add(&self.plan, &Event::NodeTested(Box::new(tested.clone())));
-        (self.send)(tested);
+        notes.add(&self.plan, &event);
+        (self.send)(event);
     }
 }
 
@@ -140,6 +149,28 @@ impl NodeTests for Tester {
             self.report(Tested { node: name.to_string(), untested, ..tested });
         }
         Ok(())
+    }
+
+    fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool {
+        (moment == Moment::Before && self.needs_baseline(step)) || self.is_checkpoint_due(step, moment)
+    }
+
+    async fn checkpoint(
+        &self,
+        cx: &Context,
+        step: StepId,
+        moment: Moment,
+        waiting: OnWait<'_>,
+    ) -> Result<()> {
+        self.pass_checkpoint(cx, step, moment, waiting).await
+    }
+
+    fn has_soaked(&self, step: StepId) -> bool {
+        self.notes().cluster.has_soaked(step)
+    }
+
+    fn was_available(&self, api_service: &str) -> Option<bool> {
+        self.had_api_service(api_service)
     }
 
     fn may_have_pods(&self) -> bool {

@@ -96,7 +96,7 @@ fn has_other_nodes(cx: &Context, node: &Node) -> bool {
 }
 
 /// Reads the facts of the pod's process, and tries what a pod must reach.
-async fn try_from_pod(
+pub(super) async fn try_from_pod(
     cx: &Context,
     node: &Node,
     pod: &Running,

@@ -74,7 +74,7 @@ pub(super) async fn egress_restriction(cx: &Context) -> Result<Option<String>> {
 }
 
 /// Returns a pod that the Pod Security level `restricted` and usual quotas admit, and that fits on a full node.
-fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
+pub(super) fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
     let node_name = node["metadata"]["name"].as_str().unwrap_or_default();
     json!({
         "apiVersion": "v1",
@@ -115,14 +115,18 @@ fn manifest(cx: &Context, node: &Json, image: &str) -> Json {
 
 /// Creates the pod of a step, unless it exists. Returns why the API refuses it. A plan only asks.
 pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Option<String>> {
-    const WHAT: &str = "create the test pod";
-    let kube = api::client(&cx.ports)?;
-    let pod = manifest(cx, node, image);
-    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
-
-    if let Some(why) = missing_right(&kube).await? {
+    if let Some(why) = missing_right(&api::client(&cx.ports)?).await? {
         return Ok(Some(why));
     }
+    submit(cx, &manifest(cx, node, image)).await
+}
+
+/// The same for a caller that has checked the permissions.
+pub(super) async fn submit(cx: &Context, pod: &Json) -> Result<Option<String>> {
+    const WHAT: &str = "create the test pod";
+    let kube = api::client(&cx.ports)?;
+    let name = pod["metadata"]["name"].as_str().unwrap_or_default();
+
     if let Some(tester) = Tester::of(cx) {
         tester.may_have_pods.store(true, Ordering::Relaxed);
     }
@@ -150,7 +154,7 @@ pub(super) async fn create(cx: &Context, node: &Json, image: &str) -> Result<Opt
 
 /// Says which right kup lacks. It asks first, because a pod that it cannot delete would stay behind. If it may not ask, the
 /// requests themselves show it.
-async fn missing_right(kube: &kube::Client) -> Result<Option<String>> {
+pub(super) async fn missing_right(kube: &kube::Client) -> Result<Option<String>> {
     for verb in ["create", "get", "delete"] {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
@@ -218,7 +222,7 @@ pub(super) async fn launch(
 }
 
 /// Returns a pod when it runs or has failed, or else after [`START_LIMIT`].
-async fn await_start(cx: &Context, kube: &kube::Client, name: &str) -> Result<Option<Pod>> {
+pub(super) async fn await_start(cx: &Context, kube: &kube::Client, name: &str) -> Result<Option<Pod>> {
     let clock = &cx.ports.clock;
     let began = clock.now();
     loop {
@@ -234,7 +238,7 @@ async fn await_start(cx: &Context, kube: &kube::Client, name: &str) -> Result<Op
     }
 }
 
-fn running(pod: &Pod) -> Option<Running> {
+pub(super) fn running(pod: &Pod) -> Option<Running> {
     let status =
         api::statuses(pod).iter().find(|status| status.name == "pause" && health::is_running(status))?;
     let addresses =
@@ -247,7 +251,7 @@ fn running(pod: &Pod) -> Option<Running> {
 }
 
 /// Returns the words of the kubelet for a pod that does not run.
-async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
+pub(super) async fn why_not_running(kube: &kube::Client, pod: &Pod) -> String {
     let ended = api::statuses(pod).iter().find_map(|status| status.state.as_ref()?.terminated.as_ref());
     if let Some(ended) = ended {
         let said = ended.message.as_deref().and_then(|message| message.lines().next());

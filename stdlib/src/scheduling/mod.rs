@@ -21,6 +21,7 @@ pub(crate) mod cordon;
 pub(crate) mod kured;
 pub(crate) mod label_selector;
 pub(crate) mod marks;
+pub(crate) mod volumes;
 pub(crate) mod webhooks;
 
 /// Returns whether a node may be able to run a pod.

@@ -14,14 +14,16 @@ use kube::api::{Api, ListParams};
 use crate::finding::WEBHOOK;
 use crate::scheduling::selects;
 use crate::verb::*;
+use crate::workload::Workload;
 
 /// A validating or mutating webhook.
-#[derive(Clone)]
+#[derive(Clone, Default)]
 pub(crate) struct Webhook {
     pub(crate) name: String,
     pub(crate) service: Option<ServiceReference>,
     /// Whether the API refuses requests if the webhook does not answer.
     pub(crate) must_answer: bool,
+    pub(crate) is_mutating: bool,
     pub(crate) is_for_pods: bool,
     /// Its rules, each with the API groups and the resources.
     pub(crate) rules: Vec<(Vec<String>, Vec<String>)>,
@@ -33,7 +35,7 @@ pub(crate) struct Webhook {
 }
 
 impl Webhook {
-    fn new(webhook: ValidatingWebhook) -> Webhook {
+    fn new(webhook: ValidatingWebhook, is_mutating: bool) -> Webhook {
         let rule = |rule: RuleWithOperations| {
             (rule.api_groups.unwrap_or_default(), rule.resources.unwrap_or_default())
         };
@@ -47,12 +49,26 @@ impl Webhook {
             service: webhook.client_config.service,
             // In v1 of the API, the default policy is `Fail`.
             must_answer: webhook.failure_policy.as_deref() != Some("Ignore"),
+            is_mutating,
             is_for_pods: matches(&creations, "", "pods") || matches(&creations, "", "pods/binding"),
             rules,
             timeout: webhook.timeout_seconds.unwrap_or(DEFAULT_TIMEOUT),
             namespaces: webhook.namespace_selector,
             objects: webhook.object_selector,
         }
+    }
+
+    /// Returns whether it can change new pods, for example to add a sidecar.
+    pub(crate) fn is_injector(&self) -> bool {
+        self.is_mutating && self.is_for_pods
+    }
+
+    /// Adds the alternative to a fix. A mutating webhook has none: objects that bypass it never get its changes.
+    pub(crate) fn or_fail_open(&self, fix: &str) -> String {
+        if self.is_mutating {
+            return fix.to_string();
+        }
+        format!("{fix}, or let it fail open during the upgrade (failurePolicy: Ignore)")
     }
 
     /// Returns whether the webhook covers pods of a namespace. Without labels, this is about any pod.
@@ -129,8 +145,7 @@ fn keys(selector: &LabelSelector) -> impl Iterator<Item = &String> {
 const NAME: &str = "kubernetes.io/metadata.name";
 
 /// The hint for a webhook that does not answer.
-pub(crate) const REPAIR: &str =
-    "bring its pods back; or let it fail open during the upgrade (failurePolicy: Ignore)";
+pub(crate) const REPAIR: &str = "bring its pods back";
 
 /// The API group of leases.
 const LEASES: &str = "coordination.k8s.io";
@@ -151,7 +166,7 @@ const DEFAULT_TIMEOUT: i32 = 10;
 const LEASE_TIMEOUT: i32 = 5;
 
 /// The hint for a webhook that blocks system pods.
-const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector), or let it fail open during the upgrade (failurePolicy: Ignore)";
+const EXCLUDE: &str = "exclude kube-system from it (namespaceSelector)";
 
 /// Returns the findings about all webhooks, their number, and whether a required one does not answer.
 pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bool)> {
@@ -165,7 +180,10 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bo
         if ready_endpoints(kube, service).await?.is_empty() {
             let is_unused = webhook.is_only_for_pods() && !covers_any_pod(kube, webhook).await;
             has_dead = true;
-            findings.put(!is_unused, WEBHOOK.at(name, is_dead(webhook, service)).with_hint(REPAIR));
+            findings.put(
+                !is_unused,
+                WEBHOOK.at(name, is_dead(webhook, service)).with_hint(webhook.or_fail_open(REPAIR)),
+            );
             continue;
         }
 
@@ -173,11 +191,11 @@ pub(crate) async fn findings(kube: &kube::Client) -> Result<(Findings, usize, bo
         if has_system_pod && webhook.covers(api::SYSTEM, None) {
             let effect = format!("they cannot start while {at} moves to another node");
             let text = format!("webhook {name} also covers pods of kube-system: {effect}");
-            findings.warn(WEBHOOK.at(name, text).with_hint(EXCLUDE));
+            findings.warn(WEBHOOK.at(name, text).with_hint(webhook.or_fail_open(EXCLUDE)));
         } else if let Some(resource) = webhook.recovery_request(has_system_pod) {
             let effect = format!("the cluster cannot change them while {at} moves to another node");
             let text = format!("webhook {name} is required for {resource}: {effect}");
-            let hint = "exclude them from it, or let it fail open during the upgrade (failurePolicy: Ignore)";
+            let hint = webhook.or_fail_open("exclude them from it");
             findings.warn(WEBHOOK.at(name, text).with_hint(hint));
         }
     }
@@ -219,8 +237,13 @@ async fn covers_any_pod(kube: &kube::Client, webhook: &Webhook) -> bool {
     listed.is_err() || !has_pods || is_covered
 }
 
-/// Returns the required webhooks that do not answer, and that cover a pod which a drain of these nodes moves.
-pub(crate) async fn dead_for_pods_of(kube: &kube::Client, nodes: &BTreeSet<&str>) -> Result<Vec<Finding>> {
+/// Returns the required webhooks that do not answer, and that cover a pod which a drain of these nodes moves. The
+/// `admitted` workloads have passed a dry run, which is better evidence.
+pub(crate) async fn dead_for_pods_of(
+    kube: &kube::Client,
+    nodes: &BTreeSet<&str>,
+    admitted: &BTreeSet<String>,
+) -> Result<Vec<Finding>> {
     let mut dead: Vec<(String, Webhook, Vec<String>)> = Vec::new();
     for webhook in all(kube).await?.into_iter().filter(|webhook| webhook.must_answer && webhook.is_for_pods) {
         let Some(service) = &webhook.service else { continue };
@@ -237,6 +260,9 @@ pub(crate) async fn dead_for_pods_of(kube: &kube::Client, nodes: &BTreeSet<&str>
         if stays || !api::node_name(&pod).is_some_and(|node| nodes.contains(node)) {
             return;
         }
+        if admitted.contains(&Workload::of(&pod.metadata).to_string()) {
+            return;
+        }
         for (_, _, pods) in dead.iter_mut().filter(|(_, webhook, _)| webhook.covers_pod(&pod.metadata)) {
             pods.push(api::full_name(&pod.metadata));
         }
@@ -246,7 +272,7 @@ pub(crate) async fn dead_for_pods_of(kube: &kube::Client, nodes: &BTreeSet<&str>
     let mut findings = Vec::new();
     for (text, webhook, pods) in dead.into_iter().filter(|(_, _, pods)| !pods.is_empty()) {
         let text = format!("{text}, so no pod can replace {}", first_of(&pods, 3));
-        findings.push(WEBHOOK.at(&webhook.name, text).with_hint(REPAIR));
+        findings.push(WEBHOOK.at(&webhook.name, text).with_hint(webhook.or_fail_open(REPAIR)));
     }
     Ok(findings)
 }
@@ -259,13 +285,30 @@ struct Configuration {
 
 /// Returns all webhooks.
 pub(crate) async fn all(kube: &kube::Client) -> Result<Vec<Webhook>> {
-    let mut all: Vec<Configuration> =
+    let validating =
         api::parts::<ValidatingWebhookConfiguration, _>("list the validating webhooks", kube).await?;
-    all.append(&mut api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?);
-    let mut webhooks: Vec<Webhook> =
-        all.into_iter().filter_map(|one| one.webhooks).flatten().map(Webhook::new).collect();
+    let mut webhooks = webhooks_of(validating, false);
+    webhooks.extend(mutating(kube).await?);
     name_namespaces(kube, &mut webhooks).await?;
     Ok(webhooks)
+}
+
+/// Returns the webhooks that mutate new pods.
+pub(crate) async fn injectors(kube: &kube::Client) -> Result<Vec<Webhook>> {
+    let mut webhooks = mutating(kube).await?;
+    webhooks.retain(Webhook::is_injector);
+    name_namespaces(kube, &mut webhooks).await?;
+    Ok(webhooks)
+}
+
+async fn mutating(kube: &kube::Client) -> Result<Vec<Webhook>> {
+    let all = api::parts::<MutatingWebhookConfiguration, _>("list the mutating webhooks", kube).await?;
+    Ok(webhooks_of(all, true))
+}
+
+fn webhooks_of(configurations: Vec<Configuration>, is_mutating: bool) -> Vec<Webhook> {
+    let all = configurations.into_iter().filter_map(|one| one.webhooks).flatten();
+    all.map(|webhook| Webhook::new(webhook, is_mutating)).collect()
 }
 
 /// An object of which kup reads only the metadata.

@@ -27,6 +27,7 @@ use crate::health::blame::find_unready;
 use crate::health::heartbeat::stale_pod;
 use crate::health::pod::not_ready_anywhere;
 use crate::host::pod_volume::must_outlive_pod;
+use crate::node_test::cluster::workloads_before;
 use crate::validate::check_events;
 use crate::verb::*;
 
@@ -41,6 +42,9 @@ pub(crate) struct WaitWorkloads;
 
 /// How often the workloads are polled. Each time, all of them are listed.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The time between a good check and the one that confirms it.
+const CONFIRMATION: Duration = Duration::from_secs(2);
 
 /// The state that `wait workloads` waits for.
 const AS_BEFORE: &str = "as many pods are ready as before";
@@ -207,8 +211,11 @@ impl Action for WaitWorkloads {
             Err(failure) => return Err(failure),
         };
 
-        let is_known = noted.is_some();
-        let before = noted.unwrap_or_else(|| complete(cx, &now));
+        // The run has one "before". A note only adds the workloads that are newer, or stands in if checkpoints are off.
+        let of_run = workloads_before(cx);
+        let is_known = noted.is_some() || !of_run.is_empty();
+        let mut before = noted.unwrap_or_else(|| complete(cx, &now));
+        before.workloads.extend(of_run);
         let (worse, warnings) = match judge(cx, &before, &now).await? {
             Verdict::Waits(reason) => (Some(reason), Vec::new()),
             Verdict::Passes(warnings) if is_last_check(passes) => {
@@ -219,7 +226,8 @@ impl Action for WaitWorkloads {
 
         // A pod that was just evicted is still counted for a moment, so one check is not enough.
         let summary = summary(&before, compare(&before, &now, cx.inventory.excluded.len()).0.notes);
-        match steady(passes, worse, AS_BEFORE, &summary, POLL_INTERVAL) {
+        let again = if worse.is_some() { POLL_INTERVAL } else { next_poll(cx, CONFIRMATION) };
+        match steady(passes, worse, AS_BEFORE, &summary, again) {
             Progress::Done(_) => {
                 let summary =
                     if warnings.is_empty() { summary } else { "some workloads lack pods".to_string() };

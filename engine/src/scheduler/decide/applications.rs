@@ -59,8 +59,9 @@ impl Scheduler {
 
     /// Stops the timeout of a step during a wait that has its own time limit, and starts it again afterwards.
     pub(super) fn time_the_wait(&mut self, step: StepId, reason: &Reason) {
-        let has_own_limit =
-            |reason: &Reason| matches!(reason.awaited, Some(Awaited::Applications | Awaited::NodeTest));
+        let has_own_limit = |reason: &Reason| {
+            matches!(reason.awaited, Some(Awaited::Applications | Awaited::NodeTest | Awaited::Checkpoint))
+        };
         if has_own_limit(reason) {
             self.run.timers.clear(Timer::Slow(step));
             self.run.timers.clear(Timer::Timeout(step));
@@ -77,7 +78,7 @@ impl Scheduler {
     }
 
     fn awaits_applications(&self, step: StepId) -> bool {
-        self.state.step(step).reason.awaited == Some(Awaited::Applications)
+        matches!(self.state.step(step).reason.awaited, Some(Awaited::Applications | Awaited::Checkpoint))
     }
 
     /// Returns whether a step waits for applications before it takes their pods.

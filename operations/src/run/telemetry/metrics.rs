@@ -152,6 +152,7 @@ impl Metrics {
             | Event::ServersLost { .. }
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
+            | Event::ClusterChecked(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

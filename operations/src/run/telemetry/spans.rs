@@ -199,6 +199,7 @@ impl Spans {
             | Event::ServersLost { .. }
             | Event::Warned { .. }
             | Event::ApplicationsNoted(_)
+            | Event::ClusterChecked(_)
             | Event::NodeTested(_)
             | Event::CommandSent(_)
             | Event::Measured(_)

@@ -13,6 +13,7 @@ fn forecast(table: &Table, servers: &[&str]) -> DrainForecast {
         name: "policy.shop.io".to_string(),
         service: None,
         must_answer: true,
+        is_mutating: false,
         is_for_pods: true,
         rules: Vec::new(),
         timeout: 10,
@@ -71,4 +72,25 @@ fn a_budget_is_not_lowered_because_of_a_webhook() {
     table.budgets.push(other_budget("all", "", json!({ "maxUnavailable": 0 })));
     let changes = format!("{}; {}", delete("all"), count_again("web", 1));
     assert_eq!(cause(&table).1, format!("{REPAIR}; {changes}"));
+}
+
+#[test]
+fn an_injector_leaves_in_a_round_after_its_clients() {
+    let rounds = |orders_injectors: bool| {
+        let mut table = Table::new();
+        table.pods.push(pod("mesh-1", "w1"));
+        let webhook = Webhook { is_mutating: true, is_for_pods: true, ..Webhook::default() };
+        assert_eq!(webhook.or_fail_open("repair it"), "repair it");
+        for client in &mut table.pods[..3] {
+            client["metadata"]["ownerReferences"][0]["kind"] = json!("StatefulSet");
+        }
+
+        let webhooks = vec![(webhook, vec!["shop/mesh-1".to_string()])];
+        let mut cluster =
+            table.with_pods(Objects { nodes: read(&table.nodes), webhooks, ..Objects::default() });
+        cluster.waits = true;
+        let drain = DrainStep { orders_injectors, timeout: u64::MAX, ..DrainStep::default() };
+        cluster.forecast(&turns_of(&[&["w1"]], &drain)).remove(0).rounds
+    };
+    assert_eq!((rounds(false), rounds(true)), (1, 2));
 }

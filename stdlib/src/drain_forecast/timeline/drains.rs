@@ -255,10 +255,16 @@ impl Timeline {
         // Try each pod. Those that stay return to the list.
         let answering = self.cluster.answering();
         let first = self.first_to_go(drain);
+        let kept: Vec<PodId> = drain.pods.iter().copied().filter(|pod| !self.yields(*pod, &first)).collect();
+        let mut has_injector_wait = false;
         let mut has_round_wait = false;
         let mut has_budget_wait = false;
         for (pod, app) in std::mem::take(&mut drain.pods).into_iter().zip(&apps) {
-            if !self.yields(pod, &first) {
+            if let Some(awaited) = self.injector_hold(pod, drain, &kept) {
+                has_injector_wait = true;
+                has_round_wait |= self.awaited_injector(pod).is_some();
+                self.apps[awaited].waiting.insert(node);
+            } else if !self.yields(pod, &first) {
                 match self.try_to_evict(pod, node, drain, &answering) {
                     Attempt::Evicted => continue,
                     Attempt::Kept => {
@@ -280,7 +286,7 @@ impl Timeline {
             drain.last_round = Some(self.now);
             self.records[drain.record].forecast.rounds += 1;
         }
-        if has_evicted && !first.is_empty() {
+        if has_evicted && (has_injector_wait || !first.is_empty()) {
             // The other pods may be free to follow.
             self.due.insert(node);
         }
@@ -299,7 +305,7 @@ impl Timeline {
         }
         if has_budget_wait {
             drain.wait = Some(Wait::Budget { since: self.now });
-        } else if has_round_wait {
+        } else if has_round_wait || has_injector_wait {
             drain.wait = Some(Wait::Applications { since: self.now });
         }
 

@@ -10,6 +10,7 @@
 //! All times are in milliseconds since the start of the run.
 
 mod drains;
+mod injectors;
 mod overlap;
 mod pods;
 mod records;

@@ -47,6 +47,8 @@ impl Timeline {
         let Some(node) = self.stalled_node() else { return };
         let Some(mut task) = self.tasks.remove(&node) else { return };
         match (&mut task.drain, task.awaited) {
+            // No node returns for the injector, and a run does not wait in this case.
+            (Some(drain), _) if self.only_awaits_injector(drain) => drain.options.orders_injectors = false,
             // The drain cannot evict its remaining pods.
             (Some(drain), _) if drain.is_cordoned => self.remove_kept_pods(node, drain),
             // It has given way to another drain, and now starts again.
@@ -88,6 +90,7 @@ impl Timeline {
         let mut ranked = Vec::new();
         for (node, task) in &self.tasks {
             let rank = match &task.drain {
+                Some(drain) if self.only_awaits_injector(drain) => 2,
                 // A drain that only lacks room may continue when another node is back.
                 Some(drain) if drain.is_cordoned => {
                     let stuck = self.stuck_pods(drain);
@@ -101,10 +104,18 @@ impl Timeline {
         ranked.into_iter().min().map(|(_, _, node)| node)
     }
 
-    /// Returns the pods of a drain, without those that only wait for others to go first.
+    /// Returns the pods of a drain, without those that only wait for others to go first, or for an injector.
     fn stuck_pods(&self, drain: &Drain) -> Vec<PodId> {
         let first = self.first_to_go(drain);
-        drain.pods.iter().copied().filter(|pod| !self.yields(*pod, &first)).collect()
+        let kept: Vec<PodId> = drain.pods.iter().copied().filter(|pod| !self.yields(*pod, &first)).collect();
+        kept.iter().copied().filter(|pod| self.injector_hold(*pod, drain, &kept).is_none()).collect()
+    }
+
+    fn only_awaits_injector(&self, drain: &Drain) -> bool {
+        drain.is_cordoned
+            && drain.options.orders_injectors
+            && !drain.pods.is_empty()
+            && self.stuck_pods(drain).is_empty()
     }
 
     /// Records why a drain keeps its pods, and moves them to a node that no drain reaches.

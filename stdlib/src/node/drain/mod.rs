@@ -240,17 +240,17 @@ async fn evict_round(
     let grace = grace(&cx.args);
     let postponed = rounds::postpone(cx, work, pods, own).await?;
     let waits = waits_for_others(work, pods, own);
-    let is_due = |victim: &PodToEvict| {
-        victim.is_kept(pods)
-            && victim.retry <= now
-            && !waits(victim)
-            && !postponed.contains(&victim.target.uid)
+    let is_next = |victim: &PodToEvict| {
+        victim.is_kept(pods) && !waits(victim) && !postponed.contains(&victim.target.uid)
     };
+    let is_due = |victim: &PodToEvict| victim.retry <= now && is_next(victim);
+    let kept: Vec<String> =
+        work.pods.iter().filter(|victim| is_next(victim)).map(|victim| victim.target.uid.clone()).collect();
     let due: Vec<usize> = (0..work.pods.len()).filter(|at| is_due(&work.pods[*at])).collect();
     let mut in_round = Vec::new();
     let mut blocked_by = Vec::new();
     for at in due {
-        match rounds::turn(cx, kube, node, &work.pods[at]).await? {
+        match rounds::turn(cx, kube, node, &work.pods[at], &kept).await? {
             Turn::Now(version) => in_round.push((at, version)),
             Turn::Later(why, nodes) => {
                 work.pods[at].why = why;
@@ -341,8 +341,14 @@ async fn note_answers(
     if let Some(first) = work.pods.iter_mut().find(|victim| victim.is_kept(pods))
         && let Some((target, budget)) = held.filter(|(target, _)| *target == first.target)
     {
-        let (causes, nodes) =
+        let (mut causes, nodes) =
             budget::causes(cx, kube, node, &target.namespace, &budget).await.unwrap_or_default();
+        if causes.culprit.is_none()
+            && causes.advice.is_none()
+            && let Some(watch) = Watch::of(cx)
+        {
+            causes = causes.because(watch.failed_create_beside(&target.uid).await);
+        }
         first.why = first.why.clone().because(causes);
         work.blocked_by = nodes;
     }

@@ -124,7 +124,8 @@ fn no_room(node: &str, workload: &str, left_out: &[String]) -> Failure {
 }
 
 /// Returns the UIDs of the pods that stay until a disruption budget has released other ones. If it never does, the drain has
-/// stopped no other application. The pods of the budget move to the front, so that the drain reports them.
+/// stopped no other application. The pods of the budget move to the front, so that the drain reports them, and those of
+/// injectors to the end.
 pub(super) async fn postpone(
     cx: &Context,
     work: &mut DrainState,
@@ -139,9 +140,11 @@ pub(super) async fn postpone(
             kept.push(&victim.target.uid);
         }
     }
-    let order = watch.order(args::node_of(cx)?, &kept).await?;
+    let order = watch.order(cx, args::node_of(cx)?, &kept).await?;
 
-    work.pods.sort_by_key(|victim| !order.first.contains(&victim.target.uid));
+    work.pods.sort_by_cached_key(|victim| {
+        (!order.first.contains(&victim.target.uid), watch.is_injector_pod(&victim.target.uid))
+    });
     for victim in work.pods.iter_mut().filter(|victim| order.later.contains(&victim.target.uid)) {
         // The pods that go first decide whether the timeout of the drain runs.
         victim.why = Reason::from(POSTPONED).awaiting(Awaited::Applications);
@@ -154,11 +157,18 @@ pub(super) fn is_postponed(victim: &PodToEvict) -> bool {
     victim.why.parts() == [POSTPONED]
 }
 
-/// Decides whether a drain evicts a pod now. A run of an older version evicts all pods at once.
-pub(super) async fn turn(cx: &Context, kube: &kube::Client, node: &str, victim: &PodToEvict) -> Result<Turn> {
+/// Decides whether a drain evicts a pod now. `kept` are the UIDs of the pods that it can evict next. A run of an older version
+/// evicts all pods at once.
+pub(super) async fn turn(
+    cx: &Context,
+    kube: &kube::Client,
+    node: &str,
+    victim: &PodToEvict,
+    kept: &[String],
+) -> Result<Turn> {
     let Some(watch) = Watch::of(cx) else { return Ok(Turn::Now(None)) };
     let uid = &victim.target.uid;
-    match watch.round(node, uid, args::is_true(cx, "surge")).await? {
+    match watch.round(cx, node, uid, kept).await? {
         Round::Evict(version) => return Ok(Turn::Now(version)),
         Round::Wait(reason) => return Ok(Turn::Later(reason, Vec::new())),
         Round::NoNode(reason, homeless) => {

@@ -1,5 +1,5 @@
 //! The checks that follow from the steps of a plan. No playbook has to ask for them, so those of users get them too: a node must
-//! come back after a reboot or a restart, `os upgrade` needs holds, and evicted pods need their webhooks. They also
+//! come back after a reboot or a restart, `os upgrade` needs holds, and new pods must be admitted. They also
 //! say what the test of a node will leave out.
 
 use std::collections::{BTreeSet, HashMap};
@@ -11,6 +11,7 @@ use engine::plan::{Plan, Step, StepId};
 use indexmap::IndexMap;
 use runtime::session::Session;
 
+use crate::applications::returns;
 use crate::components::settings::Kubelet;
 use crate::container_runtime::{cgroup_driver, configuration};
 use crate::finding::{BROKEN_CONFIGURATION, LOST_AT_BOOT, NOT_ENABLED, RUNTIME, SWAP, UNHELD_PACKAGES};
@@ -115,9 +116,7 @@ pub async fn check(plan: &Plan, session: Session, own: &HashMap<StepId, OwnWork>
     all.extend(other_tool(plan, &cx.inventory));
     all.extend(runtime_left_out(plan, &cx.inventory));
     all.extend(l2_announcements::warning(&cx, plan, own).await);
-    if !has_check("check webhooks") {
-        all.extend(dead_webhooks(&cx, plan).await);
-    }
+    all.extend(refused_pods(&cx, plan, has_check("check webhooks")).await);
     for (step, finding) in node_test::of_plan::warnings(&cx, plan).await {
         all.push(Found { step, refuses: false, finding });
     }
@@ -324,14 +323,41 @@ fn merge(all: &mut Vec<Found>, new: Found) {
     all.push(new);
 }
 
+/// Returns why the evicted pods could not be created again. With `knows_webhooks`, a step reports those without endpoints.
+async fn refused_pods(cx: &Context, plan: &Plan, knows_webhooks: bool) -> Vec<Found> {
+    let tested = returns::test_plan(cx, plan).await;
+    if knows_webhooks && tested.findings.is_empty() {
+        return Vec::new();
+    }
+    let dead = dead_webhooks(cx, plan, &tested.admitted).await;
+
+    let mut all = Vec::new();
+    for (step, refuses, finding) in tested.findings {
+        if dead.iter().any(|known| known.refuses && known.finding.name() == finding.name()) {
+            continue;
+        }
+        // A manifest or a chart before the first drain may be the repair. The drain tests again.
+        let is_addon = |step: &Step| {
+            step.changes() && ["apply manifest", "helm upgrade"].contains(&step.action.as_str())
+        };
+        let may_be_repaired =
+            plan.step(step).drains() && plan.ids().any(|id| id < step && is_addon(plan.step(id)));
+        all.push(Found { step, refuses: refuses && !may_be_repaired, finding });
+    }
+    if !knows_webhooks {
+        all.extend(dead);
+    }
+    all
+}
+
 /// Returns the webhooks without which the pods of the drained nodes cannot be created again.
-async fn dead_webhooks(cx: &Context, plan: &Plan) -> Vec<Found> {
+async fn dead_webhooks(cx: &Context, plan: &Plan, admitted: &BTreeSet<String>) -> Vec<Found> {
     let drains = || plan.ids().zip(&plan.steps).filter(|(_, step)| step.changes() && step.drains());
     let (Some((step, _)), Some(kube)) = (drains().next(), &cx.ports.kube) else { return Vec::new() };
     let nodes: BTreeSet<&str> =
         drains().filter_map(|(_, drain)| Name::Drained.subject_in(&drain.ensures)).collect();
 
-    match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes)).await {
+    match retried(&cx.ports, || webhooks::dead_for_pods_of(kube, &nodes, admitted)).await {
         Ok(dead) => dead.into_iter().map(|finding| Found { step, refuses: true, finding }).collect(),
         Err(failure) => {
             let finding = nameless(format!("kup cannot check the admission webhooks: {failure}"));

@@ -12,7 +12,7 @@ use crate::verb::{Deserialize, Result, api};
 /// The parts of a PersistentVolume that matter for drains.
 #[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct VolumeSpec {
+pub(crate) struct VolumeSpec {
     claim_ref: Option<ObjectReference>,
     access_modes: Option<Vec<String>>,
     node_affinity: Option<VolumeNodeAffinity>,
@@ -36,7 +36,7 @@ impl Volumes {
         Ok(Volumes::new(api::parts::<PersistentVolume, _>("list the persistent volumes", kube).await?))
     }
 
-    pub(super) fn new(objects: Vec<api::Spec<VolumeSpec>>) -> Volumes {
+    pub(crate) fn new(objects: Vec<api::Spec<VolumeSpec>>) -> Volumes {
         let mut volumes = HashMap::new();
         for spec in objects.into_iter().filter_map(|object| object.spec) {
             let Some(ObjectReference { namespace: Some(namespace), name: Some(name), .. }) = spec.claim_ref
@@ -64,12 +64,12 @@ impl Volumes {
     }
 
     /// Returns a selector for each volume of a pod that only some nodes can reach.
-    pub(super) fn selectors(&self, pod: &Pod) -> Vec<&NodeSelector> {
+    pub(crate) fn selectors(&self, pod: &Pod) -> Vec<&NodeSelector> {
         self.of(pod).into_iter().filter_map(|volume| volume.nodes.as_ref()).collect()
     }
 
     /// Returns whether a pod has a volume that only one node can mount at a time.
-    pub(super) fn has_exclusive(&self, pod: &Pod) -> bool {
+    pub(crate) fn has_exclusive(&self, pod: &Pod) -> bool {
         self.of(pod).iter().any(|volume| !volume.is_shared)
     }
 

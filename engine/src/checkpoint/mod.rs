@@ -1,0 +1,178 @@
+//! The cluster baseline of a run, and the changes since its last checkpoint. The notes follow from the journal, so a resumed run
+//! compares with the same facts.
+
+mod schedule;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use dsl::program::Kind;
+use serde::{Deserialize, Serialize};
+
+pub use self::schedule::Schedule;
+use crate::event::Event;
+use crate::node_test::Facts;
+use crate::plan::{Plan, ScopeId, Step, StepId, service};
+
+/// The baseline or a passed checkpoint, as the journal has it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Checked {
+    /// The facts before the run's first change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub baseline: Option<Facts>,
+    /// Whether the baseline includes facts that an earlier run has lost.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub inherited: bool,
+    /// The facts that replace those of the baseline, after a completed rollout.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub updated: Facts,
+}
+
+/// What a run knows for its checkpoints.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Notes {
+    /// The facts that must still hold.
+    pub baseline: Option<Facts>,
+    /// Whether no checkpoint has passed since an earlier run found a regression.
+    pub inherited: bool,
+    /// Whether the first change has begun.
+    pub has_begun: bool,
+    /// The changes since the last passed checkpoint.
+    pub unchecked: BTreeSet<StepId>,
+    /// The places of the findings with which checkpoints have failed since then.
+    pub regressed: BTreeSet<String>,
+    /// Whether the run has gone on without a pause since it took the baseline.
+    is_fresh: bool,
+    /// The nodes that the run has cordoned, stopped or deleted.
+    out_of_service: BTreeSet<String>,
+    /// The canaries of each `each`: its first lanes with a change.
+    canaries: BTreeMap<ScopeId, BTreeSet<ScopeId>>,
+    /// The last change of a canary, until a checkpoint passes.
+    unchecked_canary: Option<StepId>,
+    /// The number of opened lanes of each `each`.
+    opened: BTreeMap<ScopeId, usize>,
+    /// The soaks that have begun, each with whether only its checkpoint is left.
+    soaks: BTreeMap<StepId, bool>,
+}
+
+impl Notes {
+    /// Adds an event of the run.
+    pub(crate) fn add(&mut self, plan: &Plan, event: &Event) {
+        self.follow_service(plan, event);
+        match event {
+            Event::ClusterChecked(checked) => self.checked(checked),
+            Event::WorkFound { step, .. } if is_change(plan.step(*step)) => self.changed(plan, *step),
+            Event::WorkFound { step, .. } if plan.step(*step).kind == Kind::Soak => {
+                self.soaks.insert(*step, false);
+            }
+            Event::StepFailed { step, failure, .. } => {
+                if failure.is_regression {
+                    self.regressed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));
+                }
+                if let Some(is_over) = self.soaks.get_mut(step) {
+                    *is_over |= failure.pauses;
+                }
+            }
+            Event::StepDone { step, .. } => {
+                self.soaks.remove(step);
+            }
+            Event::ScopeOpened { scope } => {
+                if let Some(each) = plan.each_of(*scope) {
+                    *self.opened.entry(each).or_default() += 1;
+                }
+            }
+            Event::NodeLeftOut { node, .. } => {
+                for lanes in self.canaries.values_mut() {
+                    lanes.retain(|lane| plan.node_of(*lane) != Some(node.as_str()));
+                }
+            }
+            Event::RunPaused { .. } | Event::WindowAwaited { .. } => self.is_fresh = false,
+            _ => {}
+        }
+    }
+
+    /// Returns whether a soak has run to its end, and then failed its checkpoint. It must not begin again.
+    pub fn has_soaked(&self, step: StepId) -> bool {
+        self.soaks.get(&step) == Some(&true)
+    }
+
+    fn checked(&mut self, checked: &Checked) {
+        self.inherited = checked.inherited;
+        self.unchecked.clear();
+        self.regressed.clear();
+        self.unchecked_canary = None;
+
+        if checked.baseline.is_some() {
+            self.baseline.clone_from(&checked.baseline);
+            self.is_fresh = true;
+        }
+        if let Some(baseline) = &mut self.baseline {
+            for (group, values) in &checked.updated {
+                baseline.entry(group.clone()).or_default().extend(values.clone());
+            }
+        }
+    }
+
+    fn changed(&mut self, plan: &Plan, step: StepId) {
+        self.has_begun = true;
+        if self.baseline.is_none() {
+            return;
+        }
+
+        self.unchecked.insert(step);
+        if let Some((each, lane)) = self.canary_lane(plan, step) {
+            self.canaries.entry(each).or_default().insert(lane);
+            self.unchecked_canary = Some(step);
+        }
+    }
+
+    /// Returns the `each` and the lane of a step, if this lane is a canary or becomes one with its first change.
+    fn canary_lane(&self, plan: &Plan, step: StepId) -> Option<(ScopeId, ScopeId)> {
+        let lane = plan.outer_lane(plan.step(step).scope)?;
+        let each = plan.each_of(lane)?;
+        let known = self.canaries.get(&each);
+        let has_room = known.map_or(0, BTreeSet::len) < plan.lanes(each)?.canary;
+        if has_room || known.is_some_and(|lanes| lanes.contains(&lane)) { Some((each, lane)) } else { None }
+    }
+
+    fn follow_service(&mut self, plan: &Plan, event: &Event) {
+        let back = match event {
+            Event::WorkFound { step, .. } => {
+                self.out_of_service.extend(taken_out(plan.step(*step)).map(str::to_string));
+                // The next step is probed before the end of this one is in the journal.
+                brought_back(plan.step(*step))
+            }
+            Event::StepDone { step, .. } | Event::StepSkipped { step, .. } => brought_back(plan.step(*step)),
+            Event::UndoDone { step } => taken_out(plan.step(*step)),
+            Event::NodeLeftOut { node, .. } => Some(node.as_str()),
+            _ => None,
+        };
+        if let Some(node) = back {
+            self.out_of_service.remove(node);
+        }
+    }
+}
+
+/// Returns whether a step can change how the cluster works.
+fn is_change(step: &Step) -> bool {
+    let upgrades = service::upgraded_server(step).or(step.upgraded_group()).is_some();
+    (step.touches_cluster() && !step.only_downloads()) || (step.can_change() && upgrades)
+}
+
+fn taken_out(step: &Step) -> Option<&str> {
+    service::kept_out(step).or(service::stopped(step))
+}
+
+fn brought_back(step: &Step) -> Option<&str> {
+    // The pods of a deleted node can need its replacement, which comes before the wait for applications.
+    if service::deleted(step).is_some() {
+        return None;
+    }
+    service::returned(step).or(service::started(step)).or(step.recovered_node())
+}
+
+/// Returns the node whose turn a step belongs to, even if it runs elsewhere.
+pub fn node_in_turn(plan: &Plan, id: StepId) -> Option<&str> {
+    let step = plan.step(id);
+    plan.outer_lane(step.scope).and_then(|lane| plan.node_of(lane)).or(step.node.as_deref())
+}

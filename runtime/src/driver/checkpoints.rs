@@ -1,0 +1,53 @@
+//! Connects a run with its cluster checkpoints, which are a part of the step before or after them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use engine::plan::StepId;
+use engine::problem::{Awaited, Failure, Reason};
+use engine::scheduler::Input;
+
+use super::executor::Executor;
+use super::within;
+use crate::action::Context;
+use crate::node_tests::Moment;
+
+/// A checkpoint that passes within this many milliseconds shows no wait.
+const QUIET_TIME: u64 = 5_000;
+
+impl Executor {
+    /// Takes the baseline or compares the cluster with it, if this is due.
+    pub(super) async fn pass_checkpoint(
+        &self,
+        step: StepId,
+        moment: Moment,
+        cx: &Context,
+    ) -> Result<(), Failure> {
+        let Some(tests) = &self.node_tests else { return Ok(()) };
+        if !tests.has_checkpoint(step, moment) {
+            return Ok(());
+        }
+
+        let has_waited = AtomicBool::new(false);
+        let waiting = |reason: Reason| {
+            has_waited.store(true, Ordering::Relaxed);
+            self.send(Input::Waiting(step, cx.attempt, reason.awaiting(Awaited::Checkpoint)));
+        };
+
+        // A wait stops the timeout of the step, so it must be reported well before that.
+        let quiet_time = QUIET_TIME.min(self.plan.step(step).timeout / 4);
+        let mut checkpoint = tests.checkpoint(cx, step, moment, &waiting);
+        let early = Box::pin(within(&*self.session.ports.clock, quiet_time, &mut checkpoint)).await;
+        if early.is_none() && !has_waited.load(Ordering::Relaxed) {
+            waiting("kup tests the cluster".into());
+        }
+        let result = match early {
+            Some(result) => result,
+            None => checkpoint.await,
+        };
+
+        if has_waited.load(Ordering::Relaxed) {
+            self.send(Input::Waiting(step, cx.attempt, Reason::default()));
+        }
+        result
+    }
+}

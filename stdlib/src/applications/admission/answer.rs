@@ -1,0 +1,150 @@
+//! Reads the error of a dry run. It is a refusal only if the controller would get it too, after the eviction.
+
+use super::{Admission, NO_PERMISSION};
+
+/// Policy engines can print whole reports.
+const LONGEST: usize = 600;
+
+/// Phrases of policies that restrict who may create pods.
+const ABOUT_CREATOR: [&str; 10] = [
+    "userinfo",
+    "directly",
+    "created by",
+    "only controllers",
+    "may create",
+    "can create",
+    "allowed to create",
+    "permitted to create",
+    "bare pod",
+    "naked pod",
+];
+
+/// Returns what an error means, or `None` if it is not from admission. With `is_copy`, kup has sent a copy of a running pod.
+pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
+    let has = |phrase: &str| words.contains(phrase);
+    let shown: String = without_pod_name(words).chars().take(LONGEST).collect();
+
+    if has("cannot create resource") || has("cannot impersonate") {
+        return Some(Admission::Untested(NO_PERMISSION.to_string()));
+    }
+    if has("does not support dry run") || has("is being terminated") {
+        return Some(Admission::Untested(shown));
+    }
+    if has("status unknown for quota") {
+        return Some(Admission::Unknown(shown));
+    }
+    // Quotas come after all other admission plugins, and the check of the name after them. The eviction frees both.
+    if (has("exceeded quota") && !is_over_quota(words)) || (code == 409 && !is_of_policy(words)) {
+        return Some(Admission::Admitted);
+    }
+    if failed_webhook(words).is_some() || has("violates PodSecurity") {
+        return Some(Admission::Refused(shown));
+    }
+
+    if !(is_of_policy(words) || has("is forbidden") || has("quota") || code == 422) {
+        return None;
+    }
+    // Webhooks have already mutated a running pod, and its operator may have exemptions.
+    if is_copy {
+        return Some(Admission::Untested(format!("the copy of a running pod is refused: {shown}")));
+    }
+    Some(Admission::Refused(shown))
+}
+
+/// Removes `pods "web-x7k2p" is forbidden: `. The refusal is about the new pod, and not the running one.
+fn without_pod_name(words: &str) -> &str {
+    let rest = words.strip_prefix("pods \"").or(words.strip_prefix("Pod \""));
+    rest.and_then(|rest| rest.split_once(": ")).map_or(words, |(_, cause)| cause)
+}
+
+/// Returns whether a namespace already uses more than its quota, so that an eviction makes no room. Amounts in different
+/// units are not compared.
+fn is_over_quota(words: &str) -> bool {
+    fn amount(entry: &str) -> Option<(u64, &str)> {
+        let (_, value) = entry.split_once('=')?;
+        let (number, unit) = value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
+        Some((number.parse().ok()?, unit))
+    }
+
+    let lists = words.split_once("used: ").and_then(|(_, rest)| rest.split_once(", limited: "));
+    let Some((used, limited)) = lists else { return false };
+    let mut pairs =
+        used.split(',').zip(limited.split(',')).filter_map(|(used, limit)| amount(used).zip(amount(limit)));
+    pairs.any(|((used, unit), (limit, limit_unit))| unit == limit_unit && used > limit)
+}
+
+/// Returns the webhook that the API server could not call.
+pub(crate) fn failed_webhook(words: &str) -> Option<&str> {
+    words.split_once("failed calling webhook \"")?.1.split('"').next()
+}
+
+/// Returns whether a webhook or an admission policy has denied the pod.
+pub(super) fn is_of_policy(words: &str) -> bool {
+    words.contains("denied the request") || words.contains("denied request")
+}
+
+/// Returns whether a refusal needs a repair. An unreachable webhook may be restarting, and terminating pods free their quota.
+pub(crate) fn is_lasting(words: &str) -> bool {
+    if failed_webhook(words).is_some() {
+        return words.contains("x509");
+    }
+    is_of_policy(words) || words.contains("PodSecurity") || words.contains("not found")
+}
+
+/// Returns whether a policy objects to the `user` who creates the pod.
+pub(super) fn is_about_creator(words: &str, user: &str) -> bool {
+    let names_user =
+        words.split([' ', '"', '\'', '`', ',', '<', '>']).any(|word| word.trim_end_matches('.') == user);
+    let words = words.to_lowercase();
+    (names_user && !user.is_empty()) || ABOUT_CREATOR.iter().any(|phrase| words.contains(phrase))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const EXPIRED: &str =
+        "Internal error occurred: failed calling webhook \"policy.example\": x509: certificate has expired";
+    const DENIED: &str =
+        "admission webhook \"policy.example\" denied the request: must not run as the root user";
+
+    #[test]
+    fn a_refusal_has_the_words_of_the_api_server() {
+        assert_eq!(read(500, EXPIRED, true), Some(Admission::Refused(EXPIRED.into())));
+        assert_eq!(failed_webhook(EXPIRED), Some("policy.example"));
+        let insecure =
+            read(403, "pods \"web-x7k2p\" is forbidden: violates PodSecurity \"baseline:latest\"", false);
+        assert_eq!(insecure, Some(Admission::Refused("violates PodSecurity \"baseline:latest\"".into())));
+    }
+
+    #[test]
+    fn the_eviction_frees_the_name_and_the_quota() {
+        let quota = |used: u32| {
+            let words =
+                format!("exceeded quota: team, requested: pods=1, used: pods={used}, limited: pods=2");
+            read(403, &words, false)
+        };
+        assert_eq!(read(409, "pods \"db-0\" already exists", false), Some(Admission::Admitted));
+        assert_eq!(quota(2), Some(Admission::Admitted));
+        assert!(matches!(quota(3), Some(Admission::Refused(_))));
+    }
+
+    #[test]
+    fn an_error_that_the_controller_would_not_get_is_no_refusal() {
+        for (code, words, is_copy) in [
+            (403, "pods is forbidden: User \"ann\" cannot create resource \"pods\"", false),
+            (400, "admission webhook \"old.example\" does not support dry run", false),
+            (400, DENIED, true),
+        ] {
+            assert!(matches!(read(code, words, is_copy), Some(Admission::Untested(_))), "{words}");
+        }
+        assert_eq!(read(503, "apiserver is shutting down", false), None);
+    }
+
+    #[test]
+    fn tells_a_policy_about_the_creator_from_one_about_the_pod() {
+        assert!(is_about_creator("denied request: user \"ann\" is not in the group deployers", "ann"));
+        assert!(is_about_creator("denied request: Pods must be created by a controller", ""));
+        assert!(!is_about_creator(DENIED, "ann") && !is_about_creator(DENIED, ""));
+    }
+}

@@ -1,0 +1,85 @@
+//! The order of evictions around mutating webhooks, as `applications/injectors.rs` keeps it in a run.
+
+use super::{Drain, Timeline};
+use crate::applications::rules::InjectorOutage;
+use crate::drain_forecast::ids::{AppId, NodeId, PodId};
+
+impl Timeline {
+    /// Returns the application for which a pod stays on its drained node because of an injector. `kept` are the pods that the
+    /// drain has not evicted yet.
+    pub(super) fn injector_hold(&self, pod: PodId, drain: &Drain, kept: &[PodId]) -> Option<AppId> {
+        if !drain.options.orders_injectors || !self.cluster.waits {
+            return None;
+        }
+        self.awaited_injector(pod).or_else(|| self.awaited_client(pod, kept))
+    }
+
+    /// Returns the application of an injector that drains have stopped.
+    fn stopped_server(&self, servers: &[PodId]) -> Option<AppId> {
+        let is_up = servers.iter().any(|pod| self.cluster.pods[*pod].is_healthy() && self.is_steady(*pod));
+        let evicted = servers.iter().find(|pod| self.new_pods.contains_key(*pod))?;
+        let app = self.cluster.pods[*evicted].app;
+        (!is_up && self.counts(app).need > 0).then_some(app)
+    }
+
+    pub(super) fn awaited_injector(&self, pod: PodId) -> Option<AppId> {
+        let node = self.cluster.pods[pod].node?;
+        let stopped = || {
+            self.cluster.injectors().filter_map(|(one, servers)| Some((one, self.stopped_server(servers)?)))
+        };
+        let is_homeless = |app: AppId| {
+            let state = &self.apps[app];
+            state.homeless > 0 && state.starting + state.settling == 0
+        };
+        let returns = |other: &NodeId| *other != node && self.cluster.placement.nodes[*other].comes_back;
+
+        for (_, app) in stopped().filter(|(injector, _)| self.cluster.is_client(*injector, pod)) {
+            let outage = InjectorOutage {
+                is_homeless: is_homeless(app),
+                expects_node: self.apps[app].taken.keys().any(returns),
+                is_drain_awaited: stopped()
+                    .any(|(_, one)| is_homeless(one) && self.apps[one].taken.contains_key(&node)),
+            };
+            if outage.holds_clients() {
+                return Some(app);
+            }
+        }
+        None
+    }
+
+    fn awaited_client(&self, pod: PodId, kept: &[PodId]) -> Option<AppId> {
+        let pods = &self.cluster.pods;
+        for (injector, servers) in self.cluster.injectors() {
+            if !servers.iter().filter(|server| pods[**server].is_healthy()).eq([&pod]) {
+                continue;
+            }
+
+            let awaits_creation = |other: &&PodId| {
+                let state = &pods[**other];
+                state.is_followed
+                    && self.apps[state.app].ending > 0
+                    && self.cluster.is_client(injector, **other)
+            };
+            let here = kept.iter().find(|other| self.leaves_before(injector, **other));
+            if let Some(other) =
+                here.or_else(|| self.drained.values().flatten().filter(awaits_creation).min())
+            {
+                return Some(pods[*other].app);
+            }
+        }
+        None
+    }
+
+    fn leaves_before(&self, injector: usize, pod: PodId) -> bool {
+        let cluster = &self.cluster;
+        let state = &cluster.pods[pod];
+        if !state.budgets.is_empty() && cluster.spare(state).is_none() {
+            return false;
+        }
+
+        let servers = || cluster.injectors().flat_map(|(_, servers)| servers);
+        let mut own = cluster.injectors().filter(|(_, servers)| servers.contains(&pod));
+        let covers_injector = own.any(|(one, _)| servers().any(|server| cluster.is_client(one, *server)));
+        !servers().any(|server| *server == pod) || (cluster.is_client(injector, pod) && !covers_injector)
+    }
+}

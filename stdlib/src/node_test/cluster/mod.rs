@@ -1,0 +1,193 @@
+//! Cluster checkpoints. kup reads the cluster's facts before the run's first change, and compares with them whenever
+//! [`engine::checkpoint::Schedule`] says so.
+//!
+//! ```text
+//! round        one comparison: `workloads`, `api_services`, `test_pod` and admission
+//! grace        repeats it while a regression may still heal
+//! pause        the failure, with the steps that came before it
+//! unresolved   the record of regressions for the run after an abort
+//! ```
+
+mod api_services;
+mod grace;
+mod pause;
+mod round;
+mod test_pod;
+mod unresolved;
+mod workloads;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
+
+use engine::applications::Count;
+use engine::checkpoint::{Checked, Schedule};
+use engine::event::Event;
+use engine::node_test::Facts;
+use engine::plan::StepId;
+use runtime::applications::OnWait;
+use runtime::node_tests::Moment;
+
+use self::round::Round;
+use super::facts::{self, FAILED, OK, TEST};
+use super::{Tester, outcome};
+use crate::verb::*;
+
+// The groups of facts besides `TEST`. They are in journals, so they never change.
+const WORKLOAD: &str = "workload";
+const API_SERVICE: &str = "api-service";
+const ADMISSION: &str = "admission";
+
+/// The checkpoints of one process of a run.
+pub(super) struct Checkpoints {
+    schedule: Schedule,
+    /// Steps that run at the same time wait for the same checkpoint.
+    turn: tokio::sync::Mutex<()>,
+    /// The warnings that the journal already has.
+    warned: Mutex<BTreeSet<String>>,
+}
+
+/// A fact of the baseline that no longer holds.
+#[derive(Clone)]
+struct Regression {
+    /// The group and the name of the fact.
+    fact: (&'static str, String),
+    finding: Finding,
+}
+
+impl Checkpoints {
+    pub(super) fn new(schedule: Schedule) -> Checkpoints {
+        Checkpoints { schedule, turn: tokio::sync::Mutex::default(), warned: Mutex::default() }
+    }
+}
+
+impl Tester {
+    pub(super) fn needs_baseline(&self, step: StepId) -> bool {
+        let Some(checkpoints) = &self.checkpoints else { return false };
+        checkpoints.schedule.needs_baseline(&self.plan, &self.notes().cluster, step)
+    }
+
+    pub(super) fn is_checkpoint_due(&self, step: StepId, moment: Moment) -> bool {
+        let Some(checkpoints) = &self.checkpoints else { return false };
+        let notes = self.notes();
+        match moment {
+            Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
+            Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
+        }
+    }
+
+    /// Returns whether an APIService was available before the run, if the baseline knows this.
+    pub(super) fn had_api_service(&self, name: &str) -> Option<bool> {
+        let notes = self.notes();
+        let services = notes.cluster.baseline.as_ref()?.get(API_SERVICE)?;
+        Some(services.get(name)? == OK)
+    }
+
+    /// Does what is still due after the checkpoints of other steps.
+    pub(super) async fn pass_checkpoint(
+        &self,
+        cx: &Context,
+        step: StepId,
+        moment: Moment,
+        waiting: OnWait<'_>,
+    ) -> Result<()> {
+        let Some(checkpoints) = &self.checkpoints else { return Ok(()) };
+        let _only_one = checkpoints.turn.lock().await;
+        if self.needs_baseline(step) {
+            self.take_baseline(cx).await?;
+        }
+        if !self.is_checkpoint_due(step, moment) {
+            return Ok(());
+        }
+
+        let notes = self.notes().cluster.clone();
+        let mut expected = notes.baseline.clone().unwrap_or_default();
+        // Admission costs requests for each workload, and each drain tests it for its own pods.
+        if !notes.unchecked.is_empty() && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
+            expected.remove(ADMISSION);
+        }
+        for name in &notes.regressed {
+            if let Some(fact) = expected.get_mut(WORKLOAD).and_then(|all| all.get_mut(name)) {
+                *fact = workloads::without_template(fact);
+            }
+        }
+
+        let round = grace::compare(cx, self, &expected, waiting).await?;
+        if !round.regressions.is_empty() {
+            return Err(pause::failure(cx, &self.plan, &notes, Some(step), round.regressions));
+        }
+        unresolved::clear(cx, &expected).await.or_log();
+        self.warn(cx, round.warnings);
+        self.record(Checked { updated: round.updated, ..Checked::default() });
+        Ok(())
+    }
+
+    async fn take_baseline(&self, cx: &Context) -> Result<()> {
+        let read = async {
+            let (mut baseline, mut warnings) = retried(&cx.ports, || round::baseline(cx, self)).await?;
+            let inherited = unresolved::inherit(cx, &self.plan, &mut baseline, &mut warnings).await?;
+            self.warn(cx, warnings);
+            self.record(Checked { baseline: Some(baseline), inherited, ..Checked::default() });
+            Ok(())
+        };
+        read.await.map_err(pause::without_baseline)
+    }
+
+    fn record(&self, checked: Checked) {
+        let event = Event::ClusterChecked(Box::new(checked));
+        // Other steps must know it before the journal does.
+        self.notes().add(&self.plan, &event);
+        (self.send)(event);
+    }
+
+    fn warn(&self, cx: &Context, warnings: Vec<String>) {
+        let Some(checkpoints) = &self.checkpoints else { return };
+        let mut warned = checkpoints.warned.lock().unwrap_or_else(PoisonError::into_inner);
+        for warning in warnings {
+            let text = outcome::shown(cx, &warning);
+            if warned.insert(text.clone()) {
+                (self.send)(Event::Warned { node: None, text });
+            }
+        }
+    }
+}
+
+/// Returns the size of each workload before the run. It is empty if the run has no baseline.
+pub(crate) fn workloads_before(cx: &Context) -> BTreeMap<String, Count> {
+    let Some(tester) = Tester::of(cx) else { return BTreeMap::new() };
+    let notes = tester.notes();
+    let all = notes.cluster.baseline.as_ref().and_then(|baseline| baseline.get(WORKLOAD));
+    all.into_iter()
+        .flatten()
+        .map(|(name, fact)| (name.clone(), workloads::Before::read(fact).count))
+        .collect()
+}
+
+/// Fails if an unchanged node fails a test because the whole cluster has regressed since the last checkpoint. Otherwise the run's
+/// own damage would become the baseline of each further node.
+pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<()> {
+    let Some(tester) = Tester::of(cx).filter(|tester| tester.checkpoints.is_some()) else { return Ok(()) };
+    let mut expected = Facts::new();
+    for test in test_pod::TESTS.into_iter().filter(|test| facts::get(of_node, TEST, test) == Some(FAILED)) {
+        let notes = tester.notes();
+        let before = notes.cluster.baseline.as_ref().and_then(|baseline| facts::get(baseline, TEST, test));
+        if notes.cluster.has_begun && before == Some(OK) {
+            facts::set(&mut expected, TEST, test, OK);
+        }
+    }
+    if expected.is_empty() {
+        return Ok(());
+    }
+
+    let round = Round::of(cx, tester, &expected).await?;
+    if round.regressions.is_empty() {
+        return Ok(());
+    }
+    unresolved::save(cx, &tester.plan, &expected, &round.regressions).await.or_log();
+    let notes = tester.notes().cluster.clone();
+    Err(pause::failure(cx, &tester.plan, &notes, None, round.regressions))
+}
+
+/// Says what the checkpoints cannot test. `gap` includes the reason.
+fn untested(gap: &str) -> String {
+    format!("cluster checkpoints have not tested {gap}")
+}

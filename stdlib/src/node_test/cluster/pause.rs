@@ -1,0 +1,110 @@
+//! The failures of a checkpoint: what has regressed, after which steps, and which rollback can help.
+
+use dsl::program::{Effect, Kind};
+use engine::checkpoint::{Notes, node_in_turn};
+use engine::plan::{Plan, StepId, Undo};
+use indexmap::IndexSet;
+
+use super::{Regression, WORKLOAD};
+use crate::node_test::outcome;
+use crate::verb::*;
+
+/// How many regressions, steps or nodes a message names.
+const MOST_NAMED: usize = 3;
+
+const WAY_OUT: &str =
+    "to continue without comparing the cluster, add `checkpoints` to the setting `turn_off`";
+
+/// Returns the failure that pauses the run at a step.
+pub(super) fn failure(
+    cx: &Context,
+    plan: &Plan,
+    notes: &Notes,
+    step: Option<StepId>,
+    regressions: Vec<Regression>,
+) -> Failure {
+    let mut culprit = match regressions.first().map(|first| &first.fact) {
+        Some((WORKLOAD, name)) => Culprit::workload(name),
+        _ => Culprit::cluster(),
+    };
+    if !step.is_some_and(|step| can_undo_own_node(plan, notes, step)) {
+        culprit = culprit.everywhere();
+    }
+
+    let mut findings = Vec::new();
+    for Regression { finding, .. } in regressions {
+        findings.push(Finding { text: outcome::shown(cx, &finding.text), ..finding });
+    }
+    let (named, others) = findings.split_at(findings.len().min(MOST_NAMED));
+    let mut problems = Vec::from_iter(named.iter().map(|finding| finding.text.as_str())).join("; ");
+    if !others.is_empty() {
+        problems += &format!("; and {} more", others.len());
+    }
+
+    let mut hints = Vec::from_iter(named.iter().map(|finding| finding.hint.clone()));
+    if notes.unchecked.iter().any(|id| plan.step(*id).kind == Kind::Object) {
+        hints.push("if the new manifest or chart is the cause, apply the previous one".into());
+    }
+
+    let failure = Failure::last(format!("the cluster has regressed {}: {problems}", when(plan, notes, step)));
+    Failure { findings, pauses: true, is_regression: true, ..failure.with_hint(Advice::join(&hints)) }
+        .blaming(culprit.lasting())
+}
+
+/// Returns whether a rollback of the step's node would undo all changes since the last checkpoint.
+fn can_undo_own_node(plan: &Plan, notes: &Notes, step: StepId) -> bool {
+    let is_undone = |id: &StepId| {
+        node_in_turn(plan, *id) == node_in_turn(plan, step) && !matches!(plan.step(*id).undo, Undo::OneWay(_))
+    };
+    !notes.unchecked.is_empty() && notes.unchecked.iter().all(is_undone)
+}
+
+/// Names the changes since the last checkpoint that has passed.
+fn when(plan: &Plan, notes: &Notes, step: Option<StepId>) -> String {
+    if notes.inherited {
+        return "during an earlier run".to_string();
+    }
+    if notes.unchecked.is_empty() {
+        let is_soak = step.is_some_and(|step| plan.step(step).kind == Kind::Soak);
+        return if is_soak { "during the soak" } else { "during this run, since its last checkpoint" }
+            .to_string();
+    }
+
+    // Drains and installations are rarely the cause if something has also restarted.
+    let takes_effect = |id: &StepId| {
+        let step = plan.step(*id);
+        !step.prepares
+            && (step.effect != Effect::ChangesNode || step.is_custom() || step.kind == Kind::Restart)
+    };
+    let mut changes = Vec::from_iter(notes.unchecked.iter().copied().filter(takes_effect));
+    if changes.is_empty() {
+        changes.extend(&notes.unchecked);
+    }
+
+    let steps: IndexSet<String> =
+        changes.iter().map(|id| format!("`{}`", plan.step(*id).short_text())).collect();
+    let nodes: IndexSet<String> =
+        changes.iter().filter_map(|id| node_in_turn(plan, *id)).map(String::from).collect();
+    let mut text = format!("during this run, after {}", first_of(&Vec::from_iter(steps), MOST_NAMED));
+    if !nodes.is_empty() {
+        text += &format!(" on {}", first_of(&Vec::from_iter(nodes), MOST_NAMED));
+    }
+    text
+}
+
+/// Returns the failure of a first change for which kup could not take the baseline.
+pub(super) fn without_baseline(failure: Failure) -> Failure {
+    explained("cannot take the cluster baseline", failure)
+}
+
+/// Returns the failure of a checkpoint whose facts have stayed unknown.
+pub(super) fn without_answer(failure: Failure) -> Failure {
+    let failure = explained("cannot compare the cluster with its baseline", failure);
+    Failure { class: Class::Final, pauses: true, ..failure }
+}
+
+fn explained(what: &str, failure: Failure) -> Failure {
+    let message = format!("{what}: {}", failure.message);
+    let hint = Advice::join([&failure.hint, &Advice::from(WAY_OUT)]);
+    Failure { message, hint, ..failure }.blaming(Culprit::cluster())
+}

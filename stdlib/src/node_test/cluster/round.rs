@@ -1,0 +1,125 @@
+//! Reads all facts of the cluster once: for the baseline, or for a comparison with it.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use engine::node_test::Facts;
+
+use super::{ADMISSION, API_SERVICE, Regression, WORKLOAD, api_services, test_pod, untested, workloads};
+use crate::applications::Watch;
+use crate::applications::admission::{self, Admission};
+use crate::node_test::Tester;
+use crate::node_test::facts::{self, OK};
+use crate::verb::*;
+
+const NO_WORKLOADS: &str = "workloads, because kup may not list Deployments, StatefulSets and DaemonSets";
+const NO_API_SERVICES: &str = "aggregated APIs, because kup may not list APIServices";
+
+/// The result of one comparison.
+#[derive(Default)]
+pub(super) struct Round {
+    pub(super) regressions: Vec<Regression>,
+    pub(super) warnings: Vec<String>,
+    /// The workloads that have completed a rollout.
+    pub(super) updated: Facts,
+    /// The workloads whose pod template has changed.
+    pub(super) rolled_out: BTreeSet<String>,
+    /// The namespaces with a workload that is down for a known, harmless reason.
+    pub(super) excused_namespaces: BTreeSet<String>,
+    /// The number of pods that the regressed workloads lack.
+    pub(super) missing_pods: u32,
+}
+
+/// Returns the facts before the first change, and warnings about the permanent gaps in them.
+#[runtime::boxed]
+pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Vec<String>)> {
+    let kube = api::client(&cx.ports)?;
+    // A failed read must not cancel the pod test, which deletes its pod at its end.
+    let (tests, workloads, services, admitted) = futures::join!(
+        test_pod::baseline(cx, tester),
+        workloads::list(&kube),
+        api_services::list(&kube),
+        test_admission(cx, None),
+    );
+    let (mut baseline, mut warnings) = tests?;
+
+    match workloads? {
+        Some(all) => baseline.extend([(WORKLOAD.to_string(), workloads::facts_of(&all))]),
+        None => warnings.push(untested(NO_WORKLOADS)),
+    }
+    match services? {
+        Some(all) => baseline.extend([(API_SERVICE.to_string(), api_services::facts_of(&all))]),
+        None => warnings.push(untested(NO_API_SERVICES)),
+    }
+    // The drain of any other workload reports its result.
+    for (workload, result) in admitted? {
+        if matches!(result, Admission::Admitted) {
+            facts::set(&mut baseline, ADMISSION, &workload, OK);
+        }
+    }
+    Ok((baseline, warnings))
+}
+
+/// Tests the admission of all workloads that the run evicts, or `only` of those in some facts.
+async fn test_admission(cx: &Context, only: Option<&Facts>) -> Result<BTreeMap<String, Admission>> {
+    let Some(watch) = Watch::of(cx) else { return Ok(BTreeMap::new()) };
+    let Some(expected) = only else { return watch.test_admission_of(|_: &str| true).await };
+    let Some(names) = expected.get(ADMISSION) else { return Ok(BTreeMap::new()) };
+    watch.test_admission_of(|name: &str| names.contains_key(name)).await
+}
+
+impl Round {
+    /// Compares the cluster with some facts. It reads only the groups that these have.
+    pub(super) async fn of(cx: &Context, tester: &Tester, expected: &Facts) -> Result<Round> {
+        let (of_pod, round) = futures::join!(
+            test_pod::compare(cx, tester, expected),
+            Box::pin(Round::of_objects(cx, expected))
+        );
+        let (of_pod, mut round) = (of_pod?, round?);
+
+        // A broken network or scheduler explains the rest, so it comes first.
+        let all = [of_pod.regressions, std::mem::take(&mut round.regressions)].concat();
+        round.warnings.extend(of_pod.warnings);
+
+        let only_warns = tester.plan.applications.as_ref().is_some_and(|settings| settings.only_warns);
+        for regression in all {
+            let finding = &regression.finding;
+            if cx.accepted.contains(&finding.name()) {
+                round.warnings.push(format!("accepted regression: {}", finding.text));
+            } else if only_warns && regression.fact.0 != facts::TEST {
+                round.warnings.push(format!("{}; `health` is `warn`", finding.text));
+            } else {
+                round.regressions.push(regression);
+            }
+        }
+        Ok(round)
+    }
+
+    async fn of_objects(cx: &Context, expected: &Facts) -> Result<Round> {
+        let kube = api::client(&cx.ports)?;
+        let mut round = Round::default();
+        if let Some(before) = expected.get(WORKLOAD) {
+            match workloads::list(&kube).await? {
+                Some(now) => workloads::compare(cx, before, &now, &mut round).await?,
+                None => round.warnings.push(untested(NO_WORKLOADS)),
+            }
+        }
+        if let Some(before) = expected.get(API_SERVICE).filter(|before| !before.is_empty()) {
+            match api_services::list(&kube).await? {
+                Some(now) => api_services::compare(before, &now, &mut round),
+                None => round.warnings.push(untested(NO_API_SERVICES)),
+            }
+        }
+
+        for (workload, result) in test_admission(cx, Some(expected)).await? {
+            match result {
+                Admission::Refused(words) if !round.rolled_out.contains(&workload) => {
+                    let finding = admission::finding(&workload, &words);
+                    round.regressions.push(Regression { fact: (ADMISSION, workload), finding });
+                }
+                Admission::Unknown(why) => return Err(Failure::transient(why)),
+                Admission::Admitted | Admission::Refused(_) | Admission::Untested(_) => {}
+            }
+        }
+        Ok(round)
+    }
+}

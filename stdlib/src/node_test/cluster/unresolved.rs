@@ -1,0 +1,124 @@
+//! Records open regressions in an annotation of a Lease. Otherwise the run after an abort would take the broken cluster as its
+//! baseline, and drain the workers.
+
+use engine::claim::Name;
+use engine::node_test::Facts;
+use engine::plan::{Plan, Step};
+use k8s_openapi::api::coordination::v1::Lease;
+use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use serde::Serialize;
+
+use super::workloads::{Before, without_template};
+use super::{ADMISSION, Regression, WORKLOAD};
+use crate::node_test::facts::{self, OK};
+use crate::verb::*;
+
+const LEASE: &str = "kup-unfinished";
+const ANNOTATION: &str = "kup.dev/regressions";
+
+/// The annotations of an object may have 256 KiB.
+const MOST_SAVED: usize = 200;
+
+#[derive(Serialize, Deserialize)]
+struct Record {
+    /// The title of the playbook.
+    playbook: String,
+    /// The regressed facts, as the baseline had them.
+    facts: Facts,
+}
+
+pub(super) async fn save(
+    cx: &Context,
+    plan: &Plan,
+    baseline: &Facts,
+    regressions: &[Regression],
+) -> Result<()> {
+    let mut record = Record { playbook: plan.title.clone(), facts: Facts::new() };
+    // Each plan tests admission without a baseline.
+    let kept = regressions.iter().map(|regression| &regression.fact).filter(|(group, _)| *group != ADMISSION);
+    for (group, name) in kept.take(MOST_SAVED) {
+        let fact = facts::get(baseline, group, name).unwrap_or_default();
+        let fact = if *group == WORKLOAD { without_template(fact) } else { fact.to_string() };
+        facts::set(&mut record.facts, group, name, fact);
+    }
+    write(cx, Some(json!(record).to_string())).await
+}
+
+/// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
+pub(super) async fn clear(cx: &Context, baseline: &Facts) -> Result<()> {
+    match read(cx).await? {
+        Some(record) if still_lost(&record, baseline).is_empty() => write(cx, None).await,
+        _ => Ok(()),
+    }
+}
+
+/// Adds the facts that an earlier run has lost to a new baseline, and returns whether there are any. A run that may be their
+/// repair only gets a warning.
+pub(super) async fn inherit(
+    cx: &Context,
+    plan: &Plan,
+    baseline: &mut Facts,
+    warnings: &mut Vec<String>,
+) -> Result<bool> {
+    let Some(record) = retried(&cx.ports, || read(cx)).await? else { return Ok(false) };
+    let lost = still_lost(&record, baseline);
+    if lost.is_empty() {
+        return Ok(false);
+    }
+
+    if record.playbook != plan.title && !is_upgrade(plan) {
+        let names = Vec::from_iter(lost.values().flat_map(|group| group.keys().cloned()));
+        warnings
+            .push(format!("this run began with the regressions of an earlier one: {}", first_of(&names, 3)));
+        return Ok(false);
+    }
+    facts::add(baseline, lost);
+    Ok(true)
+}
+
+/// Returns the recorded facts that are worse in a baseline.
+fn still_lost(record: &Record, baseline: &Facts) -> Facts {
+    let mut lost = Facts::new();
+    for (group, values) in &record.facts {
+        for (name, before) in values {
+            let Some(now) = facts::get(baseline, group, name) else { continue };
+            let is_worse = if group == WORKLOAD {
+                let now = Before::read(now).count;
+                now.ready < Before::read(before).count.kept(now.wanted).min(now.wanted)
+            } else {
+                now != OK
+            };
+            if is_worse {
+                facts::set(&mut lost, group, name, before);
+            }
+        }
+    }
+    lost
+}
+
+fn is_upgrade(plan: &Plan) -> bool {
+    let may_downgrade =
+        |step: &Step| matches!(step.args.get("down").and_then(Value::as_text), Some("allow" | "only"));
+    let upgrades = |step: &Step| step.changes() && Name::KubeletInstalled.is_in(&step.ensures);
+    plan.steps.iter().any(upgrades) && !plan.steps.iter().any(may_downgrade)
+}
+
+async fn read(cx: &Context) -> Result<Option<Record>> {
+    let kube = api::client(&cx.ports)?;
+    let lease = api::find_in::<Lease>(&format!("read the lease {LEASE}"), &kube, api::SYSTEM, LEASE).await;
+    let Some(lease) = if_available(lease)?.flatten() else { return Ok(None) };
+    Ok(api::annotation(&lease.metadata, ANNOTATION).and_then(|text| serde_json::from_str(text).or_log()))
+}
+
+async fn write(cx: &Context, text: Option<String>) -> Result<()> {
+    let leases = Api::<Lease>::namespaced(api::client(&cx.ports)?, api::SYSTEM);
+    let what = format!("write the lease {LEASE}");
+    let patch = Patch::Merge(json!({ "metadata": { "annotations": { ANNOTATION: text } } }));
+    if api::find(&what, leases.patch(LEASE, &PatchParams::default(), &patch)).await?.is_some() {
+        return Ok(());
+    }
+
+    let annotations = text.map(|text| [(ANNOTATION.to_string(), text)].into());
+    let metadata = ObjectMeta { name: Some(LEASE.to_string()), annotations, ..ObjectMeta::default() };
+    api::call(&what, leases.create(&PostParams::default(), &Lease { metadata, spec: None })).await.map(drop)
+}
