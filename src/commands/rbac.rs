@@ -58,6 +58,10 @@ fn manifests(file: &str, access: &Access, user: &str) -> String {
             &format!(include_str!("rbac/role.txt"), kind = kind, scope = scope, rules = rules, user = user);
     }
 
+    if access.evicts {
+        text += &format!(include_str!("rbac/admission.txt"), user = user);
+    }
+
     let programs: Vec<&str> = access.root.iter().map(String::as_str).collect();
     text + format!(include_str!("rbac/sudo.txt"), user = user, programs = programs.join(", ")).trim_end()
 }

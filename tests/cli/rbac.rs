@@ -137,6 +137,10 @@ fn rbac_prints_the_rights_of_a_playbook_as_manifests() {
           kind: User
           name: "ann"
         ---
+        # Optional: kup tests with a dry run whether evicted pods can be created again. This needs `create pods` in all namespaces.
+        # RBAC cannot limit it to dry runs, so the user could run pods as any service account. To grant it:
+        #   kubectl create clusterrole kup-admission --verb=create --resource=pods
+        #   kubectl create clusterrolebinding kup-admission --clusterrole=kup-admission --user=ann
         # If kup does not log in to the nodes as root, add this line to /etc/sudoers.d/kup on each node:
         #   ann ALL=(root) NOPASSWD: ALL
         # To use a password instead, see `kup doc access`.

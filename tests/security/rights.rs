@@ -175,6 +175,10 @@ impl Guarded {
         let Some(right) = needed_by(request.method().as_str(), &request.uri().to_string()) else {
             return Ok(());
         };
+        // The permission for the admission test is optional, so a run must succeed without it.
+        if right.resource == "pods" && request.uri().query() == Some("dryRun=All") {
+            return Err(right.to_string());
+        }
         let mut asked = self.asked.lock().unwrap();
         let granted = self.granted.api.iter().any(|granted| granted.covers(&right));
         asked.rights.insert(right.clone());

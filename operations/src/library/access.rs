@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use dsl::program::{Effect, Task};
+use dsl::program::{Effect, Kind, Task};
 use stdlib::PRELUDE;
 
 use crate::library::{Modules, modules};
@@ -22,6 +22,15 @@ const RIGHTS_OF_EVERY_RUN: [&str; 6] = [
 
 /// The right with which the laws find a worker that only looks Ready, before a step changes a node.
 const RIGHT_OF_THE_LAWS: &str = "list leases.coordination.k8s.io in kube-node-lease";
+
+/// The rights with which cluster checkpoints read their facts. Their test pod has the rights of the node test, if a playbook has one.
+const RIGHTS_OF_CHECKPOINTS: [&str; 5] = [
+    "get nodes",
+    "list deployments.apps",
+    "list statefulsets.apps",
+    "list daemonsets.apps",
+    "list apiservices.apiregistration.k8s.io",
+];
 
 /// The programs with which the laws ask etcd and the API servers, before a step changes a control plane node.
 const PROGRAMS_OF_THE_LAWS: [&str; 4] = ["crictl", "ctr", "etcdctl", "kubectl"];
@@ -52,6 +61,8 @@ pub struct Access {
     pub root: BTreeSet<String>,
     /// Further requirements, by verb. They depend on the user's own files, so a header cannot list them.
     pub notes: BTreeSet<String>,
+    /// Whether kup or a provider evicts pods, so that the optional admission test applies.
+    pub evicts: bool,
 }
 
 /// A right in the Kubernetes API, in the terms of RBAC: one verb on one resource.
@@ -115,6 +126,7 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
     for Task { name, header, .. } in verbs.into_iter().filter_map(task) {
         all.api.extend(header.rights.iter().flatten().flat_map(|line| Right::read(line)));
         all.root.extend(header.root.iter().cloned());
+        all.evicts |= header.ensures.iter().any(|claim| claim.fact == "drained" || claim.fact == "kubelet");
         let changes_node = matches!(header.effect, Effect::ChangesNode | Effect::DisruptsNode);
         if changes_node {
             all.root.extend(PROGRAMS_OF_THE_LAWS.map(String::from));
@@ -122,6 +134,11 @@ pub fn access<'v>(verbs: impl IntoIterator<Item = &'v str>) -> Access {
         // The laws also read the cluster before a verb changes its versions.
         if changes_node || (header.effect == Effect::ChangesCluster && !header.ensures.is_empty()) {
             all.api.extend(Right::read(RIGHT_OF_THE_LAWS));
+        }
+        let changes_cluster = header.effect == Effect::ChangesCluster
+            && (header.kind == Kind::Object || !header.ensures.is_empty());
+        if changes_node || changes_cluster {
+            all.api.extend(RIGHTS_OF_CHECKPOINTS.into_iter().flat_map(Right::read));
         }
         all.notes.extend(header.notes.iter().map(|note| format!("`{name}` needs {note}")));
     }
