@@ -85,7 +85,9 @@ impl ChangeLimit {
             let limit = limit.clone();
             async move {
                 let looks = matches!(*request.method(), Method::GET | Method::HEAD);
-                let is_change = !looks && !request.uri().path().contains("/leases");
+                let is_dry = request.uri().query().is_some_and(|query| query.contains("dryRun=All"));
+                let is_review = request.uri().path().ends_with("reviews");
+                let is_change = !looks && !is_dry && !is_review && !request.uri().path().contains("/leases");
                 limit.perform(is_change, client.send(request)).await
             }
         });
