@@ -32,6 +32,15 @@ pub(crate) const NEWEST: Hop = Hop {
     old_cgroups: true,
 };
 
+/// The dry runs and image lookups, which need no upgrade.
+pub(crate) const REPLACEMENTS: Hop = Hop {
+    from: "1.33.4",
+    to: "1.34.3",
+    file: concat!(env!("CARGO_MANIFEST_DIR"), "/tests/contract/replacements.json"),
+    entries: super::replacements::entries,
+    old_cgroups: false,
+};
+
 fn newest_entries() -> Vec<Entry> {
     const IGNORED: &str = "--ignore-preflight-errors=SystemVerification";
     let mut entries = Vec::from([CHECKS, VALIDATE, DOWNLOADS].map(Entry::Perform));
@@ -75,7 +84,7 @@ impl Hop {
 
 #[test]
 fn the_simulator_answers_like_the_recorded_real_cluster() {
-    for hop in [FULL, NEWEST] {
+    for hop in [FULL, NEWEST, REPLACEMENTS] {
         let recorded = std::fs::read_to_string(hop.file).expect("a file");
         compare(&hop, &serde_json::from_str::<Vec<Answer>>(&recorded).expect("recorded answers"));
     }

@@ -9,6 +9,7 @@ mod coverage;
 pub(crate) mod hop;
 mod members;
 mod perform;
+mod replacements;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

@@ -207,7 +207,7 @@ fn names(prefix: &str, count: usize) -> Vec<String> {
 }
 
 fn choose_fault(servers: &[String], workers: &[String], dice: &mut Rng) -> Fault {
-    let all = 1..=sim::faults::FaultKind::all().count() as u8;
+    let all = 1..=sim::faults::FaultKind::seeded().count() as u8;
     let mut codes: Vec<u8> = all.filter(|code| !LEFT_OUT.contains(code)).collect();
     codes.extend(DURING_A_RUN.repeat(2));
     let code = codes[dice.usize(..codes.len())];

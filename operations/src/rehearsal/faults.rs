@@ -26,7 +26,7 @@ pub fn choose(shape: &Shape, seed: u64, count: Option<u64>) -> Vec<Fault> {
     while !groups.is_empty() && faults.len() < count as usize {
         let nodes = pick(&mut random, &groups);
         let node = pick(&mut random, nodes).clone();
-        let kinds: Vec<FaultKind> = FaultKind::all().filter(|kind| !kind.leaves_stale_report()).collect();
+        let kinds: Vec<FaultKind> = FaultKind::seeded().filter(|kind| !kind.leaves_stale_report()).collect();
         let fault = Fault { kind: *pick(&mut random, &kinds), node };
         if shape.has_cluster() || fault.check_host().is_ok() {
             faults.push(fault);
@@ -84,7 +84,7 @@ mod tests {
         let faults: Vec<Fault> = (1..=1000).flat_map(|seed| choose(&shape, seed, None)).collect();
         let nodes: BTreeSet<&str> = faults.iter().map(|fault| fault.node.as_str()).collect();
         assert_eq!(nodes.len(), 8);
-        assert!(FaultKind::all().all(|kind| faults.iter().any(|fault| fault.kind == kind)));
+        assert!(FaultKind::seeded().all(|kind| faults.iter().any(|fault| fault.kind == kind)));
         assert!(faults.iter().all(|fault| shape.has_node(&fault.node)));
     }
 

@@ -10,6 +10,7 @@ selectable:
   - involvedObject.namespace
   - involvedObject.kind
   - involvedObject.uid
+  - reason
   - type
 
 fixed_metadata: [name, namespace, uid, creationTimestamp, generation, deletionTimestamp, resourceVersion]

@@ -8,6 +8,7 @@
 //! ```
 
 mod about_server;
+pub(crate) mod admission;
 mod body;
 mod discovery;
 mod error;

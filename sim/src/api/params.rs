@@ -5,6 +5,7 @@ use std::str::FromStr;
 use axum::extract::Query;
 use axum::http::Uri;
 
+use super::admission::Creator;
 use super::error::ApiError;
 
 /// The query parameters that the simulator supports.
@@ -26,6 +27,7 @@ pub(super) struct Params {
     pub(super) applies: bool,
     /// The minor version that the apiserver behaves like.
     pub(super) minor: u16,
+    pub(super) creator: Creator,
 }
 
 impl Params {

@@ -9,6 +9,7 @@ use k8s_openapi::apimachinery::pkg::apis::meta::v1::DeleteOptions;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
+use super::admission::{self, Creator};
 use super::error::ApiError;
 use super::field_rules::FIELDS;
 use super::params::Params;
@@ -18,6 +19,7 @@ use super::{Answer, Server, body, evict, patch, respond, server_side_apply, watc
 use crate::node::power;
 use crate::node::symptoms::stale_reports;
 use crate::object::{self, pod};
+use crate::random::Random;
 use crate::store::kind::KINDS;
 use crate::store::{Kind, Listed, Version};
 use crate::world::deletion::{mark_deleted, remove_if_free};
@@ -29,12 +31,15 @@ const ESTABLISH_TIME: Duration = Duration::from_secs(2);
 /// Answers a request for objects.
 pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
     let path = request.uri.path();
+    if request.method == Method::POST && path == "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" {
+        return review_access(&parse::<Value>(body)?);
+    }
     let minor = server.minor();
     let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
     let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &target::custom(world)));
     let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| target::not_served(path, minor))?;
-    let params = Params::parse(&request.uri, minor)?;
+    let params = Params { creator: Creator::of(&request.headers), ..Params::parse(&request.uri, minor)? };
     if request.method == Method::GET {
         return match (target.name.is_empty(), target.sub.as_str()) {
             (true, "") if params.watch => watch::watch(server, world, target, &params),
@@ -53,6 +58,15 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
         tokio::spawn(establish(server.world.clone()));
     }
     Ok(answer)
+}
+
+/// Answers that the user has a permission. The simulated API has no RBAC.
+fn review_access(review: &Value) -> Answer {
+    let answer = json!({
+        "kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "metadata": {},
+        "spec": review["spec"], "status": {"allowed": true},
+    });
+    respond(StatusCode::CREATED, answer.to_string())
 }
 
 /// Answers a request that creates, changes or deletes an object.
@@ -210,7 +224,10 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
             let why = "metadata.name: Required value: name or generateName is required";
             return Err(invalid(&kind.name, "", why));
         };
-        object["metadata"]["name"] = json!(format!("{prefix}{}", world.random.suffix()));
+        // A dry run must not change the random numbers of the run.
+        let suffix =
+            if params.is_dry { Random::new(world.store.revision()).suffix() } else { world.random.suffix() };
+        object["metadata"]["name"] = json!(format!("{prefix}{suffix}"));
     }
     if kind.namespaced {
         if !world.store.has("namespaces", "", &target.namespace) {
@@ -220,6 +237,12 @@ fn create(world: &mut World, target: &Target, params: &Params, mut object: Value
     }
     object["kind"] = json!(kind.name);
     object["apiVersion"] = json!(kind.api_version());
+    if kind.resource == "pods" {
+        admission::admit(world, &mut object, params.creator, params.minor)?;
+        if object["status"].is_null() {
+            object["status"] = json!({"phase": "Pending"});
+        }
+    }
     let exists = ApiError::already_exists(kind, object::name(&object));
     if world.store.has(&kind.resource, &target.namespace, object::name(&object)) {
         return Err(exists);

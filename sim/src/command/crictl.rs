@@ -1,4 +1,4 @@
-//! `crictl ps`, `images`, `pull`, `stop`, and `exec` for the tools in the etcd image.
+//! `crictl ps`, `images`, `inspecti`, `pull`, `stop`, and `exec` for the tools in the etcd image.
 
 use runtime::port::Output;
 use serde_json::json;
@@ -22,6 +22,7 @@ pub(super) async fn crictl(process: &Process, args: &[&str]) -> ToolResult {
                 |tag: &String| json!({"id": format!("sha256:{}", static_pods::hash(tag)), "repoTags": [tag]});
             success(json!({"images": n.images.iter().map(image).collect::<Vec<_>>()}).to_string())
         })),
+        ["inspecti", "-q", image] => Ok(inspect_image(process, image)),
         ["pull", image] => pull(process, image).await,
         ["stop", "-t", _, id] => stop(process, id).await,
         ["exec", id, program @ ("etcdctl" | "etcdutl"), rest @ ..] => {
@@ -79,6 +80,14 @@ fn listed(process: &Process, args: &[&str]) -> Vec<String> {
     ids
 }
 
+fn inspect_image(process: &Process, image: &str) -> Output {
+    if !process.on(|n| n.images.contains(image)) {
+        return failure(1, format!("FATA[0000] no such image \"{image}\" present\n"));
+    }
+    let id = format!("sha256:{}", static_pods::hash(image));
+    success(json!({"status": {"id": id, "repoTags": [image]}}).to_string())
+}
+
 /// Pulls images as the script `kup-pull` does.
 pub(super) async fn pull_all(process: &Process, images: &[&str]) -> ToolResult {
     let mut stdout = String::new();
@@ -92,7 +101,8 @@ pub(super) async fn pull_all(process: &Process, images: &[&str]) -> ToolResult {
 
 async fn pull(process: &Process, image: &str) -> ToolResult {
     process.busy(600, 1500).await?;
-    if let Some(why) = process.on(|n| image_pull::error(n, image)) {
+    let withheld = process.world(|w| image_pull::anonymous_error(w, image));
+    if let Some(why) = withheld.or_else(|| process.on(|n| image_pull::error(n, image))) {
         return Err(failure(1, format!("FATA[0001] pulling image: {why}\n")));
     }
     process.on(|n| n.images.insert(image.to_string()));

@@ -9,8 +9,9 @@ use serde_json::Value;
 
 use crate::cli::{ToolResult, success};
 use crate::node::process::Process;
+use crate::node::symptoms::new_apiserver;
 use crate::object::{self, pod};
-use crate::world::World;
+use crate::world::{FaultKind, World};
 
 /// The DNS suffix of every simulated cluster.
 const DOMAIN: &str = ".svc.cluster.local";
@@ -44,6 +45,7 @@ fn responds(world: &World, node: &str, server: &str) -> bool {
     let pods = world.store.pods_on_in(node, "kube-system");
     let proxies: Vec<_> = pods.filter(|p| object::name(p).starts_with("kube-proxy")).collect();
     world.store.list_in("services", "kube-system").any(is_server)
+        && !new_apiserver::has(world, FaultKind::LostServices)
         && world.store.list_in("pods", "kube-system").any(ready)
         && (proxies.is_empty() || proxies.iter().any(|p| pod::ready(p)))
 }

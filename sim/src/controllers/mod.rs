@@ -11,6 +11,8 @@ mod adoption;
 mod budget;
 mod cache;
 mod daemon_set;
+pub(crate) mod endpoints;
+mod refusals;
 mod scheduler;
 #[cfg(test)]
 mod tests;
@@ -26,12 +28,14 @@ use serde_json::Value;
 use self::budget::BudgetIndex;
 use self::cache::Cache;
 use self::daemon_set::DaemonSets;
+use self::refusals::Refusals;
 use self::scheduler::Placements;
 use self::workload::Rollouts;
 use crate::node::kubelet_sync;
+use crate::node::symptoms::new_apiserver;
 use crate::object;
 use crate::store::{Change, ChangeKind, Key};
-use crate::world::{Shared, World, lock};
+use crate::world::{Backend, Shared, World, lock};
 
 /// How long the loop collects changes before it acts, as informers and work queues do.
 const BATCH_TIME: Duration = Duration::from_millis(50);
@@ -67,6 +71,7 @@ struct Round<'a> {
     created: &'a mut BTreeMap<u64, NewPod>,
     daemon_sets: &'a mut DaemonSets,
     rollouts: &'a mut Rollouts,
+    refusals: &'a mut Refusals,
     scheduler: scheduler::Round<'a>,
     /// Whether the cluster is still being created.
     is_new: bool,
@@ -86,6 +91,9 @@ pub(crate) struct Controllers {
     budget_index: BudgetIndex,
     daemon_sets: DaemonSets,
     rollouts: Rollouts,
+    refusals: Refusals,
+    /// The Services with a simulated backend.
+    backends: BTreeSet<Key>,
     /// The workloads and budgets that must be updated.
     queue: Queue,
     /// The workloads and budgets whose status is late, and the time at which they get it.
@@ -109,9 +117,11 @@ impl Controllers {
     /// Reads the log and acts on the changes once. Returns whether it changed anything. `is_new` is whether the cluster is still
     /// being created.
     pub(crate) fn step(&mut self, world: &mut World, is_new: bool) -> bool {
+        new_apiserver::update(world);
         self.read(world);
         let now = world.now();
         self.queue.workloads.extend(self.rollouts.overdue(now).map(|key| ("deployments".to_string(), key)));
+        self.queue.workloads.extend(self.refusals.take_due(now));
         let is_due = self.due.take_if(|due| *due <= now).is_some();
         if is_due {
             self.queue.workloads.append(&mut self.late.workloads);
@@ -123,6 +133,7 @@ impl Controllers {
             created: &mut self.created,
             daemon_sets: &mut self.daemon_sets,
             rollouts: &mut self.rollouts,
+            refusals: &mut self.refusals,
             scheduler: scheduler::Round::new(world, &self.cache, &mut self.placements, self.revision, is_new),
             is_new,
             can_be_late: world.store.has_many_pods() && !is_new && !is_due,
@@ -137,6 +148,9 @@ impl Controllers {
                 if world.store.has_many_pods() && world.store.revision() > before + MAX_CHANGES {
                     break;
                 }
+            }
+            for service in &self.backends {
+                endpoints::reconcile(world, service);
             }
             let is_late = |key: &Key| budget::reconcile(world, &round, &self.budget_index, key);
             self.late.budgets.extend(std::mem::take(&mut self.queue.budgets).into_iter().filter(is_late));
@@ -153,7 +167,7 @@ impl Controllers {
 
     /// Returns the time of the next round if nothing changes before.
     fn next(&self) -> Option<Duration> {
-        self.rollouts.next().into_iter().chain(self.due).min()
+        self.rollouts.next().into_iter().chain(self.refusals.next()).chain(self.due).min()
     }
 
     fn read(&mut self, world: &mut World) {
@@ -166,6 +180,9 @@ impl Controllers {
                 "deployments" | "daemonsets" | "statefulsets" => {
                     self.cache.workload_changed(change.object());
                     self.queue.workloads.insert((change.resource.clone(), object::key(change.object())));
+                }
+                "services" if Backend::of(change.object()).is_some() => {
+                    self.backends.insert(object::key(change.object()));
                 }
                 "poddisruptionbudgets" => {
                     self.budget_index.budget_changed(&world.store, &change);

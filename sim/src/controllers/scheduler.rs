@@ -8,9 +8,10 @@ use serde_json::{Value, json};
 
 use super::cache::{Cache, Node, Resources};
 use crate::clock::stamp_before;
+use crate::node::symptoms::new_apiserver;
 use crate::object::{self, label_selector, pod};
 use crate::store::ChangeKind;
-use crate::world::World;
+use crate::world::{FaultKind, World};
 
 /// The field with the affinity rules that a pod requires.
 const REQUIRED: &str = "requiredDuringSchedulingIgnoredDuringExecution";
@@ -123,7 +124,7 @@ pub(super) struct Round<'a> {
     revision: u64,
     /// The function that sets the status of a bound pod while the cluster is being created. Its pods are Ready at once.
     set_ready: Option<fn(&mut Value, &str)>,
-    /// Whether the scheduler is running.
+    /// Whether the scheduler places pods.
     pub(super) is_up: bool,
     order: Option<Order>,
     /// The number of pods on each node. There can be thousands of owners and nodes, so it is only that of one owner.
@@ -149,7 +150,8 @@ impl<'a> Round<'a> {
             placements,
             revision,
             set_ready: is_new.then(|| world.store.ready_setter()),
-            is_up: world.first_up("kube-scheduler").is_some(),
+            is_up: world.first_up("kube-scheduler").is_some()
+                && !new_apiserver::has(world, FaultKind::IdleScheduler),
             order: None,
             same: Vec::new(),
             same_for: None,
@@ -165,7 +167,11 @@ impl<'a> Round<'a> {
         for (namespace, name) in &cache.unbound {
             let Some(object) = world.store.get("pods", namespace, name).cloned() else { continue };
             let Some(summary) = cache.pod(namespace, name) else { continue };
-            let Some((_, host)) = self.select(world, &object, summary.owner, summary.needs) else {
+            let host = match wanted_node(&object) {
+                Some(wanted) => Some(wanted).filter(|wanted| fits_on(world, cache, &object, wanted)),
+                None => self.select(world, &object, summary.owner, summary.needs).map(|(_, host)| host),
+            };
+            let Some(host) = host else {
                 let message = format!("0/{} nodes are available: no node fits the pod.", cache.sorted.len());
                 world.store.update("pods", namespace, name, |p| {
                     object::set_condition(p, ("PodScheduled", "False", "Unschedulable", &message), &now);
@@ -277,6 +283,22 @@ impl<'a> Round<'a> {
         }
         best
     }
+}
+
+/// Returns the node that the affinity of a pod requires by its name.
+fn wanted_node(object: &Value) -> Option<&str> {
+    let affinity = object::field_in(object, "spec", "affinity");
+    affinity["nodeAffinity"][REQUIRED]["nodeSelectorTerms"][0]["matchFields"][0]["values"][0].as_str()
+}
+
+/// Returns whether such a pod fits on its node. If it tolerates all taints, a cordon does not stop it.
+fn fits_on(world: &World, cache: &Cache, object: &Value, name: &str) -> bool {
+    let Some(Some(node)) = cache.nodes.get(name) else { return false };
+    let mut tolerations = object::items(&object["spec"]["tolerations"]);
+    let tolerates_all = tolerations.any(|one| one["operator"] == "Exists" && one["key"].is_null());
+    allows(object, node)
+        && (tolerates_all || !node.cordoned)
+        && (world.store.count_on(name) as i64) < node.room
 }
 
 /// Returns the terms of each volume of a pod that only some nodes can reach. A node must match one term of each.

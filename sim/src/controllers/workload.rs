@@ -9,7 +9,9 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::cache::{Cache, Pod};
+use super::refusals::{replica_failure, set_replica_failure};
 use super::{NewPod, Round, Workload, daemon_set};
+use crate::api::admission::admit_from_controller;
 use crate::cli::hex;
 use crate::object::{self, count, pod};
 use crate::store::Key;
@@ -95,7 +97,7 @@ pub(super) fn reconcile(world: &mut World, round: &mut Round, (resource, key): &
     match resource.as_str() {
         "deployments" => deployment(world, round.cache, round.rollouts, &owner),
         "replicasets" => return replica_set(world, round, &owner),
-        "statefulsets" => stateful_set(world, round.cache, &owner),
+        "statefulsets" => stateful_set(world, round, &owner),
         "daemonsets" => return daemon_set::reconcile(world, round, &owner),
         _ => (),
     }
@@ -204,7 +206,10 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
         let counts = Counts { generation, updated, ready, available, old: all - updated };
         rollouts.record_progress(key, counts, Duration::from_secs(seconds), world.now())
     };
+    let refusal = sets.iter().find_map(|set| replica_failure(object::field(set, "status")));
+    let clock = world.clock;
     world.store.update_status("deployments", owner, |state| {
+        set_replica_failure(state, refusal, clock);
         state["observedGeneration"] = owner["metadata"]["generation"].clone();
         state["replicas"] = json!(all);
         state["updatedReplicas"] = json!(updated);
@@ -227,7 +232,8 @@ fn write_status(world: &mut World, rollouts: &mut Rollouts, owner: &Value, sets:
     });
 }
 
-fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
+/// Returns the ReplicaSet for the current template of a Deployment.
+pub(crate) fn replica_set_of(owner: &Value, hash: &str, replicas: i64) -> Value {
     let mut template = owner["spec"]["template"].clone();
     template["metadata"]["labels"]["pod-template-hash"] = json!(hash);
     let mut selector = owner["spec"]["selector"].clone();
@@ -251,8 +257,11 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
     let (have, ready) =
         cache.owned.get(object::uid(owner)).map_or((0, 0), |owned| (owned.active, owned.ready));
     let wanted = replicas(owner);
-    if have < wanted {
-        create_pods(world, round, owner, (wanted - have) as usize);
+    let refusal =
+        if have < wanted { create_pods(world, round, owner, (wanted - have) as usize).err() } else { None };
+    match &refusal {
+        Some(why) => round.refusals.record(world, "replicasets", owner, &format!("Error creating: {why}")),
+        None => round.refusals.forget(owner),
     }
     if have > wanted {
         let mut spare = cache.pods_of(object::uid(owner));
@@ -265,7 +274,9 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
     if round.can_be_late && is_almost_right(owner, [("replicas", have), ("readyReplicas", ready)], wanted) {
         return true;
     }
+    let clock = world.clock;
     world.store.update_status("replicasets", owner, |status| {
+        set_replica_failure(status, refusal.as_deref(), clock);
         status["observedGeneration"] = owner["metadata"]["generation"].clone();
         status["replicas"] = json!(have);
         status["fullyLabeledReplicas"] = json!(have);
@@ -275,8 +286,8 @@ fn replica_set(world: &mut World, round: &mut Round, owner: &Arc<Value>) -> bool
     false
 }
 
-/// Creates pods of a ReplicaSet. They differ only in their names and nodes.
-fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: usize) {
+/// Creates pods of a ReplicaSet. They differ only in their names and nodes. Fails with the first refusal of the API.
+fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: usize) -> Result<(), String> {
     let template = object::field_in(owner, "spec", "template");
     let mut new = pod::from_template(owner, template, "");
     let hosts = round.scheduler.select_early(world, owner, count);
@@ -290,6 +301,7 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
     for number in 1..=count {
         let name = format!("{}-{}", object::name(owner), world.random.suffix());
         new["metadata"]["name"] = name.as_str().into();
+        admit_from_controller(world, &mut new)?;
         let host = hosts.get(number - 1);
         if let Some((_, host)) = host {
             new["spec"]["nodeName"] = json!(host);
@@ -306,9 +318,11 @@ fn create_pods(world: &mut World, round: &mut Round, owner: &Arc<Value>, count: 
             round.created.insert(world.store.revision(), NewPod { name, owner: owner.clone(), pod });
         }
     }
+    Ok(())
 }
 
-fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
+fn stateful_set(world: &mut World, round: &mut Round, owner: &Value) {
+    let cache = round.cache;
     let (namespace, name) = object::key(owner);
     let wanted = replicas(owner);
     let hash = cache.revision(owner);
@@ -322,6 +336,12 @@ fn stateful_set(world: &mut World, cache: &Cache, owner: &Value) {
                 let volume = object::name(template);
                 pod::add_claim(&mut new["spec"], volume, &format!("{volume}-{pod_name}"));
             }
+            if let Err(why) = admit_from_controller(world, &mut new) {
+                let message = format!("create Pod {pod_name} in StatefulSet {name} failed error: {why}");
+                round.refusals.record(world, "statefulsets", owner, &message);
+                break;
+            }
+            round.refusals.forget(owner);
             world.store.insert("pods", new);
         }
     }

@@ -4,6 +4,7 @@
 //! later, call `fault_occurs` in the tool that it affects. Longer symptoms have a file in `node/symptoms/`. If it
 //! changes the world, also undo this change in `repairs.rs`.
 
+mod applications;
 pub(crate) mod missed;
 mod objects;
 pub(crate) mod repairs;

@@ -2,9 +2,10 @@
 
 use serde_json::{Value, json};
 
+use super::applications;
 use super::setups::{PATCH_FILE, PATCHED_FLAG};
 use crate::node::kubelet::{self, CERTIFICATE_LIFETIME};
-use crate::node::symptoms::{dpkg_lock, operator_budget, swap};
+use crate::node::symptoms::{dpkg_lock, new_apiserver, operator_budget, swap};
 use crate::node::{self, keyring};
 use crate::object;
 use crate::world::deletion::{delete_pod, remove_if_free};
@@ -89,6 +90,12 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         FaultKind::Cordoned => world.cordon(name, false),
         FaultKind::NoCrictl => node.files.write(CRICTL, "", 0o755),
         FaultKind::Renamed => remove(world, "nodes", &format!("old-{name}")),
+        FaultKind::ExpiredWebhook => applications::renew_certificate(world, name),
+        FaultKind::DeletedImage => {
+            world.withheld_images.remove(&applications::deleted_image(name));
+        }
+        FaultKind::Injector => remove(world, "mutatingwebhookconfigurations", &format!("injector-{name}")),
+        FaultKind::OperatorCrash => new_apiserver::update_operator(world, name),
         // An old node needs an upgrade, and a removed one does not return.
         FaultKind::OldNode | FaultKind::RemovedNode => {}
         // These end with the fault, or leave only stopped programs.
@@ -131,7 +138,11 @@ fn undo(world: &mut World, kind: FaultKind, name: &str) {
         | FaultKind::BrokenRuntime
         | FaultKind::OpenFiles
         | FaultKind::LostMount
-        | FaultKind::FailedService => {}
+        | FaultKind::FailedService
+        | FaultKind::LostApi
+        | FaultKind::LostServices
+        | FaultKind::IdleScheduler
+        | FaultKind::PodSecurity => {}
     }
 }
 

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::objects;
+use super::{applications, objects};
 use crate::node::keyring;
 use crate::node::kubelet_sync::{mirror_pods, node_status};
 use crate::node::static_pods::first_static_pods;
-use crate::node::symptoms::{dpkg_lock, operator_budget, swap};
+use crate::node::symptoms::{dpkg_lock, new_apiserver, operator_budget, swap};
 use crate::object::{self, pod};
 use crate::release::Release;
 use crate::release::removed::{next_gate, next_locked_gate};
@@ -64,6 +64,12 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         FaultKind::OperatorBudget => add_pod_with_operator,
         FaultKind::NoCrictl => |world, node| world.nodes[node].files.remove_files(&[CRICTL]),
         FaultKind::Renamed => add_node_with_old_name,
+        FaultKind::ExpiredWebhook => applications::add_expired_webhook,
+        FaultKind::DeletedImage => applications::add_deleted_image,
+        FaultKind::Injector => applications::add_injector,
+        FaultKind::LostApi => applications::add_aggregated_api,
+        FaultKind::OperatorCrash => applications::add_operator,
+        FaultKind::PodSecurity => applications::add_probe_with_host,
         // These occur later, when a tool or a kubelet meets them.
         FaultKind::HeldPackage
         | FaultKind::OldMirror
@@ -106,7 +112,9 @@ fn setup_of(kind: FaultKind) -> Option<Setup> {
         | FaultKind::BrokenRuntime
         | FaultKind::OpenFiles
         | FaultKind::LostMount
-        | FaultKind::FailedService => return None,
+        | FaultKind::FailedService
+        | FaultKind::LostServices
+        | FaultKind::IdleScheduler => return None,
     };
     Some(setup)
 }
@@ -121,7 +129,7 @@ pub(super) fn set_up(world: &mut World, kind: FaultKind, node: &str) {
 /// Returns whether a fault exists from the start, and not only when a tool meets it.
 pub(super) fn exists_from_start(kind: FaultKind) -> bool {
     // The unattended upgrade of F02 has a file from the start, but takes its locks later.
-    kind != FaultKind::DpkgLock && setup_of(kind).is_some()
+    kind != FaultKind::DpkgLock && !new_apiserver::KINDS.contains(&kind) && setup_of(kind).is_some()
 }
 
 fn start_unattended_upgrade(world: &mut World, node: &str) {

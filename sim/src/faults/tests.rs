@@ -1,5 +1,6 @@
 //! Tests that each fault shows the symptoms of the real one.
 
+mod admission;
 mod pods;
 mod swap;
 

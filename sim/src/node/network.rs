@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use serde_json::{Value, json};
 
-use super::symptoms::silent_losses;
+use super::symptoms::{new_apiserver, silent_losses};
 use crate::object::{self, pod};
 use crate::world::{FaultKind, Node, World};
 
@@ -90,6 +90,9 @@ fn forwards(node: &Node) -> bool {
 
 /// Returns whether a node has the rules for Services. They survive the end of kube-proxy, but no boot.
 fn has_service_rules(world: &World, node: &Node) -> bool {
+    if new_apiserver::has(world, FaultKind::LostServices) {
+        return false;
+    }
     let pods = world.store.pods_on_in(&node.name, "kube-system");
     let proxies: Vec<_> = pods.filter(|pod| object::name(pod).starts_with("kube-proxy")).collect();
     node.boots == 0 || proxies.is_empty() || proxies.iter().any(|proxy| pod::ready(proxy))

@@ -44,6 +44,12 @@
   has_status: true
   new_field: { parent: /spec, name: resources, since: 34 }
 
+- name: ResourceQuota
+  resource: resourcequotas
+  version: v1
+  namespaced: true
+  has_status: true
+
 - name: Secret
   resource: secrets
   version: v1

@@ -114,7 +114,7 @@ catalogue! {
     StuckPod, "F29", ALWAYS, Node, "a pod on the node has a finalizer that nobody removes, and stays in Terminating";
     AttachedVolume, "F30", ALWAYS, Node, "the volume of a pod stays attached to the node for six minutes after its eviction";
     FullCluster, "F31", ALWAYS, Node, "no other node has room for the pods of this node";
-    // The simulated apiserver never calls webhooks, so only preflight checks see this fault.
+    // It refuses only the pods that kup creates, and not those of controllers.
     Webhook, "F32", ALWAYS, Node, "a required admission webhook has no ready endpoints";
     RemovedApi, "F33", ALWAYS, ControlPlane, "a client of this apiserver uses an API that a later minor version removes";
     ProxyGate, "F34", ALWAYS, Node, "the kube-proxy of a newer minor version does not know a feature gate in its configuration, and exits at once";
@@ -162,9 +162,22 @@ catalogue! {
     OpenFiles, "F71", 1, Node, "from the next start of the kubelet on, new pods may open only 1024 files";
     LostMount, "F72", 1, Node, "from the next start of the kubelet on, the disk of the container runtime is not mounted";
     FailedService, "F73", 1, Node, "from the next start of the kubelet on, the service iscsid has failed";
+    ExpiredWebhook, "F74", ALWAYS, Node, "a required webhook is Ready, but its certificate has expired, so a pod on the node cannot be replaced";
+    DeletedImage, "F75", ALWAYS, Node, "the registry has deleted the image of a pod, and only this node has a copy";
+    Injector, "F76", ALWAYS, Node, "the node runs the only pod of a sidecar injector that fails open, and a pod that needs the sidecar";
+    LostApi, "F77", ALWAYS, Node, "from the first new apiserver on, an aggregated API is unavailable, and its pod on the node stays Ready";
+    OperatorCrash, "F78", ALWAYS, Node, "from the first new apiserver on, an operator on the node crash-loops";
+    LostServices, "F79", ALWAYS, Node, "from the first new apiserver on, Services work on no node, and all pods stay Ready";
+    IdleScheduler, "F80", ALWAYS, Node, "from the first new apiserver on, the scheduler holds its lease, but places no pod";
+    PodSecurity, "F81", ALWAYS, Node, "Pod Security of the next minor version refuses the replacement of a pod on the node";
 }
 
 impl FaultKind {
+    /// Returns the faults from which a seed chooses. Later ones need `--fault`, so that each seed keeps its faults.
+    pub fn seeded() -> impl Iterator<Item = FaultKind> {
+        FaultKind::all().take_while(|kind| *kind != FaultKind::ExpiredWebhook)
+    }
+
     /// Returns whether the API shows an old report during this fault.
     pub fn leaves_stale_report(self) -> bool {
         matches!(self, FaultKind::SilentMember | FaultKind::SilentNode)

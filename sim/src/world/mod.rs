@@ -1,6 +1,7 @@
 //! The state of the simulation: the nodes, their static pods, etcd, and the objects in the API. Tasks share
 //! it with one lock that is never held across an await.
 
+pub(crate) mod backend;
 pub(crate) mod deletion;
 pub(crate) mod emulation;
 pub(crate) mod etcd;
@@ -16,6 +17,7 @@ pub(crate) mod manifests;
 pub(crate) mod node;
 mod nodes;
 pub(crate) mod packages;
+mod registry;
 mod service;
 pub(crate) mod unit;
 pub(crate) mod virtual_address;
@@ -26,6 +28,7 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
+pub use self::backend::Backend;
 use self::etcd::Etcd;
 pub(crate) use self::fault::Place;
 pub use self::fault::{ActiveFault, Fault, FaultKind};
@@ -38,6 +41,7 @@ use self::managed::Managed;
 pub use self::node::{CommandRecord, Node};
 use self::nodes::Nodes;
 pub use self::packages::{Packages, Repository};
+pub use self::registry::Withheld;
 pub use self::service::Service;
 pub use self::unit::{TransientUnit, UnitState};
 use crate::clock::Clock;
@@ -75,6 +79,8 @@ pub struct World {
     pub(crate) certificate_key: Option<String>,
     /// Whether this upload lacks the certificates for an external etcd.
     pub(crate) lacks_etcd_certificates: bool,
+    /// The images that their registries do not serve to everyone.
+    pub withheld_images: BTreeMap<String, Withheld>,
     /// The faults of this simulation.
     pub faults: Vec<Fault>,
     /// The source of random numbers.

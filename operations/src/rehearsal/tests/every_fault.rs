@@ -10,7 +10,7 @@ use super::{BINARIES, EKS, HOPS, Job, K3S, MINOR, REBOOT, tier};
 use crate::rehearsal::{Build, Rehearsal};
 
 /// Playbooks and the faults that they reach, one in each run. The second column has a fault that occurs in all runs of the row.
-static REACHED: [(Job, &str, &str); 12] = [
+static REACHED: [(Job, &str, &str); 13] = [
     (
         MINOR,
         "",
@@ -22,13 +22,15 @@ static REACHED: [(Job, &str, &str); 12] = [
         "",
         "F01@w1 F03@w1 F05@w1 F09@w1 F10@w1 F14@w1 F21@w1 F23@w1 F25@w1 F26@w1 F28@w1 F29@w1 F30@w1 F31@w1 F32@w1 F34@w1 \
          F37@w1 F39@w1 F42@w1 F43@w1 F50@w1 F51@w1 F52@w1 F53@w1 F56@w1 F57@w1 F58@w1 F59@w1 F60@w1 F61@w1 F63@w1 F64@w1 \
-         F66@w1 F69@w1 F70@w1 F71@w1 F72@w1 F73@w1",
+         F66@w1 F69@w1 F70@w1 F71@w1 F72@w1 F73@w1 F74@w1 F75@w1 F76@w1 F77@w1 F78@w1 F79@w1 F80@w1 F81@w1",
     ),
     // The workers are newer than the old API server, so the run first upgrades its node.
     (HOPS, "", "F07@cp1"),
     (BINARIES, "", "F13@cp1"),
     (REBOOT, "", "F67@cp3 F68@cp3 F68@w2"),
-    (K3S, "", "F47@cp1"),
+    (K3S, "", "F77@w1"),
+    // An upgrade ignores an API that was down before.
+    (Job { playbook: "validate", set: &[], ..REBOOT }, "", "F47@cp1"),
     (EKS, "", "F48@w1 F49@w1"),
     (Job { playbook: "certs-renew", set: &[], ..REBOOT }, "", "F38@cp1"),
     (Job { shape: GPUS, ..REBOOT }, "", "F44@gpu1"),

@@ -25,7 +25,7 @@ const FEWER_PODS: &[FaultKind] = &[
 ];
 
 /// Texts that a correct reason can contain instead of the node of the fault.
-const SIGNS: [(&[FaultKind], &str); 11] = [
+const SIGNS: [(&[FaultKind], &str); 14] = [
     (&[FaultKind::Corefile], "the configuration of CoreDNS"),
     (&[FaultKind::FullEtcd], "NOSPACE"),
     (&[FaultKind::FullEtcd], "database space exceeded"),
@@ -34,6 +34,9 @@ const SIGNS: [(&[FaultKind], &str); 11] = [
     (&[FaultKind::OldNode], "newer than the apiserver, which is v1."),
     (&[FaultKind::OldAddon], "cert-manager"),
     (&[FaultKind::ApiService], "v1beta1.metrics.k8s.io"),
+    (&[FaultKind::LostApi], "v1beta1.custom.metrics.k8s.io"),
+    (&[FaultKind::LostServices], "the Service of the API"),
+    (&[FaultKind::IdleScheduler], "scheduler"),
     (&[FaultKind::RemovedApi], "Deprecated API usage"),
     // A client does not know which API server has answered.
     (&[FaultKind::ShortCertificates], "certificate expired"),

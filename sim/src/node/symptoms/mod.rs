@@ -5,6 +5,7 @@ pub(crate) mod dpkg_lock;
 pub(super) mod hidden_pod;
 pub(crate) mod image_pull;
 pub(crate) mod mirror;
+pub(crate) mod new_apiserver;
 pub(crate) mod operator_budget;
 pub(super) mod pod_start;
 pub(crate) mod removed_api;

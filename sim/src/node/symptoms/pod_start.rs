@@ -1,10 +1,10 @@
-//! F22, F25, F30, F34, F35, F52 and F70: why a kubelet cannot start a new pod yet.
+//! F22, F25, F30, F34, F35, F52, F70, F75 and F78: why a kubelet cannot start a new pod yet.
 
 use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::silent_losses;
+use super::{image_pull, new_apiserver, silent_losses};
 use crate::clock;
 use crate::node::network;
 use crate::object;
@@ -18,7 +18,7 @@ const DETACH_TIMEOUT: Duration = Duration::from_secs(6 * 60);
 
 /// Returns the problem of a pod that its kubelet starts now. Returns `None` if the pod is gone.
 pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
-    if world.faults.is_empty() {
+    if world.faults.is_empty() && world.withheld_images.is_empty() {
         return None;
     }
     let object: &Value = &id.find(&world.store).filter(|pod| !object::terminating(pod))?.clone();
@@ -45,6 +45,12 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
             "failed to create containerd task: failed to create shim task: OCI runtime create failed",
         );
         return waiting("ContainerCreating", String::new());
+    }
+    if let Some(message) = image_pull::back_off(world, object) {
+        return waiting("ImagePullBackOff", message);
+    }
+    if new_apiserver::crashes(world, object) {
+        return Some(crash_loop(object, (1, "Error")));
     }
     let image = object["spec"]["containers"][0]["image"].as_str().unwrap_or_default();
     let oldest = oldest_apiserver(world);
@@ -74,7 +80,7 @@ pub(crate) fn problem(world: &mut World, id: &PodId) -> Option<Problem> {
 }
 
 /// Returns the problem of a pod whose container always ends with this exit code and reason.
-fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
+pub(super) fn crash_loop(object: &Value, ended: (i32, &'static str)) -> Problem {
     let container = object["spec"]["containers"][0]["name"].as_str().unwrap_or_default();
     let name = object::name(object);
     let namespace = object::namespace(object);

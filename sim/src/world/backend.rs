@@ -1,0 +1,44 @@
+//! The servers behind webhooks and aggregated APIs. An annotation of their Service says what they do. Any other Service
+//! admits each pod, because the simulator cannot know its answer.
+
+use std::sync::Arc;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::World;
+use crate::object::{self, pod};
+
+/// What the pods of a Service do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Backend {
+    /// They accept every request.
+    Accepts,
+    /// They add a sidecar to each pod.
+    Injects,
+    /// Their certificate has expired.
+    Expired,
+    /// They deny each pod that no controller creates.
+    OnlyControllers,
+}
+
+impl Backend {
+    /// The annotation of the Service.
+    pub const ANNOTATION: &str = "sim.kup.dev/backend";
+
+    pub(crate) fn of(service: &Value) -> Option<Backend> {
+        Backend::deserialize(&service["metadata"]["annotations"][Backend::ANNOTATION]).ok()
+    }
+}
+
+/// Returns the scheduled pods of such a Service, which selects them by the label `app`.
+pub(crate) fn pods(world: &World, service: &Value) -> Vec<Arc<Value>> {
+    let label = format!("app={}", object::text(&service["spec"]["selector"], "app"));
+    let selected = world.store.read_pods_with(object::namespace(service), &label);
+    selected.filter(|one| !pod::node(one).is_empty()).collect()
+}
+
+/// Returns whether a pod is a ready endpoint.
+pub(crate) fn is_ready(one: &Value) -> bool {
+    pod::ready(one) && !object::terminating(one)
+}

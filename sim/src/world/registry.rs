@@ -1,0 +1,12 @@
+//! The images of applications that a registry does not serve to everyone.
+
+/// Why a pull fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Withheld {
+    /// The tag was deleted.
+    Deleted,
+    /// The pull needs credentials. Kubelets have them, but `crictl` does not.
+    Private,
+    /// The same, but the registry answers an anonymous pull with 404.
+    Hidden,
+}
