@@ -1,12 +1,16 @@
 //! Applications stay as healthy as before a drain. These tests change a simulated cluster around a run, and judge the run only
 //! by what they see in the cluster.
 
+mod admission;
 mod blocked_drains;
+mod checkpoints;
 mod failed_node_test;
 mod failed_reads;
 mod forecast;
 mod gates;
 mod harm;
+mod images;
+mod injectors;
 mod jobs;
 mod last_pod;
 mod last_wait;
@@ -30,7 +34,7 @@ use engine::scheduler::Input;
 use runtime::journal::Store;
 use serde_json::Value;
 use sim::world::{World, lock};
-use sim::{Availability, Cluster, Shape};
+use sim::{Availability, Cluster, Fault, Shape};
 
 use crate::support::Kup;
 use crate::support::simulation::{Given, Job, Point, Repository, SimulatedRun, ann};
@@ -101,6 +105,15 @@ impl Trial {
         let job = Job { playbook: "node-reboot", given, shape: "" };
         let run = SimulatedRun::on(cluster, &job, &program).await;
         Trial { store: Store::new(kup.state()), kup, run, availability }
+    }
+
+    /// Adds faults such as `F74@w1` after the plan, so that the run must find them.
+    async fn with_faults(self, faults: &str) -> Trial {
+        let faults: Vec<Fault> =
+            faults.split_whitespace().map(|fault| Fault::parse(fault).unwrap()).collect();
+        self.run.cluster.add(&faults, &[]);
+        tokio::time::sleep(Duration::from_secs(120)).await;
+        self
     }
 
     /// Reads the cluster as a plan does.
@@ -174,9 +187,18 @@ impl Trial {
 
     /// Changes the cluster once, as soon as a node is cordoned.
     fn at_cordon(&self, node: &'static str, change: impl FnOnce(&mut World) + Send + 'static) {
+        self.when(move |world| is_cordoned(world, node), change);
+    }
+
+    /// Changes the cluster once, as soon as a condition holds.
+    fn when(
+        &self,
+        holds: impl Fn(&World) -> bool + Send + 'static,
+        change: impl FnOnce(&mut World) + Send + 'static,
+    ) {
         let mut change = Some(change);
         self.follow(move |world| {
-            let is_due = is_cordoned(world, node);
+            let is_due = holds(world);
             change.take_if(|_| is_due).into_iter().for_each(|change| change(world));
         });
     }
@@ -194,6 +216,19 @@ impl Trial {
     #[track_caller]
     fn status_has(&self, texts: &[&str]) {
         texts.iter().fold(self.kup.run("status"), |status, text| status.prints(text));
+    }
+
+    #[track_caller]
+    fn status_lacks(&self, text: &str) {
+        let status = self.kup.run("status");
+        let shown = status.stdout + &status.stderr;
+        assert!(!shown.contains(text), "{shown}");
+    }
+
+    /// Asserts the outcome of the run, and shows `kup status` if it differs.
+    #[track_caller]
+    fn expect(&self, outcome: Outcome, expected: Outcome) {
+        assert_eq!(outcome, expected, "{}", self.kup.run("status").stdout);
     }
 
     /// Returns the journal as text.

@@ -273,7 +273,7 @@ async fn the_damage_of_the_run_is_no_baseline_for_the_next_node() {
     assert_eq!(trial.drained(), ["w1"]);
     trial.status_has(&["the cluster has regressed during this run"]);
 
-    assert_eq!(trial.accept("node-test@dns").await, Outcome::Done);
+    assert_eq!(trial.accept("cluster-regression@dns").await, Outcome::Done);
     assert_eq!(trial.drained(), ["w1", "w2"]);
 }
 

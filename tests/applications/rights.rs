@@ -118,3 +118,31 @@ async fn the_requests_of_a_plan_do_not_grow_with_its_nodes() {
     let (few, many) = (requests(5).await, requests(50).await);
     assert!(many.len() <= few.len() + 5, "{} requests for few nodes, but for many: {many:#?}", few.len());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_role_without_dry_runs_and_cluster_lists_works_and_the_run_names_the_gaps() {
+    let mut trial = Trial::new(&shape(2, &[r#"name = "db""#])).await;
+    refuse(&mut trial, &["dryRun", "/apiservices", "/deployments", "/mutatingwebhookconfigurations"]);
+    trial.expect(trial.begin().await, Outcome::Done);
+    trial.status_has(&[
+        "pod admission is not tested",
+        "may not list APIServices",
+        "may not list mutating webhooks",
+    ]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn dry_runs_and_checkpoints_do_not_grow_with_the_nodes() {
+    let requests = async |workers: usize| {
+        // Each node has a pod of each workload.
+        let workloads = ["a", "b", "c", "d"].map(|name| format!("name = \"{name}\", replicas = {workers}"));
+        let mut trial = Trial::new(&shape(workers, &workloads.each_ref().map(String::as_str))).await;
+        let sent = refuse(&mut trial, &[]);
+        trial.expect(trial.begin().await, Outcome::Done);
+        let sent = lock(&sent).clone();
+        ["/shop/pods?dryRun", "/apis/apps/v1/statefulsets"]
+            .map(|text| sent.iter().filter(|address| address.contains(text)).count())
+    };
+    let (few, many) = (requests(3).await, requests(15).await);
+    assert!(few[0] >= 4 && many[0] <= few[0] && many[1] <= few[1] + 1, "{few:?} and {many:?}");
+}

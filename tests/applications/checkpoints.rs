@@ -1,0 +1,244 @@
+//! A function that the whole cluster loses with its first new API server pauses the run before the next node.
+
+use serde_json::json;
+
+use super::*;
+use crate::leftovers::commands::same_cluster;
+use crate::support::simulation::shipped;
+use crate::support::tier;
+
+const UPGRADE: &str = include_str!("../../playbooks/kubeadm-minor.kup");
+const TARGET: Given = &[("target", "v1.34.2")];
+const WEB: &str = r#"name = "web", replicas = 2"#;
+const API: &str = "v1beta1.custom.metrics.k8s.io";
+
+/// Each fault, with the cause that its pause must give.
+const REGRESSIONS: [(&str, &str); 5] = [
+    ("F77@w1", "v1beta1.custom.metrics.k8s.io is not available (FailedDiscoveryCheck)"),
+    ("F78@w1", "Deployment default/operator-w1"),
+    ("F79@w1", "pods cannot reach the Service of the API"),
+    ("F80@w1", "scheduler"),
+    ("F81@w1", "violates PodSecurity"),
+];
+
+/// A user's playbook, which knows nothing of checkpoints.
+const CUSTOM: &str = r#"
+use std/kubeadm, std/etcd
+playbook "Upgrade our servers"
+param target: version
+stage backup { etcd snapshot into=snapshots }
+stage servers {
+  each node in control_plane {
+    package repository minor=target
+    install kubeadm version=target
+    if node == first(control_plane) {
+      kubeadm upgrade apply to=target
+    } else {
+      kubeadm upgrade node
+    }
+    wait healthy control_plane
+  }
+}
+"#;
+
+fn with_servers(servers: usize) -> String {
+    shape(2, &[WEB]).replace("control_plane = 1", &format!("control_plane = {servers}"))
+}
+
+async fn upgrade(servers: usize, faults: &str) -> Trial {
+    Trial::of(UPGRADE, &with_servers(servers), TARGET, |_| ()).await.with_faults(faults).await
+}
+
+fn new_servers(world: &World) -> usize {
+    world.static_pods.values().filter(|pod| pod.image.ends_with("kube-apiserver:v1.34.2")).count()
+}
+
+/// Changes the cluster once, as soon as it has a new API server.
+fn at_new_server(trial: &Trial, change: impl FnOnce(&mut World) + Send + 'static) {
+    trial.when(|world| new_servers(world) > 0, change);
+}
+
+#[track_caller]
+fn stopped_at_first_server(trial: &Trial, outcome: Outcome, cause: &str) {
+    trial.expect(outcome, Outcome::Paused);
+    assert_eq!(trial.world(|world| new_servers(world)), 1, "{cause}");
+    assert!(trial.drained().iter().all(|node| node == "cp1"), "{cause}: {:?}", trial.drained());
+    trial.status_has(&[cause]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_regression_stops_the_run_before_the_first_worker_until_its_repair() {
+    for (fault, cause) in tier::sample(REGRESSIONS, 3) {
+        let trial = upgrade(1, fault).await;
+        stopped_at_first_server(&trial, trial.begin().await, cause);
+        trial.status_has(&["to downgrade: kup run std/rollback-control-plane"]);
+        trial.status_lacks("--node cp1");
+
+        trial.run.cluster.repair("w1");
+        trial.expect(trial.resume().await, Outcome::Done);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_regression_stops_the_run_before_the_second_server() {
+    for (fault, cause) in tier::sample(&REGRESSIONS[..4], 2) {
+        let trial = upgrade(3, fault).await;
+        stopped_at_first_server(&trial, trial.begin().await, cause);
+    }
+}
+
+/// Until the last server is new, the load balancer can send the dry run to an old one.
+#[tokio::test(start_paused = true)]
+async fn a_refusal_that_only_new_servers_give_stops_the_run_before_the_first_worker() {
+    let trial = upgrade(3, "F81@w1").await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert!(trial.drained().iter().all(|node| node.starts_with("cp")));
+    trial.status_has(&["violates PodSecurity"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pause_names_the_step_and_lasts_until_a_user_accepts_it() {
+    for (fault, finding) in [
+        ("F77@w1", "cluster-regression@v1beta1.custom.metrics.k8s.io"),
+        ("F78@w1", "not-recovered@default/Deployment/operator-w1"),
+    ] {
+        let trial = upgrade(1, fault).await;
+        stopped_at_first_server(
+            &trial,
+            trial.begin().await,
+            "the cluster has regressed during this run, after",
+        );
+        stopped_at_first_server(&trial, trial.resume().await, finding);
+        trial.status_has(&["`kubeadm upgrade apply", "on cp1"]);
+        trial.expect(trial.accept(finding).await, Outcome::Done);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_playbook_has_checkpoints() {
+    let trial = Trial::of(CUSTOM, &with_servers(3), TARGET, |_| ()).await.with_faults("F78@w1").await;
+    stopped_at_first_server(&trial, trial.begin().await, "default/operator-w1");
+}
+
+#[tokio::test(start_paused = true)]
+async fn turn_off_disables_them() {
+    let given = &[("target", "v1.34.2"), ("turn_off", "checkpoints")];
+    let trial = Trial::of(CUSTOM, &with_servers(3), given, |_| ()).await.with_faults("F78@w1").await;
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(!trial.journal().contains("cluster_checked"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_killed_run_keeps_its_baseline() {
+    for changes in tier::sample((1..100).step_by(7), 3) {
+        let trial = upgrade(1, "F77@w1").await;
+        if trial.is_killed_after(changes).await {
+            stopped_at_first_server(&trial, trial.resume().await, API);
+        } else {
+            break;
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_single_node_finds_a_regression_after_its_pods_have_returned() {
+    let untaint = |world: &mut World| patch(world, "nodes", "cp1", json!({ "spec": { "taints": null } }));
+    let trial = Trial::of(UPGRADE, &shape(0, &[WEB]), TARGET, untaint).await.with_faults("F77@cp1").await;
+    stopped_at_first_server(&trial, trial.begin().await, "FailedDiscoveryCheck");
+    assert_eq!(trial.world(|world| ready(world, "web")), 2);
+
+    trial.run.cluster.repair("cp1");
+    trial.expect(trial.resume().await, Outcome::Done);
+}
+
+#[test]
+fn the_proposed_downgrade_ends_the_regression() {
+    let kup = Kup::new();
+    let paused = kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F77@w1 --yes").exits(3);
+    let downgrade =
+        paused.stderr.lines().find_map(|line| line.strip_prefix("to downgrade: kup ")).expect(&paused.stderr);
+    let asked = kup.enter(&format!("{downgrade} --yes")).exits(3);
+    let approve = asked.stderr.lines().find_map(|line| line.strip_prefix("next: kup ")).unwrap();
+    kup.run(approve).exits(0);
+    kup.run(&format!("run std/validate {} --yes", same_cluster(&kup))).exits(0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_run_does_not_take_the_regression_as_its_baseline() {
+    let mut trial = upgrade(1, "F77@w1").await;
+    stopped_at_first_server(&trial, trial.begin().await, API);
+
+    let job = Job { playbook: "kubeadm-minor", given: TARGET, shape: "" };
+    trial.run = trial.run.again(&job, &shipped(job.playbook, "")).await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.drained(), [""; 0]);
+    assert!(trial.journal().contains("has regressed during an earlier run"));
+}
+
+#[test]
+fn with_a_rollback_window_the_run_pauses_before_the_soak_and_can_roll_back() {
+    // The emulating server still admits the pod of F81.
+    for (fault, cause) in tier::sample(&REGRESSIONS[..4], 1) {
+        let kup = Kup::new();
+        let paused =
+            kup.run(&format!("upgrade v1.34.2 --sim 1+2@v1.33.4 --way-back 7d --fault {fault} --yes"));
+        let paused = paused.exits(3).says("the cluster has regressed").says(cause).says("kup rollback");
+        assert!(!paused.stderr.contains("Paused after 7d"), "{}", paused.stderr);
+        kup.run("rollback --yes").exits(0).says("rolled back");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_regression_during_the_soak_keeps_the_rollback_window_open() {
+    let trial =
+        Trial::of(UPGRADE, &with_servers(1), &[("target", "v1.34.2"), ("way_back", "1h")], |_| ()).await;
+    let cluster = trial.run.cluster.clone();
+    tokio::spawn(async move {
+        tokio::time::sleep(Duration::from_secs(1800)).await;
+        cluster.add(&[Fault::parse("F79@w1").unwrap()], &[]);
+    });
+    stopped_at_first_server(&trial, trial.begin().await, "has regressed during the soak");
+    trial.expect(trial.roll_back().await, Outcome::Compensated);
+    assert_eq!(trial.world(|world| new_servers(world)), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_team_may_roll_out_scale_and_delete_its_workloads() {
+    let workloads = ["rolled", "grown", "shrunk", "stopped", "deleted"]
+        .map(|name| format!("name = \"{name}\", replicas = 4, startup = \"90s\""));
+    let trial =
+        Trial::of(UPGRADE, &shape(2, &workloads.each_ref().map(String::as_str)), TARGET, |_| ()).await;
+    at_new_server(&trial, |world| {
+        let template = json!({ "metadata": { "annotations": { "restartedAt": "now" } } });
+        patch(world, "deployments", "shop/rolled", json!({ "spec": { "template": template } }));
+        for (name, replicas) in [("shop/grown", 8), ("shop/shrunk", 2), ("shop/stopped", 0)] {
+            patch(world, "deployments", name, json!({ "spec": { "replicas": replicas } }));
+        }
+        world.store.remove("deployments", "shop", "deleted");
+    });
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(!trial.journal().contains("does not work as before"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_operator_may_restart_after_the_only_api_server_was_down() {
+    let trial = upgrade(1, "F78@w1").await;
+    let cluster = trial.run.cluster.clone();
+    at_new_server(&trial, move |_| {
+        tokio::spawn(async move {
+            // The longest delay of a kubelet.
+            tokio::time::sleep(Duration::from_secs(300)).await;
+            cluster.repair("w1");
+        });
+    });
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert!(trial.journal().contains("does not work as before"));
+}
+
+#[tokio::test(start_paused = true)]
+async fn what_was_broken_before_the_run_is_no_regression() {
+    let too_large = r#"name = "large", cpu = "64""#;
+    let trial =
+        Trial::of(UPGRADE, &shape(2, &[WEB, too_large]), TARGET, |_| ()).await.with_faults("F47@w1").await;
+    trial.expect(trial.begin().await, Outcome::Done);
+}

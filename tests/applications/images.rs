@@ -1,0 +1,107 @@
+//! Before the only pod of a workload leaves, another node pulls its images.
+
+use serde_json::json;
+use sim::world::Withheld;
+
+use super::*;
+
+const IMAGE: &str = "registry.shop.io/legacy-w2:1";
+const FINDING: &str = "missing-image@default/Deployment/legacy-w2";
+
+async fn deleted(given: Given) -> Trial {
+    Trial::prepared(&shape(2, &[]), given, |_| ()).await.with_faults("F75@w2").await
+}
+
+/// Returns how often the nodes have pulled an image.
+fn pulls(trial: &Trial, image: &str) -> usize {
+    trial.world(|world| {
+        let commands = world.nodes.values().flat_map(|node| &node.transcript);
+        commands
+            .filter(|command| command.line.contains("crictl pull") && command.line.contains(image))
+            .count()
+    })
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_pod_of_a_deleted_image_stays_until_the_image_is_back() {
+    // With a batch of two, the only other node is out of service at that time.
+    let batches: [Given; 2] = [&[("batch", "1")], &[("batch", "2")]];
+    for given in batches {
+        let trial = deleted(given).await;
+        let lowest = trial.lowest("legacy-w2");
+        trial.expect(trial.begin().await, Outcome::Paused);
+        trial.expect(trial.resume().await, Outcome::Paused);
+        assert_eq!((lowest(), trial.world(|world| is_cordoned(world, "w2"))), (1, false), "{given:?}");
+        trial.status_has(&[IMAGE, "was not found", FINDING]);
+        trial.status_lacks("kup rollback");
+
+        trial.run.cluster.repair("w2");
+        trial.expect(trial.resume().await, Outcome::Done);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_can_accept_the_image_or_turn_the_pull_off() {
+    let accepted = deleted(&[]).await;
+    accepted.expect(accepted.begin().await, Outcome::Paused);
+    accepted.accept(FINDING).await;
+    assert_eq!(accepted.drained(), ["w1", "w2"]);
+
+    let unchecked = deleted(&[("turn_off", "image_pull")]).await;
+    unchecked.expect(unchecked.begin().await, Outcome::Paused);
+    assert_eq!((pulls(&unchecked, IMAGE), unchecked.world(|world| ready(world, "legacy-w2"))), (0, 0));
+    unchecked.status_has(&[IMAGE]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_copy_on_the_other_node_is_enough() {
+    let trial = deleted(&[]).await;
+    trial.world(|world| world.nodes["w1"].images.insert(IMAGE.to_string()));
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert_eq!(pulls(&trial, IMAGE), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_pod_that_returns_to_its_node_needs_the_registry_only_if_it_always_pulls() {
+    for (policy, outcome) in [("IfNotPresent", Outcome::Done), ("Always", Outcome::Paused)] {
+        let trial = Trial::prepared(&shape(1, &[r#"name = "db""#]), &[], |world| {
+            let containers = json!([{ "name": "db", "image": IMAGE, "imagePullPolicy": policy }]);
+            patch(
+                world,
+                "deployments",
+                "shop/db",
+                json!({ "spec": { "template": { "spec": { "containers": containers } } } }),
+            );
+            world.nodes["w1"].images.insert(IMAGE.to_string());
+        })
+        .await;
+        trial.world(|world| world.withheld_images.insert(IMAGE.to_string(), Withheld::Deleted));
+        trial.expect(trial.begin().await, outcome);
+        assert_eq!(trial.world(|world| ready(world, "db")), 1, "{policy}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_private_registry_is_only_a_warning() {
+    for answer in [Withheld::Private, Withheld::Hidden] {
+        let trial =
+            Trial::prepared(&shape(2, &[&format!("name = \"db\", image = \"{IMAGE}\"")]), &[], |world| {
+                let spec = json!({ "imagePullSecrets": [{ "name": "registry" }] });
+                patch(world, "deployments", "shop/db", json!({ "spec": { "template": { "spec": spec } } }));
+                world.withheld_images.insert(IMAGE.to_string(), answer);
+            })
+            .await;
+        trial.expect(trial.begin().await, Outcome::Done);
+        trial.status_has(&[&format!("image {IMAGE} is not tested")]);
+        assert_eq!(pulls(&trial, IMAGE), 1, "{answer:?}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn each_image_is_pulled_once_and_only_for_an_only_pod() {
+    let workloads =
+        [r#"name = "a", image = "db:1""#, r#"name = "b", image = "db:1""#, r#"name = "web", replicas = 3"#];
+    let trial = Trial::new(&shape(3, &workloads)).await;
+    trial.expect(trial.begin().await, Outcome::Done);
+    assert_eq!((pulls(&trial, "db:1"), pulls(&trial, "web:1")), (1, 0));
+}
