@@ -247,6 +247,11 @@ impl RunSummary {
         self.end = at;
         self.decisions.extend(Decision::of(plan, at, event));
         self.note_cordon(plan, event);
+        if let Event::NodeTested(tested) = event
+            && tested.before.is_none()
+        {
+            self.forget_failed_tests(plan, &tested.node);
+        }
         self.harm.add(at, event);
 
         match event {
@@ -434,6 +439,14 @@ impl RunSummary {
         let is_blamed =
             failed.failure.culprit.as_ref().is_some_and(|culprit| culprit.as_node() == Some(node));
         failed.attempt == Attempt::LastUndo && failed.is_current && is_blamed
+    }
+
+    /// A node can also pass its test in a rollback, without a new attempt of the step that has failed.
+    fn forget_failed_tests(&mut self, plan: &Plan, node: &str) {
+        let tests = self.steps.iter_mut().filter(|(id, _)| plan.step(**id).tested_node() == Some(node));
+        for failed in tests.flat_map(|(_, test)| &mut test.failures) {
+            failed.is_current = false;
+        }
     }
 
     fn is_undoing(&self, step: StepId) -> bool {
