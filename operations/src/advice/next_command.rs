@@ -148,7 +148,7 @@ fn by_own_state(cx: &Context, saved: &RunRecord) -> Vec<Proposal> {
             commands.extend(culprits::worker_downgrade(saved));
             commands.extend(ways_forward(saved));
             commands.extend(node_rollbacks(saved));
-            if !culprits::is_beyond_rollback(saved) {
+            if saved.plan().has_work() && !culprits::is_beyond_rollback(saved) {
                 commands.extend(rollback);
             }
         }
