@@ -22,6 +22,8 @@ pub enum Moment {
     Before,
     /// After it has succeeded. Such a step only reads.
     After,
+    /// After all steps, of which it was the last change.
+    End,
 }
 
 /// Tests the nodes for one process of a run. All steps share it.

@@ -242,3 +242,12 @@ async fn what_was_broken_before_the_run_is_no_regression() {
         Trial::of(UPGRADE, &shape(2, &[WEB, too_large]), TARGET, |_| ()).await.with_faults("F47@w1").await;
     trial.expect(trial.begin().await, Outcome::Done);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_playbook_without_a_wait_ends_with_a_checkpoint() {
+    let playbook = CUSTOM.replace("    wait healthy control_plane\n", "");
+    let trial = Trial::of(&playbook, &with_servers(1), TARGET, |_| ()).await.with_faults("F77@w1").await;
+    stopped_at_first_server(&trial, trial.begin().await, API);
+    stopped_at_first_server(&trial, trial.resume().await, API);
+    trial.expect(trial.accept(&format!("cluster-regression@{API}")).await, Outcome::Done);
+}

@@ -63,7 +63,7 @@ impl Notes {
             Event::ClusterChecked(checked) => self.checked(checked),
             Event::WorkFound { step, .. } if is_change(plan.step(*step)) => self.changed(plan, *step),
             Event::WorkFound { step, .. } if plan.step(*step).kind == Kind::Soak => {
-                self.soaks.insert(*step, false);
+                self.soaks.entry(*step).or_default();
             }
             Event::StepFailed { step, failure, .. } => {
                 if failure.is_regression {

@@ -46,16 +46,10 @@ impl Schedule {
     /// Finds the last wait before each change, unless it is in the middle of a node's turn.
     fn find_waits(&mut self, plan: &Plan) {
         let lane = |id: StepId| plan.outer_lane(plan.step(id).scope);
-        let last_change = plan.ids().filter(|id| plan.step(*id).changes()).last();
 
         let mut recent: Vec<StepId> = Vec::new();
         for id in plan.ids().filter(|id| plan.step(*id).work.is_wanted()) {
             let step = plan.step(id);
-            // If a run ends by returning an API server to its load balancer, the wait before that is its last.
-            if Some(id) == last_change && service::rotated_in(step).is_some() {
-                continue;
-            }
-
             if is_soak(plan, id) {
                 recent.clear();
                 self.waits.insert(id);
@@ -71,7 +65,7 @@ impl Schedule {
 
         let is_last = |wait: &StepId| {
             let mut later = plan.steps.iter().skip(wait.0 as usize);
-            !later.any(|step| step.changes() && is_change(step) && service::rotated_in(step).is_none())
+            !later.any(|step| step.changes() && is_change(step))
         };
         self.last_wait = self.waits.last().copied().filter(is_last);
     }
@@ -114,6 +108,11 @@ impl Schedule {
             || self.last_cluster_wide(notes).is_some()
             || notes.unchecked_canary.is_some()
             || (!notes.unchecked.is_empty() && self.ends_run(plan, notes, id))
+    }
+
+    /// Returns whether a checkpoint must pass after all steps have ended.
+    pub fn is_due_at_end(&self, notes: &Notes) -> bool {
+        can_compare(notes) && !notes.unchecked.is_empty()
     }
 
     /// Returns the last unchecked change that can break the whole cluster.

@@ -51,6 +51,10 @@ impl Scheduler {
         operation: &Operation,
         is_line: &dyn Fn(&str, &str) -> bool,
     ) -> Result<Vec<Call>, Failure> {
+        if let Operation::CompareCluster(change) = operation {
+            let accepted = self.plan.accepted_for(self.plan.step(*change), &self.state.accepted);
+            return Ok(vec![Call { accepted, ..Call::default() }]);
+        }
         // For example, a hook receives the data of its event and no arguments of a step.
         let Some(id) = operation.step() else { return Ok(Vec::new()) };
         let step = self.plan.step(id);

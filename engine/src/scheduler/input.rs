@@ -162,6 +162,8 @@ pub enum Input {
     LaneAnswered(ScopeId, Result<bool, Failure>),
     /// The lane that opens next.
     LaneChosen(ScopeId),
+    /// The answer to `CompareCluster`: why the run must pause, if the cluster has regressed.
+    ClusterCompared(Option<String>),
     /// The driver has noted or measured something of the applications. The event goes into the journal.
     Observed(Box<Event>),
     /// An address has failed for longer than the user allows. The text is the reason for the pause.

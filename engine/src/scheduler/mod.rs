@@ -54,6 +54,8 @@ pub struct Scheduler {
     attended: bool,
     /// Whether the process of the run stays while the run only waits for a time.
     stays: bool,
+    /// Whether the driver can compare the cluster with its baseline.
+    has_checkpoints: bool,
     /// The names of the scripts that can neither stop the run nor let it wait.
     reporting_scripts: HashSet<String>,
     /// The facts about the nodes, for the laws. `None` if the driver cannot read the state of the cluster.

@@ -81,6 +81,8 @@ pub enum Operation {
     AskAboutLane(ScopeId),
     /// Choose the lane whose node disturbs the applications least. Answer: `LaneChosen`, always.
     ChooseLane(Vec<ScopeId>),
+    /// Compare the cluster with its baseline after the run's last change. Answer: `ClusterCompared`, always.
+    CompareCluster(StepId),
     /// Run a hook. Answers: `HookWaiting`, then `HookEnded`.
     Hook {
         /// Which hook, and for which scope or step.
@@ -125,6 +127,7 @@ impl Operation {
             | Operation::AskServers
             | Operation::AskAboutLane(_)
             | Operation::ChooseLane(_)
+            | Operation::CompareCluster(_)
             | Operation::Hook { .. } => None,
         }
     }

@@ -1,9 +1,11 @@
 //! Connects a run with its cluster checkpoints, which are a part of the step before or after them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 
+use engine::event::Event;
 use engine::plan::StepId;
-use engine::problem::{Awaited, Failure, Reason};
+use engine::problem::{Awaited, Failure, Finding, Reason, accepting};
 use engine::scheduler::Input;
 
 use super::executor::Executor;
@@ -49,5 +51,37 @@ impl Executor {
             self.send(Input::Waiting(step, cx.attempt, Reason::default()));
         }
         result
+    }
+
+    /// Compares the cluster after all steps have ended. Returns why the run must pause.
+    pub(super) async fn last_checkpoint(&self, change: StepId, cx: &Context) -> Option<String> {
+        let tests = self.node_tests.as_ref()?;
+        let mask = |text: &str| self.session.secrets.mask(text.to_string());
+        let record = |event: Event| self.send(Input::Observed(Box::new(event)));
+
+        // No step is running, so the wait is shown at the last change.
+        let shown = Mutex::new(Reason::default());
+        let waiting = |reason: Reason| {
+            let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+            if *shown != reason {
+                record(Event::StepWaiting {
+                    step: change,
+                    attempt: cx.attempt,
+                    reason: reason.map(|_, part| mask(part)),
+                });
+                *shown = reason;
+            }
+        };
+        let result = tests.checkpoint(cx, change, Moment::End, &waiting).await;
+        waiting(Reason::default());
+
+        let failure = result.err()?;
+        // No change is left to hold back, and the playbook may have stopped the API on purpose.
+        if !failure.is_regression {
+            record(Event::Warned { node: None, text: mask(&failure.message) });
+            return None;
+        }
+        let accept = accepting(&Vec::from_iter(failure.findings.iter().map(Finding::name)));
+        Some(format!("{}; {}; or accept it: `kup resume {}`", failure.message, failure.hint, accept.trim()))
     }
 }

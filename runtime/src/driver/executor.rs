@@ -135,6 +135,7 @@ impl Executor {
                 Input::StaysCordoned(step, attempt, mask_failure(why))
             }
             Input::LaneAnswered(lane, answer) => Input::LaneAnswered(lane, answer.map_err(mask_failure)),
+            Input::ClusterCompared(why) => Input::ClusterCompared(why.map(|why| secrets.mask(why))),
             Input::HookWaiting(fired, why) => Input::HookWaiting(fired, secrets.mask(why)),
             Input::HookEnded(fired, end) => {
                 let end = match end {
@@ -283,6 +284,11 @@ impl Executor {
             Operation::AskAboutLane(lane) => {
                 Box::pin(async move { self.send(Input::LaneAnswered(lane, self.ask_about(lane).await)) })
             }
+            Operation::CompareCluster(change) => Box::pin(async move {
+                let call = calls.unwrap_or_default().pop().unwrap_or_default();
+                let cx = self.context(call, 1, None, false);
+                self.send(Input::ClusterCompared(self.last_checkpoint(change, &cx).await));
+            }),
             Operation::ChooseLane(lanes) => {
                 Box::pin(async move { self.send(self.choose_lane(&lanes).await) })
             }
@@ -354,9 +360,6 @@ impl Executor {
                 Box::pin(async { self.await_turn(&job, job.check().await?, (step, node), &waiting).await })
                     .await
             }
-            None if tests.is_some_and(|tests| tests.has_soaked(step)) => {
-                Ok(Check::Done("the soak is over".into()))
-            }
             None => self.check_with_pods(job, claimed).await,
         };
         if let (Ok(found), Some(cx)) = (&check, test_context) {
@@ -396,7 +399,9 @@ impl Executor {
         let Some((job, before)) = self.prepare(step, attempt, calls, before) else { return };
         self.announce(step).await;
 
-        let mut progress = job.start(&before).await;
+        let has_soaked = self.node_tests.as_ref().is_some_and(|tests| tests.has_soaked(step));
+        let mut progress =
+            if has_soaked { Ok(Progress::Done(Value::None)) } else { job.start(&before).await };
         if matches!(progress, Ok(Progress::Done(_) | Progress::Noted(_))) {
             progress = self.pass_checkpoint(step, Moment::After, &job.cx).await.and(progress);
         }

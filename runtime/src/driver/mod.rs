@@ -176,6 +176,9 @@ impl<'a> Driver<'a> {
         let mut executor = Executor::new(scheduler.plan().clone(), actions, session, sender);
         let _watch = executor.watch_applications(&scheduler.state().applications);
         executor.start_node_tests(scheduler.state());
+        if executor.node_tests.is_some() {
+            scheduler.enable_checkpoints();
+        }
         if executor.applications.is_some() {
             scheduler.let_driver_choose_nodes();
         }

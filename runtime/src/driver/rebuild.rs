@@ -463,6 +463,7 @@ async fn repeat(
         | Operation::AskServers
         | Operation::AskAboutLane(_)
         | Operation::ChooseLane(_)
+        | Operation::CompareCluster(_)
         | Operation::Hook { .. } => Ok(()),
     }
 }

@@ -15,6 +15,7 @@ mod gates;
 mod health;
 mod hold;
 mod hooks;
+mod last_checkpoint;
 mod laws;
 mod lifecycle;
 mod next;
@@ -42,6 +43,7 @@ pub(super) use self::gates::WindowState;
 pub use self::health::HEALTH_TIMEOUT;
 pub use self::hold::Hold;
 use self::hold::Parked;
+use self::last_checkpoint::LastCheckpoint;
 use self::laws::ClusterWatch;
 use self::lifecycle::AfterStop;
 pub(super) use self::overlap::last_waits;
@@ -70,6 +72,7 @@ pub(super) struct ActiveRun {
     /// The questions about lanes that the run has asked since the last one of their `each` opened.
     turns: BTreeMap<ScopeId, Turn>,
     choices: Choices,
+    last_checkpoint: LastCheckpoint,
     /// Steps that are probably still running, but whose results the scheduler no longer waits for.
     abandoned: HashSet<StepId>,
     /// The undos in progress: of failed steps, or the next one of the rollback.
@@ -140,6 +143,7 @@ impl Scheduler {
             Input::ClusterRead(cluster) => self.cluster_read(cluster),
             Input::LaneAnswered(lane, answer) => self.lane_answered(lane, answer),
             Input::LaneChosen(lane) => self.lane_chosen(lane),
+            Input::ClusterCompared(regression) => self.cluster_compared(regression),
             Input::Observed(event) => self.observed(*event),
             Input::HarmSpent(reason) => self.harm_spent(reason),
             Input::Window { window, open, until } => self.window_changed(window, open, until),
@@ -190,7 +194,7 @@ impl Scheduler {
 
         let running = self.state.running - self.run.abandoned.len();
         match self.state.mode {
-            Mode::Going if self.is_done() => self.finish(Outcome::Done),
+            Mode::Going if self.is_done() => self.finish_checked(),
             Mode::Going if !self.waits() => {
                 if !self.return_needed_node() {
                     self.pause(self.why_nothing_can_start());

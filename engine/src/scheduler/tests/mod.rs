@@ -344,6 +344,7 @@ impl TestDriver {
             | Operation::ReadCluster
             | Operation::AskServers
             | Operation::ChooseLane(_)
+            | Operation::CompareCluster(_)
             | Operation::AskAboutLane(_) => (StepId(u32::MAX), 0),
         };
         let at = self.operations.iter().position(|e| about(e).0 == id);
@@ -400,6 +401,7 @@ impl TestDriver {
             Operation::Clean { step, attempt, undo } => format!("clean {} {attempt} {undo}", key(step)),
             Operation::ReadCluster => "read cluster".to_string(),
             Operation::AskServers => "ask servers".to_string(),
+            Operation::CompareCluster(_) => unreachable!("these runs have no checkpoints"),
             Operation::ChooseLane(lanes) => {
                 let keys: Vec<&str> =
                     lanes.iter().map(|lane| self.scheduler.plan().scope(*lane).key.as_str()).collect();

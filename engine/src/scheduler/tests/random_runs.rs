@@ -108,6 +108,7 @@ impl World {
             Operation::Cancel(..) => return,
             Operation::Clean { step, attempt, undo } => return self.check_clean(step, attempt, undo),
             Operation::ReadCluster | Operation::AskServers => Input::ClusterRead(self.cluster()),
+            Operation::CompareCluster(_) => Input::ClusterCompared(None),
             Operation::ChooseLane(lanes) => {
                 Input::LaneChosen(lanes[self.dice.roll(lanes.len() as _) as usize])
             }

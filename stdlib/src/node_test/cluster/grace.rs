@@ -6,7 +6,7 @@ use engine::node_test::Facts;
 use runtime::applications::OnWait;
 
 use super::round::Round;
-use super::{ADMISSION, Regression, WORKLOAD, pause, unresolved};
+use super::{ADMISSION, Regression, WORKLOAD, pause};
 use crate::node_test::facts::TEST;
 use crate::node_test::{Tester, outcome};
 use crate::verb::*;
@@ -114,9 +114,7 @@ pub(super) async fn compare(
         }
         let is_over = now >= last_progress + grace_time(tester, &suspects);
         if is_over || (waited >= LASTING && !is_saved) {
-            retried(&cx.ports, || unresolved::save(cx, &tester.plan, baseline, &round.regressions))
-                .await
-                .or_log();
+            tester.remember(cx, baseline, &round.regressions).await;
             is_saved = true;
         }
         if is_over {

@@ -71,6 +71,7 @@ impl Tester {
         let notes = self.notes();
         match moment {
             Moment::Before => checkpoints.schedule.is_due_before(&self.plan, &notes.cluster, step),
+            Moment::End => checkpoints.schedule.is_due_at_end(&notes.cluster),
             Moment::After => checkpoints.schedule.is_due_after(&self.plan, &notes.cluster, step),
         }
     }
@@ -132,6 +133,15 @@ impl Tester {
         read.await.map_err(pause::without_baseline)
     }
 
+    /// Records regressions for the run after an abort.
+    async fn remember(&self, cx: &Context, baseline: &Facts, regressions: &[Regression]) {
+        if let Err(failure) =
+            retried(&cx.ports, || unresolved::save(cx, &self.plan, baseline, regressions)).await
+        {
+            self.warn(cx, vec![format!("a new run will not know of this regression: {}", failure.message)]);
+        }
+    }
+
     fn record(&self, checked: Checked) {
         let event = Event::ClusterChecked(Box::new(checked));
         // Other steps must know it before the journal does.
@@ -182,7 +192,7 @@ pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<(
     if round.regressions.is_empty() {
         return Ok(());
     }
-    unresolved::save(cx, &tester.plan, &expected, &round.regressions).await.or_log();
+    tester.remember(cx, &expected, &round.regressions).await;
     let notes = tester.notes().cluster.clone();
     Err(pause::failure(cx, &tester.plan, &notes, None, round.regressions))
 }

@@ -73,6 +73,7 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
         Vec::from_iter(TESTS.into_iter().filter(|test| facts::get(expected, TEST, test) == Some(OK)));
     let mut failed = BTreeMap::new();
     let mut unknown = None;
+    let mut gaps: Vec<String> = Vec::new();
     let mut witnesses = 0;
     for node in candidates(cx, tester) {
         if open.is_empty() || witnesses == WITNESSES {
@@ -86,23 +87,25 @@ pub(super) async fn compare(cx: &Context, tester: &Tester, expected: &Facts) -> 
             failed.extend(regression(cx, node, &look, test).map(|found| (*test, found)));
         }
         unknown = look.unknown.into_values().next().or(unknown);
+        gaps = look.untested;
     }
 
     let regressions = Vec::from_iter(open.iter().filter_map(|test| failed.remove(test)));
     let mut round = Round { regressions, ..Round::default() };
-    if let Some(test) = open.iter().find(|test| ESSENTIAL.contains(*test))
-        && round.regressions.is_empty()
-    {
-        if let Some(why) = unknown {
-            return Err(Failure::transient(format!("cannot test {}: {why}", subject_of(test))));
-        }
-        // After a provider has replaced all nodes, `try new node` has tested them.
-        if witnesses == 0 && tester.turns.is_empty() {
-            round
-                .warnings
-                .push(untested(&look::untested(subject_of(test), "no node could run the test pod")));
-        }
+    if !round.regressions.is_empty() {
+        return Ok(round);
     }
+
+    let Some(test) = open.first() else { return Ok(round) };
+    if let Some(why) = unknown {
+        return Err(Failure::transient(format!("cannot test {}: {why}", subject_of(test))));
+    }
+    // After a provider has replaced all nodes, `try new node` has tested them.
+    let replaces_nodes = tester.plan.steps.iter().any(|step| step.upgraded_group().is_some());
+    if witnesses == 0 && !replaces_nodes {
+        gaps.push(look::untested(subject_of(POD), "no node could run the test pod"));
+    }
+    round.warnings = gaps.iter().map(|gap| untested(gap)).collect();
     Ok(round)
 }
 
@@ -185,6 +188,8 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     if let Some(result) = facts::get(&of_host.facts, TEST, SERVICE_UPDATES) {
         facts::set(&mut look.facts, TEST, SERVICE_UPDATES, result);
         look.details.extend(of_host.details);
+    } else if let Some(why) = of_host.unknown.get(SERVICE_UPDATES).or(of_host.unknown.get(facts::HOST)) {
+        look.cannot_test(subject_of(SERVICE_UPDATES), why);
     }
     Ok(look)
 }
