@@ -54,7 +54,7 @@ impl Watch {
         let state = self.state();
         let mut samples = state.pods.samples([node]);
         samples.retain(|one| {
-            one.is_only_pod && !state.images.tested.contains(&(node.to_string(), one.workload.clone()))
+            one.is_on_one_node && !state.images.tested.contains(&(node.to_string(), one.workload.clone()))
         });
         samples
     }
@@ -65,7 +65,7 @@ impl Watch {
         self.state().images.tested.extend(samples.into_iter().map(|one| (node.to_string(), one.workload)));
     }
 
-    /// Returns a finding for each workload whose only pod is on a node, and could not get an image again.
+    /// Returns a finding for each workload that has all its pods on a node, and could not get an image again.
     pub(super) async fn missing_images(
         &self,
         cx: &Context,
@@ -115,6 +115,8 @@ impl Watch {
         let Some(spec) = &pod.spec else { return Ok(None) };
         let mut containers: Vec<&Container> =
             spec.init_containers.iter().flatten().chain(&spec.containers).collect();
+        // Of several pods, the last one leaves without a successor only if they must all return to this node.
+        containers.retain(|container| sample.is_only_pod || has_policy(container, "Always"));
         containers.retain(|container| {
             let state = self.state();
             let known = state.images.pulls.get(image_of(container)).and_then(|pull| pull.get());
@@ -155,7 +157,7 @@ impl Watch {
                     if self.is_still_used(sample, container).await? {
                         // A resumed drain asks the registry again.
                         self.state().images.pulls.remove(image);
-                        return Ok(Some(finding(&sample.workload, image, api::name(&target.metadata))));
+                        return Ok(Some(finding(sample, image, api::name(&target.metadata))));
                     }
                 }
             }
@@ -273,9 +275,11 @@ fn candidates<'l>(layout: &'l Layout, own: &Node, pod: &Pod) -> Vec<&'l Node> {
     sides.flat_map(|side| side.iter().rev()).filter(fits).collect()
 }
 
-fn finding(workload: &str, image: &str, node: &str) -> Finding {
+fn finding(sample: &Sample, image: &str, node: &str) -> Finding {
+    let workload = &sample.workload;
+    let pods = if sample.is_only_pod { "only pod" } else { "pods" };
     let text = format!(
-        "the only pod of {} could not start again: image {image} was not found from {node}",
+        "the {pods} of {} could not start again: image {image} was not found from {node}",
         title(workload)
     );
     let hint = format!(

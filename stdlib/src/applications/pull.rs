@@ -78,10 +78,7 @@ pub(super) async fn pull(cx: &Context, host: &Host, node: &Node, image: &str, si
 /// Returns how many bytes must stay free on a node.
 fn reserve(node: &Node) -> Option<u64> {
     let capacity = node.status.as_ref()?.capacity.as_ref()?.get("ephemeral-storage")?;
-    let mut units = [("Ki", 1 << 10), ("Mi", 1 << 20), ("Gi", 1 << 30), ("", 1)].into_iter();
-    let bytes = units
-        .find_map(|(unit, factor)| capacity.0.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(factor))?;
-    Some(bytes / 100 * FREE_PERCENT)
+    Some(document::thousandths(&capacity.0)?.unsigned_abs() / 1000 / 100 * FREE_PERCENT)
 }
 
 async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str) -> bool) -> Pull {

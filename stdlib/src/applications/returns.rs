@@ -11,7 +11,7 @@ use kube::api::{Api, ListParams};
 use runtime::applications::OnWait;
 use serde_json::value::RawValue;
 
-use super::admission::{self, Admission};
+use super::admission::{self, Admission, on_server};
 use super::controller::title;
 use super::follow::Sight;
 use super::pods::Pods;
@@ -19,13 +19,17 @@ use super::waiting::Obstacle;
 use super::{HEAD_START, Watch};
 use crate::api::PodObject;
 use crate::finding::ADMISSION;
+use crate::host::rancher;
 use crate::verb::*;
 
 /// The time until a failed dry run is repeated.
 const RETRY: Duration = Duration::from_secs(5);
 
-/// How long a pass counts for a workload's only pod. Other workloads keep their last pod if a replacement is refused.
-const ONLY_POD_AGE: Duration = Duration::from_secs(60);
+/// How long a pass counts for a workload on one node. Other workloads keep their last pod if a replacement is refused.
+const PASS_AGE: Duration = Duration::from_secs(60);
+
+/// How long a test waits for the watch's first list of the pods.
+const LIST_WAIT: Duration = Duration::from_secs(60);
 
 /// A test, as its argument of `drain` and its name in `turn_off`.
 type Switch = (&'static str, &'static str);
@@ -46,8 +50,8 @@ impl Tested {
         matches!(self.result, Admission::Refused(_) | Admission::Unknown(_))
     }
 
-    fn is_outdated(&self, is_only_pod: bool, now: Duration) -> bool {
-        if self.has_failed() { now >= self.at + RETRY } else { is_only_pod && now >= self.at + ONLY_POD_AGE }
+    fn is_outdated(&self, is_on_one_node: bool, now: Duration) -> bool {
+        if self.has_failed() { now >= self.at + RETRY } else { is_on_one_node && now >= self.at + PASS_AGE }
     }
 }
 
@@ -56,8 +60,7 @@ fn is_on(plan: &Plan, drain: &Step, (argument, name): Switch) -> bool {
     if drain.kind == Kind::Drain {
         return drain.args.get(argument) == Some(&Value::Bool(true));
     }
-    let Some(Value::List(names)) = plan.params.get("turn_off") else { return true };
-    !names.iter().any(|off| off.as_text() == Some(name))
+    !plan.turns_off(name)
 }
 
 /// Returns the nodes whose workloads get a dry run, each with its first drain.
@@ -97,7 +100,7 @@ fn only_warns(plan: &Plan, inventory: &Inventory, node: &str) -> bool {
 pub(crate) struct PlanAdmission {
     /// The workloads that have passed.
     pub(crate) admitted: BTreeSet<String>,
-    /// The findings, each with the first drain, and with whether it blocks the plan.
+    /// The findings, each with the first drain that it concerns, and with whether it blocks the plan.
     pub(crate) findings: Vec<(StepId, bool, Finding)>,
 }
 
@@ -123,7 +126,7 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
     results.extend(admission::test(kube, &samples).await);
 
     let mut gaps = BTreeSet::new();
-    let mut refusals: BTreeMap<String, (String, String, usize)> = BTreeMap::new();
+    let mut refusals: BTreeMap<String, (String, Vec<String>)> = BTreeMap::new();
     for (workload, result) in results {
         match result {
             Admission::Admitted => {
@@ -131,7 +134,7 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
             }
             Admission::Refused(words) => {
                 let name = admission::finding(&workload, &words).name();
-                refusals.entry(name).or_insert((workload, words, 0)).2 += 1;
+                refusals.entry(name).or_insert((words, Vec::new())).1.push(workload);
             }
             Admission::Untested(why) | Admission::Unknown(why) => {
                 gaps.insert(admission::untested(&why));
@@ -139,9 +142,14 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
         }
     }
 
-    let blocks = !refusals.is_empty() && nodes.keys().any(|node| !only_warns(plan, &cx.inventory, node));
-    for (workload, words, workloads) in refusals.into_values() {
-        all.findings.push((first, blocks, admission::finding_for(&workload, workloads, &words)));
+    for (words, workloads) in refusals.into_values() {
+        let ids: BTreeSet<_> = workloads.iter().filter_map(|name| pods.id_of(name)).collect();
+        let mut drains = nodes.clone();
+        drains.retain(|node, _| pods.present_on(node).iter().any(|pod| ids.contains(&pod.workload)));
+
+        let step = drains.values().min().copied().unwrap_or(first);
+        let blocks = drains.keys().any(|node| !only_warns(plan, &cx.inventory, node));
+        all.findings.push((step, blocks, admission::finding_for(&workloads[0], workloads.len(), &words)));
     }
     all.findings.extend(gaps.into_iter().map(|text| (first, false, nameless(text))));
     all
@@ -166,6 +174,15 @@ impl Watch {
         is_wanted: impl Fn(&str) -> bool,
     ) -> Result<BTreeMap<String, Admission>> {
         let nodes = tested_nodes(&self.plan, &self.session.inventory);
+        let limit = self.now() + LIST_WAIT;
+        // The list of a large cluster takes long, and a second one would be no faster.
+        while !nodes.is_empty()
+            && self.may_drain()
+            && self.state().sight == Sight::Unread
+            && self.now() < limit
+        {
+            self.await_first_list().await;
+        }
         let sight = self.state().sight.clone();
         if nodes.is_empty() || sight == Sight::Forbidden {
             return Ok(BTreeMap::new());
@@ -252,15 +269,22 @@ impl Watch {
             state
                 .admissions
                 .get(&sample.workload)
-                .is_none_or(|last| last.is_outdated(sample.is_only_pod, self.now()))
+                .is_none_or(|last| last.is_outdated(sample.is_on_one_node, self.now()))
         });
         let mut results = admission::test(&self.kube, &due).await;
         for sample in &due {
             // A workload without a result wants no new pod.
-            self.note_admission(
-                &sample.workload,
-                results.remove(&sample.workload).unwrap_or(Admission::Admitted),
-            );
+            let mut result = results.remove(&sample.workload).unwrap_or(Admission::Admitted);
+            if result == Admission::Admitted
+                && sample.is_on_one_node
+                && let Some(host) = self.upgraded_server(cx, node)
+            {
+                result = match on_server::refusal(&self.kube, &host, sample).await {
+                    Ok(words) => words.map_or(Admission::Admitted, Admission::Refused),
+                    Err(failure) => admission::without_answer(failure),
+                };
+            }
+            self.note_admission(&sample.workload, result);
         }
 
         for workload in &workloads {
@@ -305,6 +329,21 @@ impl Watch {
             }
         }
         None
+    }
+
+    /// Returns the host of a node if the run upgrades its API server, and kup's requests can reach another one.
+    fn upgraded_server(&self, cx: &Context, node: &str) -> Option<Host> {
+        let nodes = &cx.inventory.nodes;
+        let server =
+            nodes.get(node).filter(|node| node.control_plane && rancher::distribution(node).is_none())?;
+        let has_others = nodes.values().any(|other| other.control_plane && other.name != node);
+        let is_upgraded = self
+            .plan
+            .steps
+            .iter()
+            .any(|step| step.changes() && Name::ApiServer.subject_in(&step.ensures) == Some(node));
+        (has_others && is_upgraded && !server.programs.contains_key("kube-apiserver"))
+            .then(|| Host::named(cx, server))
     }
 
     /// Returns whether drains have stopped a workload that cannot start again before the drain of `node` has ended.

@@ -181,7 +181,12 @@ impl Watch {
         let mut reason = obstacle.reason.clone();
         if let Some(index) = workload {
             // The next look uses the answer. Without one, kup keeps the last.
+            let need = self.state().need(index);
             self.read_controllers(&[index], Moment::Wait).await.or_log();
+            if self.state().need(index) < need {
+                // After a scale-down, the obstacle may be gone.
+                return Ok(reason.awaiting(Awaited::Applications));
+            }
             if obstacle.pod.is_none() && stalled >= SHOWN_FOR.min(limit) {
                 reason = reason.because(self.failed_create(index).await);
             }
@@ -328,5 +333,6 @@ fn not_recovered(obstacle: &Obstacle, failure: Failure) -> Failure {
     } else {
         "kup takes no further pods of it; repair it or accept it as it is, then resume the run"
     };
+    let hint = Advice::join([&Advice::from(hint), &failure.hint]);
     Failure { findings: vec![finding], pauses: true, ..failure.with_hint(hint) }
 }

@@ -33,8 +33,8 @@ pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
     if has("status unknown for quota") {
         return Some(Admission::Unknown(shown));
     }
-    // Quotas come after all other admission plugins, and the check of the name after them. The eviction frees both.
-    if (has("exceeded quota") && !is_over_quota(words)) || (code == 409 && !is_of_policy(words)) {
+    // The name is checked after admission.
+    if code == 409 && !is_of_policy(words) {
         return Some(Admission::Admitted);
     }
     if failed_webhook(words).is_some() || has("violates PodSecurity") {
@@ -55,22 +55,6 @@ pub(super) fn read(code: u16, words: &str, is_copy: bool) -> Option<Admission> {
 fn without_pod_name(words: &str) -> &str {
     let rest = words.strip_prefix("pods \"").or(words.strip_prefix("Pod \""));
     rest.and_then(|rest| rest.split_once(": ")).map_or(words, |(_, cause)| cause)
-}
-
-/// Returns whether a namespace already uses more than its quota, so that an eviction makes no room. Amounts in different
-/// units are not compared.
-fn is_over_quota(words: &str) -> bool {
-    fn amount(entry: &str) -> Option<(u64, &str)> {
-        let (_, value) = entry.split_once('=')?;
-        let (number, unit) = value.split_at(value.find(|c: char| !c.is_ascii_digit()).unwrap_or(value.len()));
-        Some((number.parse().ok()?, unit))
-    }
-
-    let lists = words.split_once("used: ").and_then(|(_, rest)| rest.split_once(", limited: "));
-    let Some((used, limited)) = lists else { return false };
-    let mut pairs =
-        used.split(',').zip(limited.split(',')).filter_map(|(used, limit)| amount(used).zip(amount(limit)));
-    pairs.any(|((used, unit), (limit, limit_unit))| unit == limit_unit && used > limit)
 }
 
 /// Returns the webhook that the API server could not call.
@@ -118,15 +102,8 @@ mod tests {
     }
 
     #[test]
-    fn the_eviction_frees_the_name_and_the_quota() {
-        let quota = |used: u32| {
-            let words =
-                format!("exceeded quota: team, requested: pods=1, used: pods={used}, limited: pods=2");
-            read(403, &words, false)
-        };
+    fn a_name_that_is_taken_is_no_refusal() {
         assert_eq!(read(409, "pods \"db-0\" already exists", false), Some(Admission::Admitted));
-        assert_eq!(quota(2), Some(Admission::Admitted));
-        assert!(matches!(quota(3), Some(Admission::Refused(_))));
     }
 
     #[test]

@@ -2,6 +2,8 @@
 //! webhooks and policies, and stores nothing.
 
 mod answer;
+pub(super) mod on_server;
+mod quota;
 pub(super) mod replacement;
 
 use std::collections::BTreeMap;
@@ -9,7 +11,7 @@ use std::collections::BTreeMap;
 use futures::StreamExt;
 
 pub(super) use self::answer::{failed_webhook, is_lasting};
-use self::replacement::{Replacement, Sample};
+use self::replacement::{REPLICA_SET_USER, Replacement, Sample};
 use super::controller::{parts, title};
 use crate::finding::{ADMISSION, WEBHOOK};
 use crate::verb::*;
@@ -18,6 +20,9 @@ use crate::verb::*;
 const AT_ONCE: usize = 8;
 
 const NO_PERMISSION: &str = "kup may not create pods; see `kup doc access`";
+
+const AS_OWN_USER: &str =
+    "tested as kup's user; if the policy exempts controllers, let kup impersonate them: `kup doc access`";
 
 /// The result of a dry run.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,7 +50,7 @@ pub(super) fn finding_for(first: &str, workloads: usize, words: &str) -> Finding
         )),
         None => ADMISSION
             .at(first, text)
-            .with_hint("fix the pod template or the policy; until then, evicted pods are not replaced"),
+            .with_hint("fix what the API server reports; until then, evicted pods are not replaced"),
     }
 }
 
@@ -65,7 +70,8 @@ pub(super) async fn test(kube: &kube::Client, samples: &[Sample]) -> BTreeMap<St
         return samples.iter().map(|sample| (sample.workload.clone(), result.clone())).collect();
     }
 
-    let tests: Vec<_> = samples.iter().map(|sample| test_one(kube, sample)).collect();
+    let may_impersonate = user_name(kube, Some(REPLICA_SET_USER)).await == REPLICA_SET_USER;
+    let tests: Vec<_> = samples.iter().map(|sample| test_one(kube, sample, may_impersonate)).collect();
     let answers: Vec<_> = futures::stream::iter(tests).buffered(AT_ONCE).collect().await;
     let mut results = BTreeMap::new();
     for (sample, answer) in samples.iter().zip(answers) {
@@ -76,7 +82,7 @@ pub(super) async fn test(kube: &kube::Client, samples: &[Sample]) -> BTreeMap<St
     results
 }
 
-fn without_answer(failure: Failure) -> Admission {
+pub(super) fn without_answer(failure: Failure) -> Admission {
     if failure.class == Class::Final {
         Admission::Untested(failure.message)
     } else {
@@ -84,29 +90,24 @@ fn without_answer(failure: Failure) -> Admission {
     }
 }
 
-async fn test_one(kube: &kube::Client, sample: &Sample) -> Result<Option<Admission>> {
+async fn test_one(kube: &kube::Client, sample: &Sample, may_impersonate: bool) -> Result<Option<Admission>> {
     let Some(new) = Replacement::read(kube, sample).await? else { return Ok(None) };
-    let result = judge(kube, sample, &new, None).await?;
-    let words = match &result {
-        Admission::Refused(words) if answer::is_of_policy(words) => words,
-        _ => return Ok(Some(result)),
-    };
-
-    // A policy can treat the controller differently from kup. Administrators may ask in its name.
-    if let Some(controller) = new.creator {
-        match if_available(judge(kube, sample, &new, new.creator).await)? {
-            Some(Admission::Admitted) => return Ok(Some(Admission::Admitted)),
-            // A proxy can drop the impersonation.
-            Some(Admission::Refused(words)) if user_name(kube, new.creator).await? == controller => {
-                return Ok(Some(Admission::Refused(words)));
-            }
-            Some(_) | None => {}
+    // A policy can exempt administrators, or admit only controllers.
+    if may_impersonate && new.creator.is_some() {
+        let result = judge(kube, sample, &new, new.creator).await?;
+        if result != Admission::Untested(NO_PERMISSION.to_string()) {
+            return Ok(Some(result));
         }
     }
-    if answer::is_about_creator(words, &user_name(kube, None).await?) {
+
+    let words = match judge(kube, sample, &new, None).await? {
+        Admission::Refused(words) if answer::is_of_policy(&words) => words,
+        result => return Ok(Some(result)),
+    };
+    if answer::is_about_creator(&words, &user_name(kube, None).await) {
         return Ok(Some(Admission::Untested(format!("a policy depends on who creates the pod: {words}"))));
     }
-    Ok(Some(result))
+    Ok(Some(Admission::Refused(format!("{words} ({AS_OWN_USER})"))))
 }
 
 /// Sends a dry run, and reads its answer.
@@ -124,9 +125,15 @@ async fn judge(
         };
 
     let kube::Error::Api(status) = &error else { return Err(api::failure(WHAT, &error)) };
-    let is_copy = new.creator.is_none();
-    answer::read(status.code, &runtime::port::api_message(status), is_copy)
-        .ok_or_else(|| api::failure(WHAT, &error))
+    let words = runtime::port::api_message(status);
+    // Quotas come after all other admission plugins.
+    if words.contains("exceeded quota") {
+        let old = sample.read_pod(kube).await?.unwrap_or_default();
+        if quota::fits_after_eviction(&words, &old) {
+            return Ok(Admission::Admitted);
+        }
+    }
+    answer::read(status.code, &words, new.creator.is_none()).ok_or_else(|| api::failure(WHAT, &error))
 }
 
 /// Returns the pod as the API server would store it.
@@ -136,8 +143,11 @@ pub(super) async fn dry_run(
     pod: &Json,
     user: Option<&str>,
 ) -> kube::Result<Json> {
-    let path = format!("/api/v1/namespaces/{}/pods?dryRun=All", parts(&sample.workload).0);
-    post(kube, &path, pod, user).await
+    post(kube, &dry_run_path(sample), pod, user).await
+}
+
+fn dry_run_path(sample: &Sample) -> String {
+    format!("/api/v1/namespaces/{}/pods?dryRun=All", parts(&sample.workload).0)
 }
 
 /// Asks once, so that the audit log does not get a denied request for each workload. Without an answer, the dry runs show it.
@@ -153,11 +163,11 @@ async fn lacks_permission(kube: &kube::Client) -> bool {
 }
 
 /// Returns the user that the API server sees; empty if it does not tell.
-async fn user_name(kube: &kube::Client, impersonated: Option<&str>) -> Result<String> {
+async fn user_name(kube: &kube::Client, impersonated: Option<&str>) -> String {
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
     let asked = post(kube, "/apis/authentication.k8s.io/v1/selfsubjectreviews", &review, impersonated);
-    let answer = if_available(api::call("read kup's user name", asked).await)?.unwrap_or_default();
-    Ok(answer["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_string())
+    let answer = api::call("read kup's user name", asked).await.or_log().unwrap_or_default();
+    answer["status"]["userInfo"]["username"].as_str().unwrap_or_default().to_string()
 }
 
 #[runtime::boxed]

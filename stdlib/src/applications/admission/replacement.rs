@@ -9,13 +9,26 @@ use crate::applications::controller::{self, Controller, Found, parts};
 use crate::applications::pods::{Pods, Role};
 use crate::verb::*;
 
+pub(super) const REPLICA_SET_USER: &str = "system:serviceaccount:kube-system:replicaset-controller";
+const STATEFUL_SET_USER: &str = "system:serviceaccount:kube-system:statefulset-controller";
+
 /// A ready pod that stands for its workload.
 pub(crate) struct Sample {
     /// `NAMESPACE/KIND/NAME`.
     pub(crate) workload: String,
     pub(crate) pod: String,
     pub(crate) is_only_pod: bool,
+    /// Whether its node has all ready pods of the workload.
+    pub(crate) is_on_one_node: bool,
     owner: OwnerReference,
+}
+
+impl Sample {
+    pub(super) async fn read_pod(&self, kube: &kube::Client) -> Result<Option<Json>> {
+        let name = format!("{}/Pod/{}", parts(&self.workload).0, self.pod);
+        let Found::Object(pod) = controller::find(kube, "v1", &name).await? else { return Ok(None) };
+        Ok(Some(pod))
+    }
 }
 
 impl Pods {
@@ -37,9 +50,19 @@ impl Pods {
             let own = workload.owners.iter().rfind(|owner| pod.name.starts_with(owner.name.as_str()));
             let Some(owner) = own.or(workload.owners.last()).cloned() else { continue };
             let is_only_pod = workload.ready == 1;
+            let here = self.present_on(self.node_of(pod).unwrap_or_default()).iter();
+            let ready_here =
+                here.filter(|one| one.workload == pod.workload && one.ready_since.is_some()).count();
+            let is_on_one_node = ready_here >= workload.available() as usize;
             samples.insert(
                 name,
-                Sample { workload: name.to_string(), pod: pod.name.to_string(), is_only_pod, owner },
+                Sample {
+                    workload: name.to_string(),
+                    pod: pod.name.to_string(),
+                    is_only_pod,
+                    is_on_one_node,
+                    owner,
+                },
             );
         }
         samples.into_values().collect()
@@ -76,9 +99,7 @@ impl Replacement {
             }
         }
 
-        let found = controller::find(kube, "v1", &format!("{namespace}/Pod/{}", sample.pod)).await?;
-        let Found::Object(running) = found else { return Ok(None) };
-        Ok(Some(from_running_pod(sample, &running)))
+        Ok(sample.read_pod(kube).await?.map(|running| from_running_pod(sample, &running)))
     }
 }
 
@@ -87,10 +108,7 @@ fn from_template(sample: &Sample, owner: &Json) -> Option<Replacement> {
     spec["template"]["spec"]["containers"].as_array()?;
     let mut pod = manifest(sample, &spec["template"]);
     if sample.owner.kind != "StatefulSet" {
-        return Some(Replacement {
-            pod,
-            creator: Some("system:serviceaccount:kube-system:replicaset-controller"),
-        });
+        return Some(Replacement { pod, creator: Some(REPLICA_SET_USER) });
     }
 
     // A pod below the partition returns with its old revision.
@@ -108,7 +126,7 @@ fn from_template(sample: &Sample, owner: &Json) -> Option<Replacement> {
         volumes.push(json!({ "name": name, "persistentVolumeClaim": { "claimName": format!("{name}-{}", sample.pod) } }));
     }
     pod["spec"]["volumes"] = Json::Array(volumes);
-    Some(Replacement { pod, creator: Some("system:serviceaccount:kube-system:statefulset-controller") })
+    Some(Replacement { pod, creator: Some(STATEFUL_SET_USER) })
 }
 
 fn from_running_pod(sample: &Sample, running: &Json) -> Replacement {
@@ -145,7 +163,13 @@ mod tests {
 
     fn sample(kind: &str) -> Sample {
         let owner = OwnerReference { kind: kind.into(), name: "db".into(), ..OwnerReference::default() };
-        Sample { workload: format!("shop/{kind}/db"), pod: "db-1".into(), is_only_pod: false, owner }
+        Sample {
+            workload: format!("shop/{kind}/db"),
+            pod: "db-1".into(),
+            is_only_pod: false,
+            is_on_one_node: false,
+            owner,
+        }
     }
 
     #[test]
