@@ -4,6 +4,7 @@
 use indexmap::IndexMap;
 use serde::{Deserialize, Serialize};
 
+use crate::checkpoint::WORKLOAD;
 use crate::event::Event;
 
 /// The subject for the Kubernetes API.
@@ -69,6 +70,8 @@ pub struct Harm {
     pub periods: IndexMap<String, Vec<Period>>,
     /// How often kup has stopped and continued. It has measured nothing in between.
     pub gaps: u32,
+    /// The Ready pods of each workload in the cluster baseline, until it has had fewer.
+    intact: IndexMap<String, u32>,
     /// The time of the last event that a running kup has written.
     last_seen: u64,
     /// The time of the last event.
@@ -118,11 +121,19 @@ impl Harm {
         self.end = at;
         match event {
             Event::Measured(Measured { of, state, ago }) => {
+                let state = self.with_baseline(of, *state);
                 let periods = self.periods.entry(of.clone()).or_default();
                 let earliest = periods.last().map_or(0, |last| last.to.unwrap_or(last.from));
                 let from = at.saturating_sub(*ago).max(earliest);
                 end_last(periods, from);
-                periods.push(Period { state: *state, from, to: None });
+                periods.push(Period { state, from, to: None });
+            }
+            Event::ClusterChecked(checked) if !checked.inherited => {
+                for (name, fact) in checked.baseline.iter().filter_map(|facts| facts.get(WORKLOAD)).flatten()
+                {
+                    let ready = fact.split(' ').next().and_then(|ready| ready.parse().ok());
+                    self.intact.insert(name.clone(), ready.unwrap_or(0));
+                }
             }
             Event::RunFinished { .. } => self.end_all(at),
             // After a crash, nothing is known about the time after the last event.
@@ -146,6 +157,16 @@ impl Harm {
             _ => {}
         }
         self.last_seen = at;
+    }
+
+    /// A resumed process takes the pods that it finds missing for an old shortage. The baseline shows if the run has lost them.
+    fn with_baseline(&mut self, workload: &str, state: Reading) -> Reading {
+        let (Reading::Low { ready, before } | Reading::Short { ready, before }) = state else { return state };
+        if self.intact.get(workload).is_none_or(|had| ready >= *had) {
+            return state;
+        }
+        self.intact.swap_remove(workload);
+        Reading::Low { ready, before }
     }
 
     fn end_all(&mut self, at: u64) {

@@ -5,6 +5,7 @@
 pub mod applications;
 pub mod check;
 pub mod checkpoint;
+pub mod checkpoint_schedule;
 pub mod claim;
 pub mod component;
 pub mod event;

@@ -9,7 +9,7 @@ use engine::event::Event;
 use engine::inventory::Inventory;
 use engine::node_test::Notes;
 use engine::plan::{Plan, StepId};
-use engine::problem::Failure;
+use engine::problem::{Failure, Finding};
 
 use crate::action::Context;
 use crate::applications::OnWait;
@@ -49,6 +49,9 @@ pub trait NodeTests: Any + Send + Sync {
         moment: Moment,
         waiting: OnWait<'_>,
     ) -> Result<(), Failure>;
+
+    /// Records the open regressions on a rebuilt simulated cluster, as a checkpoint of the original run has.
+    async fn restore_regressions(&self, session: &Session, findings: &[Finding]);
 
     /// Returns whether a step is a soak of which only the checkpoint is left.
     fn has_soaked(&self, step: StepId) -> bool;

@@ -8,7 +8,7 @@ use engine::plan::{StepId, service};
 use engine::problem::{Culprit, Failure, Remedy, culprit::Kind};
 use engine::scheduler::StepState;
 use engine::stop::StopCause;
-use stdlib::finding::{MISSING_IMAGE, NODE_TEST};
+use stdlib::finding::MISSING_IMAGE;
 
 use crate::record::proposal::Proposal;
 use crate::record::run_record::RunRecord;
@@ -194,17 +194,23 @@ pub(crate) fn is_caused_by_upgrade(saved: &RunRecord) -> bool {
     if !unchecked.iter().any(|id| service::upgraded_server(saved.plan().step(*id)).is_some()) {
         return false;
     }
-    saved.unsolved_failures().iter().any(|(_, failed)| is_cluster_wide(&failed.failure))
+    saved.unsolved_failures().iter().any(|(_, failed)| can_downgrade_help(&failed.failure))
 }
 
-fn is_cluster_wide(failure: &Failure) -> bool {
-    if failure.findings.iter().any(|finding| NODE_TEST.is(finding)) {
-        return failure.culprit.as_ref().is_some_and(|culprit| culprit.kind == Kind::Cluster);
+fn can_downgrade_help(failure: &Failure) -> bool {
+    if failure.is_regression {
+        // The drains and rollouts of a downgrade need the scheduler.
+        return !failure.findings.iter().any(|finding| finding.places == ["scheduler"]);
     }
-    is_on_every_node(failure) && !failure.findings.iter().any(|finding| MISSING_IMAGE.is(finding))
+    let is_of_workload = failure.culprit.as_ref().is_some_and(|culprit| culprit.kind == Kind::Workload);
+    is_of_workload && is_on_every_node(failure) && !lacks_image(failure)
 }
 
-/// Returns whether a run has stopped because pods cannot come back, and has changed only workers. Undoing that repairs nothing,
+fn lacks_image(failure: &Failure) -> bool {
+    failure.findings.iter().any(|finding| MISSING_IMAGE.is(finding))
+}
+
+/// Returns whether a run has stopped because pods cannot come back, and none of its changes can be the cause. A rollback repairs nothing,
 /// and its drains would evict more such pods.
 pub(crate) fn is_beyond_rollback(saved: &RunRecord) -> bool {
     let plan = saved.plan();
@@ -222,7 +228,7 @@ pub(crate) fn is_beyond_rollback(saved: &RunRecord) -> bool {
     let failures = saved.unsolved_failures();
     !failures.is_empty()
         && failures.iter().all(|(_, failed)| is_refusal(&failed.failure))
-        && !plan.ids().any(may_be_cause)
+        && (failures.iter().all(|(_, failed)| lacks_image(&failed.failure)) || !plan.ids().any(may_be_cause))
 }
 
 /// Returns the command that takes back a left-out worker, if a check has found that its kubelet keeps the API servers from

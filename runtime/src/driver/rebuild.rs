@@ -105,6 +105,12 @@ pub async fn rebuild(
     }
 
     under_way.end_process().await;
+    let regressions = &scheduler.state().node_tests.cluster.regressed;
+    if let Some(tests) = &executor.node_tests
+        && !regressions.is_empty()
+    {
+        tests.restore_regressions(&session, regressions).await;
+    }
     executor.remove_test_pods().await;
     failed
 }

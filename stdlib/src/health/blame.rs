@@ -26,6 +26,10 @@ const REFUSED_PULL: [&str; 4] = ["forbidden", "unauthorized", "denied", "x509"];
 /// The exit codes of a container that has not failed by itself. The kubelet stops one that is too slow for its probes.
 const STOPPED: [i32; 3] = [0, 137, 143];
 
+/// A downgrade of the whole control plane needs a scheduler for its own drains and rollouts.
+pub(crate) const SCHEDULER_HINT: &str = "check `kubectl -n kube-system logs -l component=kube-scheduler`; after an upgrade, \
+    kubeadm keeps the previous kube-scheduler.yaml in /etc/kubernetes/tmp";
+
 /// Returns why a pod is not Ready, with its causes and its culprit. This sends a few requests.
 pub(crate) async fn unready(session: &Session, pod: &Pod) -> Problem {
     Some(not_ready_anywhere(pod)?.because(judge(session, pod).await))
@@ -84,6 +88,7 @@ fn is_ignored_by_scheduler(session: &Session, pod: &Pod) -> bool {
 pub(crate) async fn judge(session: &Session, pod: &Pod) -> Reason {
     if is_ignored_by_scheduler(session, pod) {
         return Reason::from("the scheduler has not tried to place it")
+            .advising(SCHEDULER_HINT.into())
             .blaming(Culprit::cluster().everywhere());
     }
     let (Some(kube), Some(name)) = (&session.ports.kube, api::node_name(pod)) else {

@@ -1,7 +1,7 @@
 //! The steps of a plan that the upgrade in the Kubernetes documentation does not have. Each has an argument that turns it off, and
 //! `docs/control-plane-steps.md` lists them.
 
-use engine::checkpoint::Schedule;
+use engine::checkpoint_schedule::Schedule;
 use engine::claim::Name;
 use engine::plan::{Plan, Step};
 use runtime::session::Session;

@@ -46,7 +46,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use dsl::program::Kind;
-use engine::checkpoint::Schedule;
+use engine::checkpoint_schedule::Schedule;
 use engine::event::Event;
 use engine::node_test::{Notes, Tested};
 use engine::plan::{Plan, Step, StepId};
@@ -152,7 +152,8 @@ impl NodeTests for Tester {
     }
 
     fn has_checkpoint(&self, step: StepId, moment: Moment) -> bool {
-        (moment == Moment::Before && self.needs_baseline(step)) || self.is_checkpoint_due(step, moment)
+        (moment == Moment::Before && (self.needs_baseline(step) || self.lacks_scheduler(step)))
+            || self.is_checkpoint_due(step, moment)
     }
 
     async fn checkpoint(
@@ -163,6 +164,10 @@ impl NodeTests for Tester {
         waiting: OnWait<'_>,
     ) -> Result<()> {
         self.pass_checkpoint(cx, step, moment, waiting).await
+    }
+
+    async fn restore_regressions(&self, session: &Session, findings: &[Finding]) {
+        self.save_regressions(session, findings).await.or_log();
     }
 
     fn has_soaked(&self, step: StepId) -> bool {

@@ -4,7 +4,7 @@
 use super::compare::{Loss, PATIENCE};
 use super::facts::TEST;
 use super::verdict::{CLEAN_ROUNDS, History, Verdict};
-use super::{Tester, baseline, in_api, pod, recent};
+use super::{Tester, baseline, cluster, in_api, pod, recent};
 use crate::api::Source;
 use crate::health;
 use crate::scheduling::cordon::{self, CordonOwner};
@@ -74,6 +74,11 @@ pub(super) async fn poll_node(cx: &Context, node: &Node, handle: &Value) -> Resu
     pod::remove(cx, &node.name).await;
     if verdict.is_unchanged && verdict.losses.iter().any(|loss| loss.fact.0 == TEST) {
         return Err(Box::pin(failure_of_cause(cx, node, verdict, &history)).await?);
+    }
+    if let Some(mut of_cluster) = cluster::regression_by_upgrade(cx, &verdict.look.facts).await {
+        // The node stays cordoned until its own findings are repaired or accepted too.
+        of_cluster.findings.extend(verdict.failure(cx, node, Culprit::cluster()).await.findings);
+        return Err(of_cluster);
     }
     let culprit = verdict.culprit(cx, node);
     Err(verdict.failure(cx, node, culprit).await)

@@ -17,8 +17,7 @@ const GRACE: Duration = Duration::from_secs(3 * 60);
 /// The same for a workload, if the playbook has no `recovery_timeout`. The kubelet delays a restart by up to five minutes.
 const WORKLOAD_GRACE: Duration = Duration::from_secs(10 * 60);
 
-/// After this time, a regression is more than a restart. kup records it on the cluster, and no longer adds other workloads: in a
-/// large cluster, some pod is always restarting.
+/// After this time, kup adds no further workloads to its suspects: in a large cluster, some pod is always restarting.
 const LASTING: Duration = Duration::from_secs(30);
 
 /// How many rounds in a row a fact must hold after it has failed.
@@ -70,7 +69,7 @@ pub(super) async fn compare(
     let mut fewest_missing = u32::MAX;
     let mut last_progress = began;
     let mut last_answer = began;
-    let mut is_saved = false;
+    let mut saved = 0;
 
     loop {
         let round = Round::of(cx, tester, &expected).await;
@@ -92,7 +91,7 @@ pub(super) async fn compare(
         last_answer = now;
         warnings.append(&mut round.warnings);
 
-        if is_saved {
+        if waited >= LASTING && !suspects.0.is_empty() {
             round
                 .regressions
                 .retain(|found| found.fact.0 != WORKLOAD || suspects.0.contains_key(&found.fact));
@@ -113,9 +112,10 @@ pub(super) async fn compare(
             last_progress = now;
         }
         let is_over = now >= last_progress + grace_time(tester, &suspects);
-        if is_over || (waited >= LASTING && !is_saved) {
-            tester.remember(cx, baseline, &round.regressions).await;
-            is_saved = true;
+        // A user can abort the run while it waits.
+        if is_over || round.regressions.len() > saved {
+            tester.remember(cx, &round.regressions).await;
+            saved = round.regressions.len();
         }
         if is_over {
             return Ok(round);

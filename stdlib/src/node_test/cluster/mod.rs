@@ -1,5 +1,5 @@
 //! Cluster checkpoints. kup reads the cluster's facts before the run's first change, and compares with them whenever
-//! [`engine::checkpoint::Schedule`] says so.
+//! [`engine::checkpoint_schedule::Schedule`] says so.
 //!
 //! ```text
 //! round        one comparison: `workloads`, `api_services`, `test_pod` and admission
@@ -17,23 +17,25 @@ mod unresolved;
 mod workloads;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 
 use engine::applications::Count;
-use engine::checkpoint::{Checked, Schedule};
+use engine::checkpoint::{Checked, WORKLOAD};
+use engine::checkpoint_schedule::Schedule;
 use engine::event::Event;
 use engine::node_test::Facts;
-use engine::plan::StepId;
+use engine::plan::{StepId, service};
 use runtime::applications::OnWait;
 use runtime::node_tests::Moment;
+use runtime::session::Session;
 
 use self::round::Round;
-use super::facts::{self, FAILED, OK, TEST};
+use super::facts::{self, FAILED, OK, SCHEDULER, TEST};
 use super::{Tester, outcome};
 use crate::verb::*;
 
-// The groups of facts besides `TEST`. They are in journals, so they never change.
-const WORKLOAD: &str = "workload";
+// The groups of facts besides `TEST` and `WORKLOAD`. They are in journals, so they never change.
 const API_SERVICE: &str = "api-service";
 const ADMISSION: &str = "admission";
 
@@ -44,6 +46,8 @@ pub(super) struct Checkpoints {
     turn: tokio::sync::Mutex<()>,
     /// The warnings that the journal already has.
     warned: Mutex<BTreeSet<String>>,
+    /// Whether a scheduler that failed in the baseline has since passed its test, or a user has accepted it.
+    trusts_scheduler: AtomicBool,
 }
 
 /// A fact of the baseline that no longer holds.
@@ -56,7 +60,12 @@ struct Regression {
 
 impl Checkpoints {
     pub(super) fn new(schedule: Schedule) -> Checkpoints {
-        Checkpoints { schedule, turn: tokio::sync::Mutex::default(), warned: Mutex::default() }
+        Checkpoints {
+            schedule,
+            turn: tokio::sync::Mutex::default(),
+            warned: Mutex::default(),
+            trusts_scheduler: AtomicBool::new(false),
+        }
     }
 }
 
@@ -64,6 +73,21 @@ impl Tester {
     pub(super) fn needs_baseline(&self, step: StepId) -> bool {
         let Some(checkpoints) = &self.checkpoints else { return false };
         checkpoints.schedule.needs_baseline(&self.plan, &self.notes().cluster, step)
+    }
+
+    /// Returns whether a step would evict pods although the scheduler did not work before the run. None of them would come back.
+    pub(super) fn lacks_scheduler(&self, step: StepId) -> bool {
+        let Some(checkpoints) = &self.checkpoints else { return false };
+        let step = self.plan.step(step);
+        if !step.drains() || !step.changes() || checkpoints.trusts_scheduler.load(Ordering::Relaxed) {
+            return false;
+        }
+        let notes = self.notes();
+        notes
+            .cluster
+            .baseline
+            .as_ref()
+            .is_some_and(|baseline| facts::get(baseline, TEST, SCHEDULER) == Some(FAILED))
     }
 
     pub(super) fn is_checkpoint_due(&self, step: StepId, moment: Moment) -> bool {
@@ -96,6 +120,10 @@ impl Tester {
         if self.needs_baseline(step) {
             self.take_baseline(cx).await?;
         }
+        if moment == Moment::Before && self.lacks_scheduler(step) {
+            self.await_scheduler(cx, waiting).await?;
+            checkpoints.trusts_scheduler.store(true, Ordering::Relaxed);
+        }
         if !self.is_checkpoint_due(step, moment) {
             return Ok(());
         }
@@ -106,7 +134,7 @@ impl Tester {
         if !notes.unchecked.is_empty() && checkpoints.schedule.last_cluster_wide(&notes).is_none() {
             expected.remove(ADMISSION);
         }
-        for name in &notes.regressed {
+        for name in notes.regressed.iter().flat_map(|finding| &finding.places) {
             if let Some(fact) = expected.get_mut(WORKLOAD).and_then(|all| all.get_mut(name)) {
                 *fact = workloads::without_template(fact);
             }
@@ -122,6 +150,20 @@ impl Tester {
         Ok(())
     }
 
+    async fn await_scheduler(&self, cx: &Context, waiting: OnWait<'_>) -> Result<()> {
+        let mut expected = Facts::new();
+        facts::set(&mut expected, TEST, SCHEDULER, OK);
+        let reason = Reason::from(pause::NO_RETURN).because(facts::failure_of(SCHEDULER));
+        waiting(reason);
+
+        let mut round = grace::compare(cx, self, &expected, &|_| ()).await?;
+        self.warn(cx, round.warnings);
+        match round.regressions.pop() {
+            Some(regression) => Err(pause::without_scheduler(regression.finding)),
+            None => Ok(()),
+        }
+    }
+
     async fn take_baseline(&self, cx: &Context) -> Result<()> {
         let read = async {
             let (mut baseline, mut warnings) = retried(&cx.ports, || round::baseline(cx, self)).await?;
@@ -134,10 +176,16 @@ impl Tester {
     }
 
     /// Records regressions for the run after an abort.
-    async fn remember(&self, cx: &Context, baseline: &Facts, regressions: &[Regression]) {
-        if let Err(failure) =
-            retried(&cx.ports, || unresolved::save(cx, &self.plan, baseline, regressions)).await
-        {
+    pub(super) async fn save_regressions(&self, session: &Session, findings: &[Finding]) -> Result<()> {
+        let baseline = self.notes().cluster.baseline.clone().unwrap_or_default();
+        let text = unresolved::record_of(&self.plan, &baseline, findings);
+        retried(&session.ports, || unresolved::write(session, text.clone())).await
+    }
+
+    /// The same, with a warning if this fails.
+    async fn remember(&self, cx: &Context, regressions: &[Regression]) {
+        let findings = Vec::from_iter(regressions.iter().map(|regression| regression.finding.clone()));
+        if let Err(failure) = self.save_regressions(cx, &findings).await {
             self.warn(cx, vec![format!("a new run will not know of this regression: {}", failure.message)]);
         }
     }
@@ -192,9 +240,21 @@ pub(super) async fn refuse_regression(cx: &Context, of_node: &Facts) -> Result<(
     if round.regressions.is_empty() {
         return Ok(());
     }
-    tester.remember(cx, &expected, &round.regressions).await;
+    tester.remember(cx, &round.regressions).await;
     let notes = tester.notes().cluster.clone();
     Err(pause::failure(cx, &tester.plan, &notes, None, round.regressions))
+}
+
+/// Returns the failure of the cluster, if a node fails its test after an API server upgrade and other nodes fail it too.
+#[runtime::boxed]
+pub(super) async fn regression_by_upgrade(cx: &Context, of_node: &Facts) -> Option<Failure> {
+    let tester = Tester::of(cx)?;
+    let changes = tester.notes().cluster.unchecked.clone();
+    if !changes.iter().any(|id| service::upgraded_server(tester.plan.step(*id)).is_some()) {
+        return None;
+    }
+    // Without an answer, the node keeps the blame.
+    refuse_regression(cx, of_node).await.err().filter(|failure| failure.is_regression)
 }
 
 /// Says what the checkpoints cannot test. `gap` includes the reason.

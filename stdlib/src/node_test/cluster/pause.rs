@@ -15,6 +15,8 @@ const MOST_NAMED: usize = 3;
 const WAY_OUT: &str =
     "to continue without comparing the cluster, add `checkpoints` to the setting `turn_off`";
 
+pub(super) const NO_RETURN: &str = "evicted pods would not come back";
+
 /// Returns the failure that pauses the run at a step.
 pub(super) fn failure(
     cx: &Context,
@@ -90,6 +92,12 @@ fn when(plan: &Plan, notes: &Notes, step: Option<StepId>) -> String {
         text += &format!(" on {}", first_of(&Vec::from_iter(nodes), MOST_NAMED));
     }
     text
+}
+
+/// Returns the failure of a drain in a cluster whose scheduler was already broken before the run.
+pub(super) fn without_scheduler(finding: Finding) -> Failure {
+    let failure = Failure::of(vec![Finding { text: format!("{NO_RETURN}: {}", finding.text), ..finding }]);
+    Failure { pauses: true, ..failure }.blaming(Culprit::cluster().lasting().everywhere())
 }
 
 /// Returns the failure of a first change for which kup could not take the baseline.

@@ -9,6 +9,7 @@ use k8s_openapi::api::core::v1::Pod;
 use super::round::Round;
 use super::{Regression, untested};
 use crate::finding::CLUSTER_REGRESSION;
+use crate::health::blame::SCHEDULER_HINT;
 use crate::node_test::facts::{
     self, API, DNS, ESSENTIAL, LARGE_PACKETS, OK, POD, SCHEDULER, SERVICE_UPDATES, TEST, TO_OTHER_NODE,
     subject_of,
@@ -49,7 +50,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
         let is_complete = look.failed_tests().next().is_none() && facts::has(&results, TO_OTHER_NODE);
         gaps = look.untested;
         gaps.extend(look.unknown.iter().map(|(fact, why)| look::untested(subject_of(fact), why)));
-        if is_complete {
+        if is_complete || facts::get(&results, TEST, SCHEDULER) == Some(facts::FAILED) {
             break;
         }
     }
@@ -59,7 +60,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
         gaps.clear();
     }
     for (test, result) in results.get(TEST).into_iter().flatten() {
-        if result != OK && (tester.turns.is_empty() || test == SCHEDULER) {
+        if result != OK && tester.turns.is_empty() {
             gaps.push(look::untested(subject_of(test), "this failed before the run"));
         }
     }
@@ -119,7 +120,7 @@ fn regression(cx: &Context, node: &Node, look: &Look, test: &str) -> Option<Regr
     let detail = look.details.get(test).map(|detail| format!(" ({detail})")).unwrap_or_default();
     let text = format!("{}{detail}", loss.text);
     let hint = match test {
-        SCHEDULER => "check `kubectl -n kube-system logs -l component=kube-scheduler`",
+        SCHEDULER => SCHEDULER_HINT,
         POD => "check the admission webhooks and the CNI pods: `kubectl get pods -A -o wide`",
         _ => hints::of_cluster(&[loss]),
     };
@@ -169,7 +170,8 @@ async fn look_at(cx: &Context, node: &Node) -> Result<Look> {
     let mut look = Look::default();
     match &tools.error {
         Some(error) => look.cannot_read(API, error),
-        None => look.untested.extend(tools.untested()),
+        None if tools.enters_pods() => {}
+        None => look.cannot_test("Services and DNS", "kup needs a login, bash and nsenter on a node"),
     }
     let (Some(image), None) = (tools.image(&object, &Facts::new()), &missing_right) else {
         look.cannot_test(subject_of(POD), missing_right.as_deref().unwrap_or(pod::NO_IMAGE));

@@ -6,11 +6,13 @@ use engine::node_test::Facts;
 use engine::plan::{Plan, Step};
 use k8s_openapi::api::coordination::v1::Lease;
 use kube::api::{Api, ObjectMeta, Patch, PatchParams, PostParams};
+use runtime::session::Session;
 use serde::Serialize;
 
 use super::workloads::{Before, without_template};
-use super::{ADMISSION, Regression, WORKLOAD};
-use crate::node_test::facts::{self, OK};
+use super::{API_SERVICE, WORKLOAD};
+use crate::finding::ADMISSION;
+use crate::node_test::facts::{self, OK, TEST};
 use crate::verb::*;
 
 const LEASE: &str = "kup-unfinished";
@@ -27,21 +29,25 @@ struct Record {
     facts: Facts,
 }
 
-pub(super) async fn save(
-    cx: &Context,
-    plan: &Plan,
-    baseline: &Facts,
-    regressions: &[Regression],
-) -> Result<()> {
-    let mut record = Record { playbook: plan.title.clone(), facts: Facts::new() };
+/// Returns the record for the places of some findings, or `None` without any.
+pub(super) fn record_of(plan: &Plan, baseline: &Facts, findings: &[Finding]) -> Option<String> {
+    let mut lost = Facts::new();
     // Each plan tests admission without a baseline.
-    let kept = regressions.iter().map(|regression| &regression.fact).filter(|(group, _)| *group != ADMISSION);
-    for (group, name) in kept.take(MOST_SAVED) {
-        let fact = facts::get(baseline, group, name).unwrap_or_default();
-        let fact = if *group == WORKLOAD { without_template(fact) } else { fact.to_string() };
-        facts::set(&mut record.facts, group, name, fact);
+    let kept = findings.iter().filter(|finding| !ADMISSION.is(finding)).take(MOST_SAVED);
+    for name in kept.flat_map(|finding| &finding.places) {
+        if let Some(fact) = facts::get(baseline, WORKLOAD, name) {
+            facts::set(&mut lost, WORKLOAD, name, without_template(fact));
+        }
+        for group in [API_SERVICE, TEST] {
+            if facts::get(baseline, group, name) == Some(OK) {
+                facts::set(&mut lost, group, name, OK);
+            }
+        }
     }
-    write(cx, Some(json!(record).to_string())).await
+    if lost.is_empty() {
+        return None;
+    }
+    Some(json!(Record { playbook: plan.title.clone(), facts: lost }).to_string())
 }
 
 /// Removes the record after a checkpoint has passed with these facts. A run that has not inherited them proves nothing.
@@ -110,11 +116,14 @@ async fn read(cx: &Context) -> Result<Option<Record>> {
     Ok(api::annotation(&lease.metadata, ANNOTATION).and_then(|text| serde_json::from_str(text).or_log()))
 }
 
-async fn write(cx: &Context, text: Option<String>) -> Result<()> {
-    let leases = Api::<Lease>::namespaced(api::client(&cx.ports)?, api::SYSTEM);
+/// Replaces or removes the record.
+pub(super) async fn write(session: &Session, text: Option<String>) -> Result<()> {
+    let leases = Api::<Lease>::namespaced(api::client(&session.ports)?, api::SYSTEM);
     let what = format!("write the lease {LEASE}");
     let patch = Patch::Merge(json!({ "metadata": { "annotations": { ANNOTATION: text } } }));
-    if api::find(&what, leases.patch(LEASE, &PatchParams::default(), &patch)).await?.is_some() {
+    if api::find(&what, leases.patch(LEASE, &PatchParams::default(), &patch)).await?.is_some()
+        || text.is_none()
+    {
         return Ok(());
     }
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use dsl::law::Law;
 use dsl::program::{Effect, Kind};
 
-use super::{Notes, is_change, node_in_turn};
+use crate::checkpoint::{Notes, is_change, node_in_turn};
 use crate::inventory::Inventory;
 use crate::law::is_server;
 use crate::plan::{Plan, ScopeId, StepId, service};
@@ -51,6 +51,7 @@ impl Schedule {
         for id in plan.ids().filter(|id| plan.step(*id).work.is_wanted()) {
             let step = plan.step(id);
             if is_soak(plan, id) {
+                self.waits.extend(recent.pop());
                 recent.clear();
                 self.waits.insert(id);
             } else if step.can_change() {

@@ -1,17 +1,18 @@
 //! The cluster baseline of a run, and the changes since its last checkpoint. The notes follow from the journal, so a resumed run
 //! compares with the same facts.
 
-mod schedule;
-
 use std::collections::{BTreeMap, BTreeSet};
 
 use dsl::program::Kind;
 use serde::{Deserialize, Serialize};
 
-pub use self::schedule::Schedule;
 use crate::event::Event;
 use crate::node_test::Facts;
 use crate::plan::{Plan, ScopeId, Step, StepId, service};
+use crate::problem::Finding;
+
+/// The group of facts with the workloads. Each value begins with the number of Ready pods.
+pub const WORKLOAD: &str = "workload";
 
 /// The baseline or a passed checkpoint, as the journal has it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,18 +40,18 @@ pub struct Notes {
     pub has_begun: bool,
     /// The changes since the last passed checkpoint.
     pub unchecked: BTreeSet<StepId>,
-    /// The places of the findings with which checkpoints have failed since then.
-    pub regressed: BTreeSet<String>,
+    /// The findings with which checkpoints have failed since then.
+    pub regressed: Vec<Finding>,
     /// Whether the run has gone on without a pause since it took the baseline.
-    is_fresh: bool,
+    pub(crate) is_fresh: bool,
     /// The nodes that the run has cordoned, stopped or deleted.
-    out_of_service: BTreeSet<String>,
+    pub(crate) out_of_service: BTreeSet<String>,
     /// The canaries of each `each`: its first lanes with a change.
     canaries: BTreeMap<ScopeId, BTreeSet<ScopeId>>,
     /// The last change of a canary, until a checkpoint passes.
-    unchecked_canary: Option<StepId>,
+    pub(crate) unchecked_canary: Option<StepId>,
     /// The number of opened lanes of each `each`.
-    opened: BTreeMap<ScopeId, usize>,
+    pub(crate) opened: BTreeMap<ScopeId, usize>,
     /// The soaks that have begun, each with whether only its checkpoint is left.
     soaks: BTreeMap<StepId, bool>,
 }
@@ -67,7 +68,7 @@ impl Notes {
             }
             Event::StepFailed { step, failure, .. } => {
                 if failure.is_regression {
-                    self.regressed.extend(failure.findings.iter().flat_map(|finding| finding.places.clone()));
+                    self.regressed.extend(failure.findings.iter().cloned());
                 }
                 if let Some(is_over) = self.soaks.get_mut(step) {
                     *is_over |= failure.pauses;
@@ -127,7 +128,7 @@ impl Notes {
     }
 
     /// Returns the `each` and the lane of a step, if this lane is a canary or becomes one with its first change.
-    fn canary_lane(&self, plan: &Plan, step: StepId) -> Option<(ScopeId, ScopeId)> {
+    pub(crate) fn canary_lane(&self, plan: &Plan, step: StepId) -> Option<(ScopeId, ScopeId)> {
         let lane = plan.outer_lane(plan.step(step).scope)?;
         let each = plan.each_of(lane)?;
         let known = self.canaries.get(&each);
@@ -154,7 +155,7 @@ impl Notes {
 }
 
 /// Returns whether a step can change how the cluster works.
-fn is_change(step: &Step) -> bool {
+pub(crate) fn is_change(step: &Step) -> bool {
     let upgrades = service::upgraded_server(step).or(step.upgraded_group()).is_some();
     (step.touches_cluster() && !step.only_downloads()) || (step.can_change() && upgrades)
 }
