@@ -111,3 +111,21 @@ async fn a_required_webhook_can_leave_the_only_worker_with_its_client() {
     trial.expect(trial.begin().await, Outcome::Done);
     assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_that_exempts_administrators_is_a_refusal() {
+    let trial = expired(&[]).await;
+    trial.world(|world| set_webhook(world, Backend::OnlyAdministrators));
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.world(|world| ready(world, "login-w1")), 1);
+    trial.status_has(&["the label `team` is required"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_impersonation_a_policy_about_the_creator_is_a_gap() {
+    let mut trial = expired(&[]).await;
+    trial.world(|world| set_webhook(world, Backend::OnlyControllers));
+    rights::refuse(&mut trial, &["/selfsubjectreviews"]);
+    trial.expect(trial.begin().await, Outcome::Done);
+    trial.status_has(&["a policy depends on who creates the pod"]);
+}

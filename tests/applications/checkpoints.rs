@@ -4,7 +4,6 @@ use serde_json::json;
 
 use super::*;
 use crate::leftovers::commands::same_cluster;
-use crate::support::simulation::shipped;
 use crate::support::tier;
 
 const UPGRADE: &str = include_str!("../../playbooks/kubeadm-minor.kup");
@@ -71,7 +70,10 @@ async fn a_regression_stops_the_run_before_the_first_worker_until_its_repair() {
     for (fault, cause) in tier::sample(REGRESSIONS, 3) {
         let trial = upgrade(1, fault).await;
         stopped_at_first_server(&trial, trial.begin().await, cause);
-        trial.status_has(&["to downgrade: kup run std/rollback-control-plane"]);
+        // The downgrade needs a scheduler.
+        if fault != "F80@w1" {
+            trial.status_has(&["to downgrade: kup run std/rollback-control-plane"]);
+        }
         trial.status_lacks("--node cp1");
 
         trial.run.cluster.repair("w1");
@@ -163,16 +165,14 @@ fn the_proposed_downgrade_ends_the_regression() {
     kup.run(&format!("run std/validate {} --yes", same_cluster(&kup))).exits(0);
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_new_run_does_not_take_the_regression_as_its_baseline() {
-    let mut trial = upgrade(1, "F77@w1").await;
-    stopped_at_first_server(&trial, trial.begin().await, API);
-
-    let job = Job { playbook: "kubeadm-minor", given: TARGET, shape: "" };
-    trial.run = trial.run.again(&job, &shipped(job.playbook, "")).await;
-    trial.expect(trial.begin().await, Outcome::Paused);
-    assert_eq!(trial.drained(), [""; 0]);
-    assert!(trial.journal().contains("has regressed during an earlier run"));
+#[test]
+fn a_new_run_after_an_abort_drains_no_worker_either() {
+    let kup = Kup::new();
+    kup.run("upgrade v1.34.2 --sim 1+2@v1.33.4 --fault F77@w1 --yes").exits(3);
+    kup.run("abort --why later --yes").exits(0);
+    let again = kup.run(&format!("upgrade v1.34.2 {} --yes", same_cluster(&kup))).exits(3);
+    assert!(!again.stdout.contains("changes drain"), "{}", again.stdout);
+    again.says("has regressed during an earlier run").says(API);
 }
 
 #[test]
@@ -250,4 +250,32 @@ async fn a_playbook_without_a_wait_ends_with_a_checkpoint() {
     stopped_at_first_server(&trial, trial.begin().await, API);
     stopped_at_first_server(&trial, trial.resume().await, API);
     trial.expect(trial.accept(&format!("cluster-regression@{API}")).await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scheduler_that_was_broken_before_still_blocks_each_drain() {
+    let trial = Trial::new(&shape(2, &[WEB])).await;
+    // The fault takes the running API server for a new one.
+    trial.world(|world| world.shape.version = "v1.33.3".into());
+    let trial = trial.with_faults("F80@w1").await;
+    trial.expect(trial.begin().await, Outcome::Paused);
+    assert_eq!(trial.world(|world| ready(world, "web")), 2);
+    trial.status_has(&["the scheduler places no pods"]);
+
+    trial.run.cluster.repair("w1");
+    trial.expect(trial.resume().await, Outcome::Done);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_first_new_server_keeps_a_pod_that_only_it_would_refuse() {
+    let trial = upgrade(3, "F81@cp1").await;
+    stopped_at_first_server(&trial, trial.begin().await, "violates PodSecurity");
+    assert_eq!(trial.world(|world| ready(world, "probed-cp1")), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_custom_playbook_needs_no_wait_after_its_last_change() {
+    let playbook = CUSTOM.replace("    wait healthy control_plane\n", "");
+    let trial = Trial::of(&playbook, &with_servers(1), TARGET, |_| ()).await.with_faults("F77@w1").await;
+    stopped_at_first_server(&trial, trial.begin().await, API);
 }

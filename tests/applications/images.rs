@@ -63,21 +63,24 @@ async fn a_copy_on_the_other_node_is_enough() {
 
 #[tokio::test(start_paused = true)]
 async fn a_pod_that_returns_to_its_node_needs_the_registry_only_if_it_always_pulls() {
-    for (policy, outcome) in [("IfNotPresent", Outcome::Done), ("Always", Outcome::Paused)] {
-        let trial = Trial::prepared(&shape(1, &[r#"name = "db""#]), &[], |world| {
-            let containers = json!([{ "name": "db", "image": IMAGE, "imagePullPolicy": policy }]);
-            patch(
-                world,
-                "deployments",
-                "shop/db",
-                json!({ "spec": { "template": { "spec": { "containers": containers } } } }),
-            );
-            world.nodes["w1"].images.insert(IMAGE.to_string());
-        })
-        .await;
+    for (policy, replicas, outcome) in
+        [("IfNotPresent", 1, Outcome::Done), ("Always", 1, Outcome::Paused), ("Always", 2, Outcome::Paused)]
+    {
+        let trial =
+            Trial::prepared(&shape(1, &[&format!("name = \"db\", replicas = {replicas}")]), &[], |world| {
+                let containers = json!([{ "name": "db", "image": IMAGE, "imagePullPolicy": policy }]);
+                patch(
+                    world,
+                    "deployments",
+                    "shop/db",
+                    json!({ "spec": { "template": { "spec": { "containers": containers } } } }),
+                );
+                world.nodes["w1"].images.insert(IMAGE.to_string());
+            })
+            .await;
         trial.world(|world| world.withheld_images.insert(IMAGE.to_string(), Withheld::Deleted));
         trial.expect(trial.begin().await, outcome);
-        assert_eq!(trial.world(|world| ready(world, "db")), 1, "{policy}");
+        assert_eq!(trial.world(|world| ready(world, "db")), replicas, "{policy}");
     }
 }
 

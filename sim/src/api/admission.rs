@@ -2,7 +2,6 @@
 //! webhooks and quotas. A dry run passes all of them too.
 //! Source: kubernetes, pkg/kubeapiserver/options/plugins.go
 
-use axum::http::HeaderMap;
 use serde_json::{Value, json};
 
 use super::error::ApiError;
@@ -20,18 +19,33 @@ pub(super) enum Creator {
     Controller,
     #[default]
     User,
+    UserAsController,
 }
 
 impl Creator {
-    /// Returns the user of a request, who can impersonate a controller.
-    pub(super) fn of(headers: &HeaderMap) -> Creator {
-        let user = headers.get("impersonate-user").and_then(|user| user.to_str().ok()).unwrap_or_default();
-        if user.starts_with("system:serviceaccount:kube-system:") {
-            Creator::Controller
+    /// Returns the creator of a request, from the user that it impersonates.
+    pub(super) fn of(impersonated: Option<&str>) -> Creator {
+        if impersonated.is_some_and(|user| user.starts_with("system:serviceaccount:kube-system:")) {
+            Creator::UserAsController
         } else {
             Creator::User
         }
     }
+}
+
+/// Answers a dry run that `kubectl` sends to the apiserver of its node. The error is in the words of `kubectl`.
+pub(crate) fn dry_run_on(
+    world: &World,
+    node: &str,
+    new: &mut Value,
+    impersonated: Option<&str>,
+) -> Result<(), String> {
+    let minor = world.static_pod(node, "kube-apiserver").and_then(emulation::behaves_like).unwrap_or(0);
+    admit(world, new, Creator::of(impersonated), minor).map_err(|error| error.for_kubectl())?;
+    if world.store.has("pods", object::namespace(new), object::name(new)) {
+        return Err(ApiError::already_exists(Kind::built_in("pods"), object::name(new)).for_kubectl());
+    }
+    Ok(())
 }
 
 /// Admits a pod of the controller manager, which uses the apiserver of its own node. Returns the message of a refusal.
@@ -48,7 +62,7 @@ pub(crate) fn admit_from_controller(world: &World, new: &mut Value) -> Result<()
 /// Changes or refuses a new pod. `minor` is the version that the apiserver behaves like.
 pub(super) fn admit(world: &World, new: &mut Value, creator: Creator, minor: u16) -> Result<(), ApiError> {
     call_webhooks(world, "mutatingwebhookconfigurations", new, creator)?;
-    if creator == Creator::User {
+    if creator != Creator::Controller {
         validate(new)?;
     }
     if let Some(why) = new_apiserver::pod_security_violation(world, new, minor) {
@@ -106,7 +120,7 @@ fn call(world: &World, webhook: &Value, new: &mut Value, creator: Creator) -> Re
     let name = object::text(wanted, "name");
     let Some(service) = world.store.get("services", object::text(wanted, "namespace"), name) else {
         // Controllers ignore such a webhook, so that a run that has accepted F32 still finishes.
-        if creator == Creator::User && wanted.is_object() && !has_ready_endpoint(world, wanted) {
+        if creator != Creator::Controller && wanted.is_object() && !has_ready_endpoint(world, wanted) {
             return failed_call(webhook, &format!("no endpoints available for service \"{name}\""));
         }
         return Ok(());
@@ -127,7 +141,11 @@ fn call(world: &World, webhook: &Value, new: &mut Value, creator: Creator) -> Re
             let why = "denied the request: only controllers may create pods";
             Err(ApiError::new(400, "", format!("admission webhook {} {why}", webhook["name"])))
         }
-        Backend::OnlyControllers | Backend::Accepts => Ok(()),
+        Backend::OnlyAdministrators if creator != Creator::User => {
+            let why = "denied the request: the label `team` is required";
+            Err(ApiError::new(400, "", format!("admission webhook {} {why}", webhook["name"])))
+        }
+        Backend::OnlyControllers | Backend::OnlyAdministrators | Backend::Accepts => Ok(()),
     }
 }
 

@@ -98,6 +98,14 @@ impl ApiError {
         about(403, "Forbidden", kind, name, format!("{} \"{name}\" is forbidden: {why}", kind.qualified()))
     }
 
+    /// Returns the line that `kubectl` prints.
+    pub(super) fn for_kubectl(&self) -> String {
+        match self.reason {
+            "" => format!("Error from server: {}\n", self.message),
+            reason => format!("Error from server ({reason}): {}\n", self.message),
+        }
+    }
+
     /// Returns this error as a `Status` object.
     pub(super) fn body(&self) -> Value {
         let reason = Some(self.reason).filter(|reason| !reason.is_empty());

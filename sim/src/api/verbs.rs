@@ -34,12 +34,17 @@ pub(super) fn answer(server: &Server, request: &Parts, body: &[u8]) -> Answer {
     if request.method == Method::POST && path == "/apis/authorization.k8s.io/v1/selfsubjectaccessreviews" {
         return review_access(&parse::<Value>(body)?);
     }
+    let impersonated = request.headers.get("impersonate-user").and_then(|user| user.to_str().ok());
+    if request.method == Method::POST && path == "/apis/authentication.k8s.io/v1/selfsubjectreviews" {
+        return review_user(impersonated.unwrap_or("kubernetes-admin"));
+    }
+
     let minor = server.minor();
     let world = &mut *lock(&server.world);
     // The CustomResourceDefinitions are read only if the path names no built-in kind.
     let target = Target::parse(path, &KINDS).or_else(|| Target::parse(path, &target::custom(world)));
     let target = target.filter(|t| t.kind.since <= minor).ok_or_else(|| target::not_served(path, minor))?;
-    let params = Params { creator: Creator::of(&request.headers), ..Params::parse(&request.uri, minor)? };
+    let params = Params { creator: Creator::of(impersonated), ..Params::parse(&request.uri, minor)? };
     if request.method == Method::GET {
         return match (target.name.is_empty(), target.sub.as_str()) {
             (true, "") if params.watch => watch::watch(server, world, target, &params),
@@ -65,6 +70,14 @@ fn review_access(review: &Value) -> Answer {
     let answer = json!({
         "kind": "SelfSubjectAccessReview", "apiVersion": "authorization.k8s.io/v1", "metadata": {},
         "spec": review["spec"], "status": {"allowed": true},
+    });
+    respond(StatusCode::CREATED, answer.to_string())
+}
+
+fn review_user(name: &str) -> Answer {
+    let answer = json!({
+        "kind": "SelfSubjectReview", "apiVersion": "authentication.k8s.io/v1", "metadata": {},
+        "status": {"userInfo": {"username": name}},
     });
     respond(StatusCode::CREATED, answer.to_string())
 }

@@ -1,15 +1,21 @@
-//! `kubectl get --raw=/metrics` on a control plane, sent to its own apiserver. Only the metric about
+//! `kubectl --raw` on a control plane, sent to its own apiserver: the dry run of a pod, and `/metrics`. Only the metric about
 //! deprecated APIs and the start time are simulated. The `kubectl` of k3s and RKE2 only asks for `/readyz`.
 
 use runtime::port::Output;
+use serde_json::{Value, json};
 
+use crate::api::admission;
 use crate::cli::{CONNECTION_REFUSED, ToolResult, failure, success, unsupported};
 use crate::node::process::Process;
 use crate::node::symptoms::removed_api;
+use crate::world::World;
 
-pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
+pub(super) fn kubectl(process: &Process, args: &[&str], stdin: &[u8]) -> Output {
     let raw = args.iter().find_map(|arg| arg.strip_prefix("--raw="));
-    if raw != Some("/metrics") || !args.contains(&"get") {
+    let dry_run_in =
+        raw.and_then(|path| path.strip_prefix("/api/v1/namespaces/")?.strip_suffix("/pods?dryRun=All"));
+    let reads_metrics = raw == Some("/metrics") && args.contains(&"get");
+    if !reads_metrics && dry_run_in.is_none() {
         return unsupported("kubectl", args);
     }
     let config =
@@ -21,8 +27,25 @@ pub(super) fn kubectl(process: &Process, args: &[&str]) -> Output {
         if !w.component_up(&process.node, "kube-apiserver") {
             return failure(1, CONNECTION_REFUSED);
         }
-        success(removed_api::metrics(w, &process.node))
+        match dry_run_in {
+            Some(namespace) => dry_run(w, &process.node, namespace, args, stdin),
+            None => success(removed_api::metrics(w, &process.node)),
+        }
     })
+}
+
+fn dry_run(world: &World, node: &str, namespace: &str, args: &[&str], stdin: &[u8]) -> Output {
+    let mut new: Value = serde_json::from_slice(stdin).unwrap_or_default();
+    if !new["metadata"].is_object() {
+        return failure(1, "Error from server (BadRequest): the object provided is unrecognized\n");
+    }
+    new["metadata"]["namespace"] = json!(namespace);
+
+    let impersonated = args.iter().find_map(|arg| arg.strip_prefix("--as="));
+    match admission::dry_run_on(world, node, &mut new, impersonated) {
+        Ok(()) => success(new.to_string()),
+        Err(error) => failure(1, error),
+    }
 }
 
 /// Runs `kubectl get --raw /readyz` of k3s and RKE2, against the server's own apiserver.

@@ -229,7 +229,7 @@ fn run_slow<'a>(process: &'a Process, argv: &'a [&str], command: &'a Command) ->
                 kubelet::retry(process);
                 Ok(success(""))
             }
-            ("kubectl", _) => Ok(kubectl::kubectl(process, args)),
+            ("kubectl", _) => Ok(kubectl::kubectl(process, args, &command.stdin)),
             // Its future is much larger than the others.
             ("kubeadm", _) => kubeadm::kubeadm(process, args).boxed().await,
             ("ctr", _) => ctr::ctr(process, args).await,

@@ -20,6 +20,8 @@ pub enum Backend {
     Expired,
     /// They deny each pod that no controller creates.
     OnlyControllers,
+    /// They deny each pod, but exempt administrators.
+    OnlyAdministrators,
 }
 
 impl Backend {
