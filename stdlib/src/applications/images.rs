@@ -169,7 +169,7 @@ impl Watch {
     async fn get_image(&self, cx: &Context, own: &Node, node: &Node, container: &Container) -> Pull {
         let image = image_of(container);
         let Some(host) = host_of(cx, node) else {
-            return Pull::Untested("images are not tested on nodes where kup has no Linux shell".to_string());
+            return Pull::Untested("images are not tested without ssh to a Linux node".to_string());
         };
         if !has_policy(container, "Always") && node.metadata.name != own.metadata.name {
             let copy = pull::find_copy(&host, image).await;
