@@ -1,5 +1,6 @@
 //! The commands that a plan sends, for each kind of node. They come from its rehearsal, so they are those of the real verbs.
 
+use dsl::value::Value;
 use engine::sent::{Port, Sent};
 use indexmap::{IndexMap, IndexSet};
 use operations::plan::planning::Planned;
@@ -31,11 +32,29 @@ pub(crate) fn all(planned: &Planned) -> Vec<Commands> {
         };
         kinds.entry(kind).or_default().insert(pattern(sent));
     }
+    for kind in pulling_kinds(planned) {
+        if let Some(commands) = kinds.get_mut(kind) {
+            commands.insert("crictl pull <image>".to_string());
+        }
+    }
     kinds.sort_by_cached_key(|kind, _| *kind == "API");
     kinds
         .into_iter()
         .map(|(on, all)| Commands { on: on.to_string(), commands: all.into_iter().collect() })
         .collect()
+}
+
+/// Returns the kinds of nodes that may pull the images of an only pod. A rehearsal does not have the real workloads.
+fn pulling_kinds(planned: &Planned) -> IndexSet<&str> {
+    let mut changes = planned.plan.steps.iter().filter(|step| step.changes());
+    if !changes.any(|step| step.args.get("pulls_images") == Some(&Value::Bool(true))) {
+        return IndexSet::new();
+    }
+
+    let nodes =
+        planned.session.inventory.nodes.values().filter(|node| !node.windows && !node.outside_cluster);
+    let has_workers = nodes.clone().any(|node| !node.control_plane);
+    nodes.filter(|node| !(has_workers && node.control_plane)).map(kind_of).collect()
 }
 
 /// Says where the commands come from, or why there are none.
