@@ -279,26 +279,31 @@ fn namespace(workload: &str) -> &str {
 struct AbsentNodes {
     /// Those that are NotReady or excluded.
     down: BTreeSet<String>,
-    has_cordon: bool,
+    /// Whether a node is cordoned or has left the cluster.
+    has_less_room: bool,
 }
 
 impl AbsentNodes {
     async fn read(cx: &Context) -> Result<AbsentNodes> {
         let nodes = api::live_nodes(&api::client(&cx.ports)?).await?;
         let mut absent =
-            AbsentNodes { down: cx.inventory.excluded.iter().cloned().collect(), has_cordon: false };
+            AbsentNodes { down: cx.inventory.excluded.iter().cloned().collect(), has_less_room: false };
         for node in nodes.iter() {
-            absent.has_cordon |= node.is_unschedulable;
+            absent.has_less_room |= node.is_unschedulable;
             if !node.is_ready() {
                 absent.down.insert(node.name.clone());
             }
         }
+
+        let present = BTreeSet::from_iter(nodes.iter().map(|node| node.name.as_str()));
+        let has_left = |node: &Node| !node.outside_cluster && !present.contains(node.name.as_str());
+        absent.has_less_room |= cx.inventory.nodes.values().any(has_left);
         Ok(absent)
     }
 
     /// Returns how many pods of a workload are on these nodes or find no other.
     async fn pods_of(&self, cx: &Context, name: &str, workload: &Workload) -> Result<u32> {
-        if workload.is_daemon_set || (self.down.is_empty() && !self.has_cordon) {
+        if workload.is_daemon_set || (self.down.is_empty() && !self.has_less_room) {
             return Ok(self.down.len() as u32);
         }
 
