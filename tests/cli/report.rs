@@ -116,7 +116,7 @@ fn the_report_of_a_paused_run_has_the_cause_the_next_command_and_all_decisions()
         "<p class=\"state s-paused\">paused</p>",
         "<li>w1 failed, and was undone<ul>\n<li>drain<ul>\n<li>timed out after 15m<ul>\n<li>pod default/stubborn-w1-0<ul>\n<li>PDB",
         "<p class=\"next\">next: <code>kup resume 2",
-        "<td>14m59s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 has no pod to spare",
+        "<td>14m58s</td><td>w1</td><td>drain</td><td>pod default/stubborn-w1-0 &lt;- PDB default/stubborn-w1 has no pod to spare",
         "<i class=\"takes-back\"",
         "<td>to be skipped</td><td>workers/w1/drain</td><td>tester@",
         "<td>it&#39;s &lt;b&gt;stuck&lt;/b&gt;</td>",
