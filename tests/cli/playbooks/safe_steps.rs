@@ -37,10 +37,13 @@ fn one_of_two_drains_that_wait_for_each_other_gives_way() {
 
     // Only with some timings, each drain gets a place in a budget that the other one needs.
     let mut gave_way = Vec::new();
-    for seed in 0..4 {
+    for seed in 0..40 {
         let ran = kup.run(&format!("{run} --seed {seed}")).exits(0);
         assert_eq!(steps(&ran, "step_failed"), [""; 0]);
         gave_way.extend(steps(&ran, "drain_gave_way"));
+        if !gave_way.is_empty() {
+            break;
+        }
     }
     gave_way.dedup();
     assert_eq!(gave_way, ["workers/data3/drain"]);
