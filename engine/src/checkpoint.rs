@@ -29,7 +29,7 @@ pub struct Checked {
     pub updated: Facts,
 }
 
-/// What a run knows for its checkpoints.
+/// The checkpoint state of a run.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Notes {
     /// The facts that must still hold.

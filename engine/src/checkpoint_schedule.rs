@@ -1,4 +1,4 @@
-//! Decides when a run compares the cluster with its baseline. A checkpoint is no step: it ends the last wait after a change, or
+//! Decides when a run compares the cluster with its baseline. A checkpoint is not a step: it ends the last wait after a change, or
 //! else delays the next node. So every playbook has checkpoints, and its plan stays as it was written.
 
 use std::collections::BTreeSet;

@@ -13,7 +13,7 @@ use crate::world::{Backend, World, backend, emulation};
 
 const EXPIRED: &str = "tls: failed to verify certificate: x509: certificate has expired or is not yet valid";
 
-/// Who creates a pod.
+/// The creator of a pod.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Creator {
     Controller,

@@ -9,7 +9,7 @@ use serde_json::Value;
 use super::World;
 use crate::object::{self, pod};
 
-/// What the pods of a Service do.
+/// The behaviour of a Service's pods.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Backend {
     /// They accept every request.

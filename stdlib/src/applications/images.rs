@@ -33,7 +33,7 @@ const LAYOUT_AGE: Duration = Duration::from_secs(30 * 60);
 /// A shorter wait is not worth a line.
 const QUIET: Duration = Duration::from_secs(5);
 
-/// What the drains of one process share.
+/// The state that all drains of one process share.
 #[derive(Default)]
 pub(super) struct Images {
     /// The one pull of each image.
@@ -42,7 +42,7 @@ pub(super) struct Images {
     tested: HashSet<(String, String)>,
 }
 
-/// What decides where a pod can run.
+/// The nodes and volumes, which decide where a pod can run.
 pub(super) struct Layout {
     nodes: Vec<Node>,
     volumes: Volumes,

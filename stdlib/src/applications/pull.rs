@@ -82,7 +82,7 @@ fn reserve(node: &Node) -> Option<u64> {
 }
 
 async fn crictl(host: &Host, command: Command, image: &str, is_missing: fn(&str) -> bool) -> Pull {
-    // Whoever creates the pod chooses the name, and crictl runs as root.
+    // The pod's author chooses the name, and crictl runs as root.
     let is_plain = image.chars().all(|c| c.is_ascii_alphanumeric() || "._-/:@[]".contains(c));
     if image.starts_with('-') || !is_plain {
         return Pull::Untested(untested(&image.escape_debug().to_string(), "its name is invalid"));

@@ -117,7 +117,7 @@ pub(crate) async fn test_plan(cx: &Context, plan: &Plan) -> PlanAdmission {
         }
     };
 
-    // One failed call, to the API server or from it to a webhook, is no result.
+    // One failed call, to the API server or from it to a webhook, proves nothing.
     let mut samples = pods.samples(nodes.keys().copied());
     let mut results = admission::test(kube, &samples).await;
     samples.retain(|sample| {

@@ -39,7 +39,7 @@ pub(super) struct Verdict {
     /// The facts with which the node was compared.
     pub(super) expected: Facts,
     pub(super) look: Look,
-    /// The losses that nobody has accepted.
+    /// The regressions that are not accepted.
     pub(super) losses: Vec<Loss>,
     pub(super) accepted: Vec<Loss>,
     pub(super) differences: Vec<String>,
@@ -133,7 +133,7 @@ impl Verdict {
         let elsewhere =
             if self.look.fails_elsewhere.contains(name) { Some("it fails on other nodes too") } else { None };
         let (subject, excuse) = match *group {
-            // No further node should be drained while the API or cluster DNS answers nobody.
+            // No further node should be drained while the API or cluster DNS is down.
             TEST if !matches!(name.as_str(), API | DNS) => (facts::subject_of(name).to_string(), elsewhere),
             NODE_PORT => (format!("NodePort {name}"), elsewhere),
             REGISTRY => {

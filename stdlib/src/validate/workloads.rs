@@ -211,7 +211,7 @@ impl Action for WaitWorkloads {
             Err(failure) => return Err(failure),
         };
 
-        // The run has one "before". A note only adds the workloads that are newer, or stands in if checkpoints are off.
+        // The run has one "before". A note only adds the workloads that are newer, or replaces it if checkpoints are off.
         let of_run = workloads_before(cx);
         let is_known = noted.is_some() || !of_run.is_empty();
         let mut before = noted.unwrap_or_else(|| complete(cx, &now));

@@ -33,7 +33,7 @@ pub(super) async fn baseline(cx: &Context, tester: &Tester) -> Result<(Facts, Ve
     let mut gaps = Vec::new();
     for node in candidates(cx, tester).into_iter().take(WITNESSES) {
         let Some(mut look) = try_on(cx, node).await? else { continue };
-        // What has failed by chance would be missing from all comparisons.
+        // A test that failed by chance would be missing from all comparisons.
         if gaps.is_empty()
             && !look.unknown.is_empty()
             && let Some(second) = try_on(cx, node).await?

@@ -1,4 +1,4 @@
-//! Compares the Deployments, StatefulSets and DaemonSets. A rollout, a scale-down or a deletion is no regression.
+//! Compares the Deployments, StatefulSets and DaemonSets. A rollout, a scale-down or a deletion is not a regression.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -264,7 +264,7 @@ fn find_degraded<'w>(
     degraded
 }
 
-/// Notes that a workload may be down, so that an API that it serves is no regression either.
+/// Notes that a workload may be down, which also excuses the APIs that it serves.
 fn excuse(round: &mut Round, workload: &str, ready: u32) {
     if ready == 0 {
         round.excused_namespaces.insert(namespace(workload).to_string());
