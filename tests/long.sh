@@ -2,7 +2,7 @@
 # tests/long.sh [PART...]: the long tier, for the night and before a release. It needs what tests/all.sh needs.
 #   advisories  asks the database of RustSec about the dependencies; it needs the network, but not root
 #   install     installs kup from its packages and from git, and checks the packages for users
-#   seeds       the random tests with many more seeds
+#   seeds       the random tests with many more seeds, and more crash points
 #   timing      the tests that measure time; nothing else should run on the machine
 #   clusters    the tests on a real API server, also with the commands of the clouds and with PowerShell, and on a real cluster
 # Without a PART, it runs all five.
@@ -28,6 +28,7 @@ for part in "$@"; do
       KUP_TIER=full KUP_SEEDS=10000 KUP_FUZZ=100000 tests/run.sh random_runs random_plans no_input_causes
       KUP_TIER=full KUP_SEEDS=1000 tests/run.sh laws::random skips::random many_seeds
       KUP_TIER=full KUP_SEEDS=2000 tests/run.sh operator::
+      KUP_TIER=full KUP_ALL_POINTS=1 tests/run.sh recovery::crash
       KUP_TIER=full KUP_SEEDS=50000 tests/run.sh random_extension
       ;;
     timing) KUP_TIER=long tests/run.sh ;;

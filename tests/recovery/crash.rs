@@ -5,8 +5,8 @@
 //! other playbooks are only killed at some points. Afterwards, a second run must find nothing to do.
 //! Upgrades with a way back are also rolled back from such points.
 //!
-//! The main playbook is tested at all points. For the other playbooks, one point in `SPARSE` is tested. The quick tier
-//! tries only a few of these points.
+//! The main playbook is tested at all points, and with `KUP_ALL_POINTS` so are its variants with a load balancer. For the
+//! other playbooks, one point in `SPARSE` is tested. The quick tier tries only a few of these points.
 
 use std::path::Path;
 use std::time::Duration;
@@ -171,6 +171,11 @@ const KEEPALIVED: &str =
 const KUBE_VIP: &str =
     "version = \"v1.33.4\"\ncontrol_plane = 3\nvirtual_address = \"kube-vip\"\nworkload = []\n";
 
+/// Returns the distance between the points of these variants. They share most steps with the main playbook.
+fn variant_step() -> usize {
+    if std::env::var_os("KUP_ALL_POINTS").is_some() { 1 } else { 7 }
+}
+
 #[test]
 fn no_kill_leaves_a_control_plane_node_out_of_service() {
     for job in &SMOOTH {
@@ -179,7 +184,7 @@ fn no_kill_leaves_a_control_plane_node_out_of_service() {
         let is_left =
             |line: &&String| line.ends_with("balancer true") || line.contains("out-of-service Some");
         assert_eq!(whole.state.iter().find(is_left), None);
-        survives(job, &program, &whole, 1, 4);
+        survives(job, &program, &whole, variant_step(), 4);
     }
 }
 
@@ -238,7 +243,7 @@ const WAY_BACK: Job = Job {
     shape: "3+1@v1.33.4",
 };
 
-/// The same with new flags, a load balancer and a virtual address. It is rolled back from each record.
+/// The same with new flags, a load balancer and a virtual address.
 const SMOOTH_WAY_BACK: Job = Job {
     playbook: "kubeadm-minor",
     given: &[("target", "v1.34.2"), ("way_back", "1h"), ("smooth", "true"), LEAVE, JOIN],
@@ -322,7 +327,7 @@ fn a_way_back_leads_to_the_old_version_from_every_point_before_its_end() {
         let most = if tier::is_quick() {
             3
         } else if is_smooth {
-            ends
+            ends / variant_step()
         } else {
             25
         };
